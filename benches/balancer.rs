@@ -31,14 +31,14 @@ mod control_plane;
 mod directory;
 #[path = "../tests/lab/during.rs"]
 mod during;
+#[path = "../tests/lab/endpoint.rs"]
+mod endpoint;
 #[path = "../tests/cli/engine.rs"]
 mod engine;
 #[path = "../tests/lab/etcd/mod.rs"]
 mod etcd;
 #[path = "../tests/lab/faults.rs"]
 mod faults;
-#[path = "../tests/lab/front_door.rs"]
-mod front_door;
 #[path = "../tests/lab/host.rs"]
 mod host;
 #[path = "../tests/lab/lab.rs"]
@@ -66,8 +66,8 @@ use std::{env, fs, thread};
 use rustix::process::Signal;
 
 use self::balancer::load::{Lap, Load};
+use self::endpoint::{BOTH, EndpointEnv, SERVERS};
 use self::engine::Engine;
-use self::front_door::{BOTH, Door, SERVERS};
 use self::lab::Lab;
 use self::processes::until_within;
 use self::report::{Result, outcome, report};
@@ -107,7 +107,7 @@ fn compare() -> Result<()> {
 }
 
 struct Bench {
-    door: Door,
+    endpoint_env: EndpointEnv,
     /// Ours, and that of the guide.
     loads: [Load; 2],
 }
@@ -115,17 +115,17 @@ struct Bench {
 impl Bench {
     fn new() -> Result<Self> {
         let lab = Lab::with_hosts(7).ok_or("there are no hosts to measure with")?;
-        let door = Door::on(lab, Engine::Terraform);
-        door.spec("");
-        door.plane.on.at.apply_until_clean();
+        let endpoint_env = EndpointEnv::on(lab, Engine::Terraform);
+        endpoint_env.spec("");
+        endpoint_env.plane.on.at.apply_until_clean();
         for (at, host) in GUIDED.into_iter().enumerate() {
-            guided(&door, host, at);
+            guided(&endpoint_env, host, at);
         }
-        door.until_all_are_up_for(&ALL);
-        let caller = door.caller();
-        let guided = SocketAddr::new(guided_ip(&door).parse()?, door.to().port());
-        let loads = [door.to(), guided].map(|it| Load::start(it, &caller));
-        let bench = Self { door, loads };
+        endpoint_env.until_all_are_up_for(&ALL);
+        let caller = endpoint_env.caller();
+        let guided = SocketAddr::new(guided_ip(&endpoint_env).parse()?, endpoint_env.to().port());
+        let loads = [endpoint_env.to(), guided].map(|it| Load::start(it, &caller));
+        let bench = Self { endpoint_env, loads };
         bench.runs_on();
         Ok(bench)
     }
@@ -149,10 +149,10 @@ impl Bench {
     /// An API server each, one at a time, until both load balancers that carry the load have seen it.
     fn of_servers(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
         let lap = |(name, host): (&str, usize)| {
-            let is_seen = || ALL.iter().all(|it| self.door.up(*it) < SERVERS.len());
+            let is_seen = || ALL.iter().all(|it| self.endpoint_env.up(*it) < SERVERS.len());
             let laps = self.during(&format!("{what} {name}"), || fault(host), is_seen);
             end(host);
-            self.door.until_all_are_up_for(&ALL);
+            self.endpoint_env.until_all_are_up_for(&ALL);
             self.runs_on();
             laps
         };
@@ -160,9 +160,9 @@ impl Bench {
     }
 
     fn frozen(&self) -> [Row; 2] {
-        let door = &self.door;
-        let end = |host| door.signal(host, Signal::CONT);
-        let laps = self.of_servers("frozen:", |host| door.signal(host, Signal::STOP), end);
+        let endpoint_env = &self.endpoint_env;
+        let end = |host| endpoint_env.signal(host, Signal::CONT);
+        let laps = self.of_servers("frozen:", |host| endpoint_env.signal(host, Signal::STOP), end);
         [
             until("API server frozen: to the last failure", Aim::Both(1500.0, 0.1), &laps),
             failed("API server frozen: failed requests", Aim::AtMost(3.0), &laps),
@@ -171,13 +171,13 @@ impl Bench {
 
     /// It stays away: a start within two seconds is something that no check of the guide sees.
     fn killed(&self) -> [Row; 2] {
-        let door = &self.door;
+        let endpoint_env = &self.endpoint_env;
         let kill = |host| {
-            door.signal(host, Signal::KILL);
-            door.lab().ssh(host, "systemctl stop kube-apiserver-prod");
+            endpoint_env.signal(host, Signal::KILL);
+            endpoint_env.lab().ssh(host, "systemctl stop kube-apiserver-prod");
         };
         let laps = self.of_servers("killed:", kill, |host| {
-            door.lab().ssh(host, "systemctl start kube-apiserver-prod");
+            endpoint_env.lab().ssh(host, "systemctl start kube-apiserver-prod");
         });
         [
             until("API server killed: to the last failure", Aim::None, &laps),
@@ -188,10 +188,10 @@ impl Bench {
     fn restarted(&self) -> [Row; 2] {
         let lap = |(name, host): (&str, usize)| {
             let restart = || {
-                self.door.lab().ssh(host, "systemctl restart kube-apiserver-prod");
+                self.endpoint_env.lab().ssh(host, "systemctl restart kube-apiserver-prod");
             };
             let laps = self.during(&format!("restarted: {name}"), restart, || true);
-            self.door.until_all_are_up_for(&ALL);
+            self.endpoint_env.until_all_are_up_for(&ALL);
             self.runs_on();
             laps
         };
@@ -204,14 +204,14 @@ impl Bench {
 
     /// The power of the nodes that have the addresses.
     fn lost(&self) -> Row {
-        let lab = self.door.lab();
+        let lab = self.endpoint_env.lab();
         let laps = self.of_holders("lost", |host| lab.cut_power(host), |host| lab.start(host));
         gap("balancer lost: no answer for", Aim::AtMost(1000.0), &laps)
     }
 
     /// As for maintenance.
     fn moved(&self) -> Row {
-        let lab = self.door.lab();
+        let lab = self.endpoint_env.lab();
         let unit = |host| if BOTH.contains(&host) { "keepalived-api" } else { "keepalived" };
         let act = |verb: &str, host| lab.ssh(host, &format!("systemctl {verb} {}", unit(host)));
         let laps =
@@ -220,12 +220,14 @@ impl Bench {
     }
 
     fn of_holders(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
-        let sides = [(self.door.lab().virtual_ip(), BOTH), (guided_ip(&self.door), GUIDED)];
+        let sides =
+            [(self.endpoint_env.lab().virtual_ip(), BOTH), (guided_ip(&self.endpoint_env), GUIDED)];
         let lap = |round| {
-            let holders = sides.each_ref().map(|(ip, hosts)| self.door.holder_of(ip, hosts));
+            let holders =
+                sides.each_ref().map(|(ip, hosts)| self.endpoint_env.holder_of(ip, hosts));
             let is_over = || {
                 sides.iter().zip(holders).all(|((ip, hosts), before)| {
-                    let now = self.door.lab().holders(ip, hosts);
+                    let now = self.endpoint_env.lab().holders(ip, hosts);
                     now.len() == 1 && now != [before]
                 })
             };
@@ -235,7 +237,7 @@ impl Bench {
                 is_over,
             );
             holders.into_iter().for_each(&end);
-            self.door.until_all_are_up_for(&ALL);
+            self.endpoint_env.until_all_are_up_for(&ALL);
             // The guide's first node takes its address back.
             thread::sleep(Duration::from_secs(10));
             self.runs_on();
@@ -245,14 +247,14 @@ impl Bench {
     }
 }
 
-fn guided_ip(door: &Door) -> String {
-    let ours = door.lab().virtual_ip();
+fn guided_ip(endpoint_env: &EndpointEnv) -> String {
+    let ours = endpoint_env.lab().virtual_ip();
     ours.strip_suffix("200").map(|it| format!("{it}201")).expect("an address of the lab")
 }
 
 /// The files of the guide, filled in, and the services of the distribution.
-fn guided(door: &Door, host: usize, at: usize) {
-    let lab = door.lab();
+fn guided(endpoint_env: &EndpointEnv, host: usize, at: usize) {
+    let lab = endpoint_env.lab();
     let server = |(name, host): (&str, usize)| {
         format!("    server {name} {}:6443 check verify none\n", lab.address(host))
     };
@@ -261,7 +263,7 @@ fn guided(door: &Door, host: usize, at: usize) {
     let keepalived = include_str!("ha-guide/keepalived.conf")
         .replace("STATE", ["MASTER", "BACKUP"][at])
         .replace("PRIORITY", ["101", "100"][at])
-        .replace("VIRTUAL_IP", &guided_ip(door));
+        .replace("VIRTUAL_IP", &guided_ip(endpoint_env));
     let etc = lab.hosts[host].root().join("etc");
     fs::create_dir_all(etc.join("keepalived")).unwrap();
     fs::write(etc.join("haproxy/haproxy.cfg"), proxy).unwrap();

@@ -25,10 +25,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use self::binaries::binaries;
+use self::environment::{ETCD, NODES, VERSION};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::load::{Load, Reported};
 use self::local::Local;
-use self::plane::{ETCD, NODES, VERSION};
 use self::report::{Result, outcome, report};
 #[allow(
     clippy::wildcard_imports,

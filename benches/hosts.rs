@@ -121,7 +121,7 @@ impl<'a> Bench<'a> {
             origin: None,
         });
         let target = |host| {
-            let way = Transport::Ssh(ssh::Target {
+            let transport = Transport::Ssh(ssh::Target {
                 address: lab.address(host).to_owned(),
                 port: 22,
                 user: "root".to_owned(),
@@ -129,7 +129,7 @@ impl<'a> Bench<'a> {
                 connection: Arc::clone(&connection),
                 install_directory: InstallDirectory::default(),
             });
-            Ok(Target { name: lab.hosts[host].name.parse()?, way })
+            Ok(Target { name: lab.hosts[host].name.parse()?, transport })
         };
         let targets = (0..HOSTS).map(target).collect::<Result<_>>()?;
         let agents = Binaries::find()?;

@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use self::environment::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use self::floor::{apply, apply_of_nothing, less, machine};
-use self::plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use self::report::{Result, outcome, report};
 #[allow(
     clippy::wildcard_imports,
@@ -44,7 +44,7 @@ const RESTORES: usize = 3;
 const WITH_SERVERS: usize = 3;
 const RESTORED: u64 = 256 << 20;
 /// Between two looks at the API servers.
-const LOOK: Duration = Duration::from_millis(200);
+const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -156,7 +156,7 @@ impl Sides {
                 if is_down && ready == NODES.len() {
                     back = back.or_else(|| Some(began.elapsed()));
                 }
-                thread::sleep(LOOK);
+                thread::sleep(OBSERVATION_LIMIT);
             }
             (back, applied.join().unwrap())
         });
@@ -205,7 +205,7 @@ fn restores() -> Result<[Row; 3]> {
     Ok([data, back, Row::ms(what, Aim::None, ends, Vec::new())])
 }
 
-/// What a restore keeps beside: the next one is not to find a full disk.
+/// What a restore keeps next to: the next one is not to find a full disk.
 fn clear(on: &ControlPlaneEnv) -> Result<()> {
     for node in NODES {
         for entry in fs::read_dir(on.root(node).join("var/lib/etcd"))? {

@@ -10,12 +10,12 @@ pub(crate) mod directory;
 #[path = "../tests/cli/engine.rs"]
 #[allow(unused_imports, unused_macros, reason = "shared with tests")]
 pub(crate) mod engine;
+#[path = "../tests/control_plane/environment.rs"]
+pub(crate) mod environment;
 #[path = "floor.rs"]
 pub(crate) mod floor;
 #[path = "../tests/support/local_hosts.rs"]
 pub(crate) mod local_hosts;
-#[path = "../tests/control_plane/plane.rs"]
-pub(crate) mod plane;
 #[path = "../tests/cli/processes.rs"]
 pub(crate) mod processes;
 #[path = "report.rs"]

@@ -15,9 +15,9 @@ use terraform_provider_ha::engine::Fleet;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
+use crate::environment::{ControlPlaneEnv, NODES};
 use crate::grow;
 use crate::local_hosts::processes_of;
-use crate::plane::{ControlPlaneEnv, NODES};
 use crate::report::{Result, done, memory};
 use crate::stack::{backup, etcd, etcdctl, place};
 use crate::turns::{Aim, Row, timed, turns};
@@ -30,7 +30,7 @@ const MOST_MEMORY: f64 = 67.1;
 /// Behind the pages.
 const DIGEST: u64 = 32;
 /// Below it snapshots of the agent lie, as the host sees it.
-const FOLDER: &str = "/srv/bench";
+const DIRECTORY: &str = "/srv/bench";
 
 /// One member, and this process as the client of the agent on its host.
 struct Taker {
@@ -44,7 +44,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
     let mut checks = Vec::new();
     let [whole, peer] = {
         let (on, fleet, runtime) = (&at.on, &mut at.fleet, &at.runtime);
-        let file = on.root(NODES[0]).join(&FOLDER[1..]).join("it.db");
+        let file = on.root(NODES[0]).join(&DIRECTORY[1..]).join("it.db");
         let other = on.path("etcdctl.db");
         turns(
             SNAPSHOTS,
@@ -97,8 +97,8 @@ impl Taker {
         on.apply();
         grow(&on, TAKEN)?;
         let hosts = Arc::new(Hosts::new("a benchmark".to_owned(), Some(on.path("agents"))));
-        let way = Transport::Local { root: on.root(NODES[0]) };
-        let target = Target { name: NODES[0].parse()?, way };
+        let transport = Transport::Local { root: on.root(NODES[0]) };
+        let target = Target { name: NODES[0].parse()?, transport };
         let targets = BTreeMap::from([(NODES[0].to_owned(), target)]);
         let mut fleet = Fleet::new(hosts, targets, "etcd_cluster-store");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -134,7 +134,7 @@ async fn take(on: &ControlPlaneEnv, fleet: &mut Fleet) -> Result<()> {
         authority: key("ca.crt"),
         certificate: key("server.crt"),
         key: key("server.key"),
-        directory: FOLDER.to_owned().into(),
+        directory: DIRECTORY.to_owned().into(),
         name: "it".to_owned(),
         keep: 1,
         ..SaveSnapshotRequest::default()

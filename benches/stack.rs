@@ -9,8 +9,8 @@ use rustix::process::{Signal, kill_process};
 
 use crate::binaries::binaries;
 use crate::engine::Engine;
+use crate::environment::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use crate::local_hosts::processes_of;
-use crate::plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use crate::report::{Result, done};
 
 /// The last numbers of the addresses of what is started by hand.

@@ -26,8 +26,8 @@ use std::process::{Command, ExitCode};
 use serde_json::json;
 
 use self::bind::Bind;
+use self::environment::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use self::floor::{PLANS, apply_of_nothing, less, machine, plans};
-use self::plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use self::published::Published;
 use self::report::{Result, done, outcome, report};
 #[allow(

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::report::Result;
 
 /// Without an answer for so long, another member is asked.
-const PATIENCE: Duration = Duration::from_millis(200);
+const WAIT_LIMIT: Duration = Duration::from_millis(200);
 /// Between two writes of one client.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Writes of [`fill`] that are on their way at the same time.
@@ -84,7 +84,7 @@ impl Drop for Writers {
     fn drop(&mut self) {
         self.shared.lock().unwrap().is_ended = true;
         for worker in self.workers.drain(..) {
-            // Its panic was told already.
+            // Its panic was reported already.
             let _ = worker.join();
         }
     }
@@ -122,7 +122,8 @@ impl Worker {
         let mut connection = None;
         for turn in self.number.. {
             let member = self.members[turn % self.members.len()];
-            while let Ok(Ok(open)) = timeout(PATIENCE, self.write(connection.take(), member)).await
+            while let Ok(Ok(open)) =
+                timeout(WAIT_LIMIT, self.write(connection.take(), member)).await
             {
                 connection = Some(open);
                 if self.is_ended_after_a_write() {

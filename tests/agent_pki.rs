@@ -43,7 +43,7 @@ impl Lab {
     }
 
     /// A key at a path and a certificate for it, signed here.
-    async fn certify(
+    async fn issue_certificates(
         &self,
         key: &str,
         change: impl Fn(&mut SignRequest),
@@ -60,8 +60,8 @@ impl Lab {
 async fn lock(root: &Path) -> Locked {
     let agent = Some(agents_made_of(agent()));
     let hosts = Hosts::new("anna@desk".to_owned(), agent);
-    let way = Transport::Local { root: root.to_owned() };
-    let target = Target { name: "a".parse().unwrap(), way };
+    let transport = Transport::Local { root: root.to_owned() };
+    let target = Target { name: "a".parse().unwrap(), transport };
     hosts.connect(&target, WaitPolicy::Once).await.unwrap().lock("etcd", 0).await.unwrap()
 }
 
@@ -182,7 +182,7 @@ async fn refuses_half_or_foreign_ca() {
     let whole = files.each_ref().map(|it| fs::read(it).unwrap());
     let printed = async || {
         let made = refusal(lab.locked.make_authority(AUTHORITY, "etcd-prod", 3652).await);
-        let signed = refusal(lab.certify("/pki/a.key", |_| ()).await);
+        let signed = refusal(lab.issue_certificates("/pki/a.key", |_| ()).await);
         (made, signed)
     };
     for (file, content) in files.iter().zip(&whole) {
@@ -192,7 +192,7 @@ async fn refuses_half_or_foreign_ca() {
         fs::write(file, content).unwrap();
     }
     // A leaf in the place of its CA, and another key next to the certificate.
-    let leaf = lab.certify("/pki/a.key", |_| ()).await.unwrap();
+    let leaf = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     fs::write(&files[1], leaf.pem()).unwrap();
     let torn = "/pki/ca/ca.crt is not the certificate of a CA with the key next to it";
     assert_eq!(printed().await.0, torn);
@@ -216,15 +216,15 @@ async fn refuses_half_or_foreign_ca() {
 async fn signs_requested_certificate() {
     let lab = Lab::new().await;
     let authority = lab.authority().await;
-    let first = lab.certify("/pki/a.key", |_| ()).await.unwrap();
+    let first = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let key = key_of(&lab.locked, "/pki/a.key").await.1.try_into().unwrap();
     assert_eq!(due(&profile(), Some(&first), &authority, &key, now()), None);
     assert_eq!(first.authority_key_id, authority.subject_key_id);
     // A renewal keeps the key and not the serial number.
-    let second = lab.certify("/pki/a.key", |_| ()).await.unwrap();
+    let second = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     assert!(second.public_key == first.public_key && second.serial != first.serial);
 
-    let other = lab.certify("/pki/b.key", |_| ()).await.unwrap();
+    let other = lab.issue_certificates("/pki/b.key", |_| ()).await.unwrap();
     let reason = due(&profile(), Some(&other), &authority, &key, now());
     assert_eq!(reason, Some(Reason::OtherKey));
     // The requests of the CSR do not count.
@@ -232,14 +232,14 @@ async fn signs_requested_certificate() {
         it.subject = Some(Subject { common_name: "x".to_owned(), ..Subject::default() });
         it.client = false;
     };
-    let plain = lab.certify("/pki/a.key", change).await.unwrap();
+    let plain = lab.issue_certificates("/pki/a.key", change).await.unwrap();
     assert_eq!(
         (plain.common_names.as_slice(), plain.organizations.len()),
         (["x".to_owned()].as_slice(), 0)
     );
     assert!(plain.dns_names.is_empty() && plain.addresses.is_empty());
     assert!(plain.usages.iter().eq(&[Usage::Server]) && !plain.is_authority);
-    let long = lab.certify("/pki/a.key", |it| it.lifetime = u32::MAX).await.unwrap();
+    let long = lab.issue_certificates("/pki/a.key", |it| it.lifetime = u32::MAX).await.unwrap();
     assert_eq!(long.not_after, authority.not_after);
 }
 
@@ -248,7 +248,7 @@ async fn refuses_unsafe_request() {
     let lab = Lab::new().await;
     lab.authority().await;
     let check = async |change: &dyn Fn(&mut SignRequest), expected: &str| {
-        assert_eq!(refusal(lab.certify("/pki/a.key", change).await), expected);
+        assert_eq!(refusal(lab.issue_certificates("/pki/a.key", change).await), expected);
     };
     let named =
         |change: fn(&mut Subject)| move |it: &mut SignRequest| change(it.subject.as_mut().unwrap());
@@ -321,7 +321,7 @@ fn tree(at: &Path) -> Vec<(std::path::PathBuf, Vec<u8>, SystemTime)> {
 async fn journals_without_keys() {
     let lab = Lab::new().await;
     lab.authority().await;
-    lab.certify("/pki/a.key", |_| ()).await.unwrap();
+    lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let reported: Vec<_> =
         lab.locked.journal_entries(0).await.unwrap().into_iter().map(|it| it.what).collect();
     let expected = [
@@ -350,7 +350,7 @@ async fn copies_ca_to_other_host() {
         assert!(there.locked.put(file).await.unwrap());
     }
     assert_eq!(there.authority().await, authority);
-    assert!(there.certify("/pki/a.key", |_| ()).await.unwrap().is_signed_by(&authority));
+    assert!(there.issue_certificates("/pki/a.key", |_| ()).await.unwrap().is_signed_by(&authority));
 }
 
 /// What tests of planners with their actions rely on.
@@ -359,7 +359,7 @@ async fn matches_fake_host() {
     let hosts = Hosts::new("anna@desk".to_owned(), None);
     let target = Target {
         name: "a".parse().unwrap(),
-        way: Transport::Custom(std::sync::Arc::new(FakeHost::new("a"))),
+        transport: Transport::Custom(std::sync::Arc::new(FakeHost::new("a"))),
     };
     let host = hosts.connect(&target, WaitPolicy::Once).await.unwrap();
     let locked = host.lock("etcd", 0).await.unwrap();
@@ -387,8 +387,8 @@ async fn matches_openssl() {
     eprintln!("{}", String::from_utf8_lossy(&version.stdout).trim());
     let (lab, unmanaged) = (Lab::new().await, Lab::new().await);
     let [authority, other] = [lab.authority().await, unmanaged.authority().await];
-    let leaf = lab.certify("/pki/a.key", |_| ()).await.unwrap();
-    let client = lab.certify("/pki/a.key", |it| it.server = false).await.unwrap();
+    let leaf = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
+    let client = lab.issue_certificates("/pki/a.key", |it| it.server = false).await.unwrap();
     for (name, certificate) in
         [("ca", &authority), ("other", &other), ("leaf", &leaf), ("client", &client)]
     {

@@ -20,7 +20,7 @@ fn hosts(caller: &str) -> Arc<Hosts> {
 }
 
 fn target(root: &Path) -> Target {
-    Target { name: "a".parse().unwrap(), way: Transport::Local { root: root.to_owned() } }
+    Target { name: "a".parse().unwrap(), transport: Transport::Local { root: root.to_owned() } }
 }
 
 fn file(path: &str, content: &[u8]) -> File {

@@ -35,6 +35,6 @@ mod process;
 use self::cli::{directory, engine, processes, run, workspace};
 use self::dns::bind;
 use self::support::{
-    agent_client, agents, binaries, connection, local_hosts, published as published_folder,
+    agent_client, agents, binaries, connection, local_hosts, published as published_directory,
     relabeled,
 };

@@ -5,7 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// What lies at a path.
+/// What is at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalFile {
     /// Whole.
@@ -14,7 +14,7 @@ pub struct LocalFile {
     pub is_open: bool,
 }
 
-/// What lies there. None: nothing does.
+/// What is there. None: nothing does.
 ///
 /// # Errors
 /// It cannot be read, or is not a file.
@@ -70,7 +70,7 @@ fn beside(
     let new = path.with_file_name(new);
     let written = write(&new, content).and_then(|()| put(&new));
     if written.is_err() {
-        // What it was written for has failed: that is told.
+        // What it was written for has failed: that is reported.
         let _ = fs::remove_file(&new);
     }
     written

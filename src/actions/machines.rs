@@ -1,4 +1,4 @@
-//! [Hosts in memory](FakeHost) with programs that somebody [plays](Play), for tests: every change is counted, may fail, and
+//! [Hosts in memory](FakeHost) with [`SimulatedPrograms`], for tests: every change is counted, may fail, and
 //! is a moment from which everything can continue once more.
 
 use std::collections::{BTreeMap, HashMap};
@@ -109,7 +109,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         state.failure = Some((count, failure));
     }
 
-    /// Stands for everything as it is now. None: a change is still to fail, so what comes next is another story.
+    /// Stands for everything as it is now. None: a change is still to fail, so what comes next is another scenario.
     pub(crate) fn picture(&self) -> Option<[u8; 32]> {
         let mut state = self.state();
         state.failure.is_none().then(|| self.moment(&mut state, "").picture())

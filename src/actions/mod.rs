@@ -1,4 +1,4 @@
-//! Observe and perform: the only room that asks a host for what a domain wants. What several resources need is here.
+//! Observe and perform: the only layer that asks a host for what a domain wants. What several resources need is here.
 
 pub mod backup;
 pub mod balancer;
@@ -25,7 +25,7 @@ pub use self::identity::random_id;
 pub use self::own::OwnedResource;
 pub use self::own_files::remove_own_files;
 pub use self::ownership::{
-    Marker, Owner, Unrecorded, begun_before, record_name, recorded, write_record,
+    Marker, Recorded, Unrecorded, begun_before, record_name, recorded, write_record,
 };
 pub use self::services::{Act, Running, remove_service, run_service, stamp, stamp_path};
 pub use self::signing::Issued;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use host::{HostError, Locked};
-use planner::host::Owner as ObjectOwner;
+use planner::host::Owner;
 use serde_json::{Map, Value as Json};
 
-use super::{Marker, Owner, begun_before, record_name, write_record};
+use super::{Marker, Recorded, begun_before, record_name, write_record};
 use crate::engine::record::{Claim, Record};
 
 /// Who an object is, and its configuration.
@@ -45,15 +45,15 @@ impl OwnedResource {
     }
 
     /// Whose a host is, as planners see it.
-    pub fn owner(&self, recorded: &Owner) -> ObjectOwner {
+    pub fn owner(&self, recorded: &Recorded) -> Owner {
         match recorded {
-            Owner::Nobody => ObjectOwner::Nobody,
-            Owner::OursUnfinished(_) => ObjectOwner::Unfinished,
-            Owner::Ours(record) => {
-                ObjectOwner::Ours { is_current: is_same(&record.applied, &self.applied) }
+            Recorded::Nobody => Owner::Nobody,
+            Recorded::OursUnfinished(_) => Owner::Unfinished,
+            Recorded::Ours(record) => {
+                Owner::Ours { is_current: is_same(&record.applied, &self.applied) }
             }
-            Owner::Other(other) => ObjectOwner::Foreign(other.clone()),
-            Owner::Newer(format) => ObjectOwner::Newer(*format),
+            Recorded::Other(other) => Owner::Foreign(other.clone()),
+            Recorded::Newer(format) => Owner::Newer(*format),
         }
     }
 
@@ -73,7 +73,7 @@ impl OwnedResource {
     /// As the calls that it is made of.
     pub async fn update_record(&self, host: &Locked) -> Result<(), HostError> {
         let records = host.records(&[&record_name(&self.claim)]).await?;
-        let Owner::Ours(found) = Owner::of(&records, &self.claim) else { return Ok(()) };
+        let Recorded::Ours(found) = Recorded::of(&records, &self.claim) else { return Ok(()) };
         if is_same(&found.applied, &self.applied) {
             return Ok(());
         }

@@ -6,9 +6,9 @@ use host::{Host, HostError, Locked, messages};
 
 use crate::engine::record::{Claim, FORMAT, Record, RecordError};
 
-/// Whose a host is, for one kind of object and one name.
+/// The record that a host has for one kind of object and one name. Planners see it as an `Owner`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Owner {
+pub enum Recorded {
     /// It has answered, and has no record.
     #[default]
     Nobody,
@@ -16,14 +16,14 @@ pub enum Owner {
     OursUnfinished(Record),
     /// This object's.
     Ours(Record),
-    /// Somebody else's, in words: "the etcd_cluster "prod" with the id 6f…".
+    /// Another party's, in words: "the etcd_cluster "prod" with the id 6f…".
     Other(String),
     /// A later provider's; the format of its record.
     Newer(u32),
 }
 
-impl Owner {
-    /// From the records that a host has told of.
+impl Recorded {
+    /// From the records that a host has reported.
     pub fn of(records: &[messages::Record], claim: &Claim) -> Self {
         let name = record_name(claim);
         let Some(stored) = records.iter().find(|it| it.name == name) else { return Self::Nobody };
@@ -40,7 +40,7 @@ impl Owner {
             // An id is never given twice, so it decides, whatever the name is now.
             record.kind == claim.kind && record.id == *id
         } else {
-            // One that is complete was finished by this very run, or is somebody else's.
+            // One that is complete was finished by this very run, or is another party's.
             let is_given = claim.given.as_ref() == Some(&record.id);
             let is_namesake = record.kind == claim.kind && record.name == claim.name;
             is_namesake && (!record.complete || is_given)
@@ -74,7 +74,7 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// From the records that a host has told of. None: there is none that can be read.
+    /// From the records that a host has reported. None: there is none that can be read.
     pub fn of(records: &[messages::Record], claim: &Claim) -> Option<Self> {
         let name = record_name(claim);
         let stored = records.iter().find(|it| it.name == name)?;
@@ -130,12 +130,12 @@ pub enum Unrecorded {
 /// What a host says of the object of this kind and name, for an import: nobody else knows.
 ///
 /// # Errors
-/// It does not answer, has no such record, or one that tells of no whole object.
+/// It does not answer, has no such record, or one that reports no whole object.
 pub async fn recorded(host: &Host, kind: &str, name: &str) -> Result<Record, Unrecorded> {
     let own = called(kind, name);
     let mut found = host.records(&[&own]).await.map_err(Unrecorded::Unasked)?;
     if found.is_empty() {
-        // A record of somebody else that is damaged is not in the way of one that is there.
+        // A record of another party that is damaged is not in the way of one that is there.
         found = host.records(&[]).await.map_err(Unrecorded::Unasked)?;
     }
     reported(&found, &own)
@@ -225,12 +225,12 @@ mod tests {
                 id: id.map(str::to_owned),
                 given: Some("3".to_owned()),
             };
-            match Owner::of(records, &claim) {
-                Owner::Nobody => "nobody".to_owned(),
-                Owner::OursUnfinished(_) => "unfinished".to_owned(),
-                Owner::Ours(_) => "ours".to_owned(),
-                Owner::Other(whose) => whose,
-                Owner::Newer(format) => format!("newer: {format}"),
+            match Recorded::of(records, &claim) {
+                Recorded::Nobody => "nobody".to_owned(),
+                Recorded::OursUnfinished(_) => "unfinished".to_owned(),
+                Recorded::Ours(_) => "ours".to_owned(),
+                Recorded::Other(whose) => whose,
+                Recorded::Newer(format) => format!("newer: {format}"),
             }
         };
         let mine = record("1", true).print().unwrap();

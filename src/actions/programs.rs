@@ -115,7 +115,7 @@ impl Programs {
         })
     }
 
-    /// The file of checksums: beside the files, where these lie in a directory.
+    /// The file of checksums: next to the files, where these lie in a directory.
     async fn published(&self, url: &str) -> Result<String, String> {
         let By::Directory(directory) = &self.by else {
             return fetch::text(url, &self.route).await.map_err(|it| chain(&it));

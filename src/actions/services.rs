@@ -140,8 +140,8 @@ mod tests {
     async fn removes_environment_without_unit() {
         let (fake, path) = (FakeHost::new("m1"), environment_path("a.service"));
         fake.edit(&path, b"TOKEN=\"hunter2\"\n");
-        let way = Transport::Custom(Arc::new(fake.clone()));
-        let target = Target { name: "a".parse().unwrap(), way };
+        let transport = Transport::Custom(Arc::new(fake.clone()));
+        let target = Target { name: "a".parse().unwrap(), transport };
         let hosts = Arc::new(Hosts::new("anna@desk, process 1".to_owned(), None));
         let mut lease = Lease::new(hosts, target, "service-a".to_owned());
         let host = lease.locked(WaitPolicy::Once).await.unwrap();

@@ -40,7 +40,7 @@ impl ClientKey {
     }
 
     /// For a client of what the CA in this directory signs for: `user` in `group` (empty: in none). Without any name
-    /// beside that of the user: members of etcd would compare one with where the connection comes from.
+    /// next to that of the user: members of etcd would compare one with where the connection comes from.
     pub(super) fn request(
         &self,
         authority: &str,
@@ -131,7 +131,7 @@ pub(super) fn request(profile: &Profile, authority: String, csr: String) -> Sign
     }
 }
 
-/// What a host tells of a private key: a digest of its public half.
+/// What a host reports a private key: a digest of its public half.
 pub(super) fn found_key(key: &messages::Key) -> Found<Digest> {
     match key.kind() {
         key::Kind::Absent => Found::Absent,

@@ -1,4 +1,4 @@
-//! What the plan has told the user that apply may destroy.
+//! What the plan has reported the user that apply may destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 

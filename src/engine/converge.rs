@@ -47,8 +47,8 @@ pub struct Performed<S> {
     pub took: Duration,
 }
 
-/// How long the last look may take, after the time limit or a cancellation: a state is to tell what is.
-const LAST_LOOK: Duration = Duration::from_secs(30);
+/// How long the last observation may take, after the time limit or a cancellation: a state is to tell what is.
+const LAST_OBSERVATION: Duration = Duration::from_secs(30);
 
 /// As often as this one step may be needed in a run. More is two steps that undo each other.
 const MOST_TIMES: usize = 5;
@@ -56,11 +56,11 @@ const MOST_TIMES: usize = 5;
 /// Looks, does the one next step, and looks again, until the planner is content or something stops it.
 ///
 /// # Guarantees
-/// - What is done next follows from a look that began after the last step ended, never from memory.
-/// - A step whose answer was lost is done again only if a later look shows that it is still needed.
+/// - What is done next follows from an observation that began after the last step ended, never from memory.
+/// - A step whose answer was lost is done again only if a later observation shows that it is still needed.
 /// - It ends between steps, never inside one, and then looks once more, so that the state can tell what is. When that
 ///   look shows that all is as desired, nothing stopped it.
-/// - It ends: each step is done a few times at most, each wait and each look end with the time limit.
+/// - It ends: each step is done a few times at most, each wait and each observation end with the time limit.
 ///
 /// # Assumptions
 /// The caller does not drop the future: it runs in a task of its own. A process that dies is survived; a new run
@@ -69,12 +69,12 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
     let mut run_state =
         RunState { observed: None, steps: Vec::new(), is_fresh: false, failures: 0, waits: 0 };
     let mut stopped = run_state.follow(world, run).await.err();
-    // The others stopped it at or for want of a look: one more tells nothing new.
+    // The others stopped it at or for want of an observation: one more tells nothing new.
     let is_stale = matches!(
         stopped,
         Some(Stopped::Host { .. } | Stopped::TimedOut { .. } | Stopped::Cancelled { .. })
     );
-    if is_stale && let Some(observed) = last_look(world).await {
+    if is_stale && let Some(observed) = last_observation(world).await {
         if matches!(world.next(&observed), Next::Done) {
             warn!(reason = stopped.as_ref().map(tracing::field::display), "all is as planned");
             stopped = None;
@@ -84,8 +84,8 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
     Converged { observed: run_state.observed, steps: run_state.steps, stopped }
 }
 
-async fn last_look<W: World>(world: &mut W) -> Option<W::Observed> {
-    match timeout(LAST_LOOK, world.observe()).await {
+async fn last_observation<W: World>(world: &mut W) -> Option<W::Observed> {
+    match timeout(LAST_OBSERVATION, world.observe()).await {
         Ok(Ok(observed)) => Some(observed),
         Ok(Err(error)) => {
             warn!(%error, "cannot see what was reached");
@@ -100,7 +100,7 @@ async fn last_look<W: World>(world: &mut W) -> Option<W::Observed> {
 
 /// Where a run has come to.
 struct RunState<O, S> {
-    /// None from the begin of a step to the end of the next look.
+    /// None from the begin of a step to the end of the next observation.
     observed: Option<O>,
     steps: Vec<Performed<S>>,
     /// Nothing has been tried since the last of the steps, as far as is known.
@@ -181,7 +181,7 @@ impl<O, S: Step> RunState<O, S> {
             return Err(Stopped::NoEffect { step: step.to_string(), times });
         }
         if !run.approved.allows(&step) {
-            return Err(Stopped::NotAnnounced { step: step.to_string(), kind: step.kind() });
+            return Err(Stopped::NotApproved { step: step.to_string(), kind: step.kind() });
         }
         let began = Instant::now();
         if run.by <= began {

@@ -62,7 +62,7 @@ pub(super) struct Fleet {
     /// How long a step takes. Its effect comes about at the end, or at the begin if it is `hasty`.
     pub(super) duration: Duration,
     pub(super) is_hasty: bool,
-    /// Every call and every look, in order; a call that ended is marked.
+    /// Every call and every observation, in order; a call that ended is marked.
     pub(super) transcript: Vec<String>,
     pub(super) calls: usize,
     pub(super) observations: usize,
@@ -163,7 +163,7 @@ impl World for Fleet {
         for host in self.hosts.values_mut().filter(|it| it.looks_to_go != u32::MAX) {
             host.looks_to_go = host.looks_to_go.saturating_sub(1);
         }
-        // A look takes a moment, in which a run may be cancelled.
+        // An observation takes a moment, in which a run may be cancelled.
         if !self.duration.is_zero() {
             sleep(self.duration / 10).await;
         }

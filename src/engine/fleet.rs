@@ -14,10 +14,10 @@ use tracing::warn;
 
 use super::Stopped;
 
-/// A host that did not answer is not tried again for so long: each try takes seconds, and each look would wait for it.
+/// A host that did not answer is not tried again for so long: each try takes seconds, and each observation would wait for it.
 const LET_BE: Duration = Duration::from_secs(10);
 
-/// How often a look that was cut off is repeated. A connection that broke may take a moment until it counts as closed.
+/// How often an observation that was cut off is repeated. A connection that broke may take a moment until it counts as closed.
 const LOOKS_AGAIN: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -80,7 +80,7 @@ impl Fleet {
         Err(Stopped::Locked(taken))
     }
 
-    /// Asks all hosts at the same time, each under the lock of this run, for a look: what was cut off is asked again. A host
+    /// Asks all hosts at the same time, each under the lock of this run, for an observation: what was cut off is asked again. A host
     /// that answered before and is lost is waited for, as long as its connection says: it may be rebooting.
     pub async fn each<T, F, A>(&mut self, ask: F) -> Answers<T>
     where
@@ -130,7 +130,7 @@ impl Fleet {
         }
     }
 
-    /// Asks all hosts at the same time without any lock, for a look that changes nothing.
+    /// Asks all hosts at the same time without any lock, for an observation that changes nothing.
     pub async fn observe<T, F, A>(&self, ask: F) -> Answers<T>
     where
         F: Fn(String, Host) -> A,
@@ -289,8 +289,8 @@ mod tests {
     fn fleet(caller: &str, fakes: &[FakeHost]) -> Fleet {
         let hosts = Arc::new(Hosts::new(caller.to_owned(), None));
         let target = |(key, fake): (&str, &FakeHost)| {
-            let way = Transport::Custom(Arc::new(fake.clone()));
-            (key.to_owned(), Target { name: key.parse().unwrap(), way })
+            let transport = Transport::Custom(Arc::new(fake.clone()));
+            (key.to_owned(), Target { name: key.parse().unwrap(), transport })
         };
         let targets = ["a", "b", "c"].into_iter().zip(fakes).map(target).collect();
         Fleet::new(hosts, targets, "service-x")

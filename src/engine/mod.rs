@@ -8,9 +8,9 @@ mod approved;
 mod backoff;
 mod converge;
 mod fleet;
-mod forecast;
 pub mod preflight;
 pub mod record;
+mod step_plan;
 mod stopped;
 mod world;
 
@@ -25,6 +25,6 @@ pub use self::approved::ApprovedChanges;
 pub use self::backoff::Backoff;
 pub use self::converge::{Converged, Performed, Run, converge};
 pub use self::fleet::{Answers, Fleet, chain, most_severe};
-pub use self::forecast::{End, StepPlan, steps_of, warning};
+pub use self::step_plan::{End, StepPlan, steps_of, warning};
 pub use self::stopped::Stopped;
 pub use self::world::World;

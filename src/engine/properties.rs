@@ -97,12 +97,12 @@ proptest! {
             (fleet.are_rivals, fleet.useless) = (other.are_rivals, other.useless);
             let (began, limit) = (Instant::now(), Duration::from_secs(limit));
             let converged = converge(&mut fleet, &run_with(limit, 2)).await;
-            // The step that had begun, and the last look.
+            // The step that had begun, and the last observation.
             prop_assert!(began.elapsed() <= limit + Duration::from_millis(1_200));
             prop_assert!(!fleet.is_joined_twice(), "{:?}", fleet.transcript);
             // Nobody cancels here, and all removals were announced.
             let is_other =
-                matches!(converged.stopped, Some(Stopped::Cancelled { .. } | Stopped::NotAnnounced { .. }));
+                matches!(converged.stopped, Some(Stopped::Cancelled { .. } | Stopped::NotApproved { .. }));
             prop_assert!(!is_other, "{}", end(&converged));
             if quirk == "e:foreign" {
                 prop_assert!(converged.steps.is_empty());

@@ -18,7 +18,7 @@ pub enum Stopped {
     Locked(#[source] HostError),
     /// Hosts are not fit for it, each with a reason. Nothing was changed.
     #[error("{}", reported(.0))]
-    Unfit(Vec<(String, PreflightError)>),
+    PreflightFailed(Vec<(String, PreflightError)>),
     /// Hosts do not reach what they need. Nothing was changed.
     #[error("{0}")]
     Disconnected(Box<ClosedWays>),
@@ -55,7 +55,7 @@ pub enum Stopped {
     },
     /// A step would destroy what the plan did not tell of.
     #[error("the plan announced no {kind}, and it is necessary to {step}: plan again")]
-    NotAnnounced {
+    NotApproved {
         /// What would be done.
         step: String,
         /// What that means.
@@ -73,9 +73,9 @@ impl Stopped {
     }
 }
 
-fn reported(unfit: &[(String, PreflightError)]) -> String {
+fn reported(unsuitable: &[(String, PreflightError)]) -> String {
     let reported: Vec<_> =
-        unfit.iter().map(|(key, it)| format!("{key} cannot be used: {it}")).collect();
+        unsuitable.iter().map(|(key, it)| format!("{key} cannot be used: {it}")).collect();
     reported.join("; ")
 }
 
@@ -114,7 +114,7 @@ mod tests {
             &["it is not safe to continue", "1 of 3 members is healthy, 2 are needed"],
         );
         check(
-            &Stopped::Unfit(vec![
+            &Stopped::PreflightFailed(vec![
                 ("a".to_owned(), PreflightError::NoMachine),
                 ("b".to_owned(), PreflightError::NotRoot),
             ]),
@@ -147,7 +147,7 @@ mod tests {
             &["it was stopped after this step: restart b"],
         );
         check(
-            &Stopped::NotAnnounced { step: "remove c".to_owned(), kind: Kind::Remove },
+            &Stopped::NotApproved { step: "remove c".to_owned(), kind: Kind::Remove },
             &["the plan announced no removal, and it is necessary to remove c: plan again"],
         );
     }

@@ -87,7 +87,7 @@ async fn ends_wait_at_time_limit() {
     let began = Instant::now();
     let converged = ample(&mut fleet).await;
     assert_eq!(end(&converged), "the time limit passed, waiting for a to become ready");
-    // The last look takes 0.1 s.
+    // The last observation takes 0.1 s.
     assert_eq!(began.elapsed(), AMPLE + Duration::from_millis(100));
     // It looks often at first, and then every few seconds.
     assert!((120..260).contains(&fleet.observations), "{} looks", fleet.observations);
@@ -95,7 +95,7 @@ async fn ends_wait_at_time_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn accepts_success_at_time_limit() {
-    // The look at 1.2 s finds it on its way; the limit cuts the pause after it; the last look finds it up.
+    // The observation at 1.2 s finds it on its way; the limit cuts the pause after it; the last observation finds it up.
     let mut fleet = Fleet::parse("a:joined");
     let converged = converge(&mut fleet, &run_with(Duration::from_millis(1_250), 3)).await;
     assert_eq!((end(&converged).as_str(), fleet.observations), ("done", 3));

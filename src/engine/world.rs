@@ -9,7 +9,7 @@ use host::HostError;
 
 /// Hosts that can be checked and changed, together with the spec that decides how.
 pub trait World: Send {
-    /// Everything that was seen in one look. A host that did not answer is in it as unobserved.
+    /// Everything that was seen in one observation. A host that did not answer is in it as unobserved.
     type Observed: Send + Sync;
     /// One thing to do.
     type Step: Step;

@@ -17,7 +17,7 @@ use crate::actions::{SeenHost, former_key, is_former};
 pub(super) struct Begun(Map<String, Json>);
 
 impl Begun {
-    /// The parts, for a run or a look.
+    /// The parts, for a run or an observation.
     pub(super) fn parts<Part: Model>(&self) -> BTreeMap<String, Part> {
         let part = |(key, it): (&String, &Json)| Some((key.clone(), configured(it).ok()?));
         self.0.iter().filter_map(part).collect()

@@ -27,7 +27,7 @@ model! {
 }
 
 /// How they are to be made. None while it is not known.
-pub(super) fn terms(model: &Value<CertificatesModel>) -> Option<CertificateSpec> {
+pub(super) fn certificate_spec(model: &Value<CertificatesModel>) -> Option<CertificateSpec> {
     let CertificatesModel { validity, extra_sans, ca_validity, .. } = model.known()?;
     let lifetime = |it: &Value<Duration>| time::Duration::try_from(*it.known()?).ok();
     Some(CertificateSpec {

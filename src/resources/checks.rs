@@ -153,12 +153,20 @@ mod tests {
     #[test]
     fn refuses_mismatched_host_key() {
         let commented = format!("{ED25519} root@a");
-        let lies = ED25519.replace("ssh-ed25519 ", "ecdsa-sha2-nistp256 ");
+        let mislabeled = ED25519.replace("ssh-ed25519 ", "ecdsa-sha2-nistp256 ");
         let cut = &ED25519[..ED25519.len() - 48];
         check(
             &host_key(),
             &[ED25519, &commented],
-            &["", "ssh-ed25519", "ssh-ed25519 !", "ssh-ed25519 AAAA", "ssh-rsa AAAA", &lies, cut],
+            &[
+                "",
+                "ssh-ed25519",
+                "ssh-ed25519 !",
+                "ssh-ed25519 AAAA",
+                "ssh-rsa AAAA",
+                &mislabeled,
+                cut,
+            ],
         );
         let length_beyond_the_end = "ssh-ed25519 /////3NzaC1lZDI1NTE5";
         check(&host_key(), &[], &[length_beyond_the_end]);

@@ -3,16 +3,16 @@
 mod authentication;
 #[cfg(test)]
 mod fault_injection;
-mod filled;
-mod forecast;
 mod imported;
 mod lifecycle;
 mod model;
 mod options;
+mod placeholders;
 mod recovery;
 #[cfg(test)]
 mod removal;
 mod spec;
+mod step_plan;
 #[cfg(test)]
 pub(super) mod tests;
 mod webhooks;

@@ -57,7 +57,7 @@ pub(super) fn open(
     let wrong = |name: &str, detail: &str| {
         let fault = Diagnostic::error("This is not the `access` of a control plane", detail);
         let fault = fault.at(at.attribute(name));
-        Unresolved::Fault(fault.hint("Hand over `access` of an `ha_control_plane` as it is."))
+        Unresolved::Invalid(fault.hint("Hand over `access` of an `ha_control_plane` as it is."))
     };
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, at, "name")?.and_then(|it| it.parse().ok());
@@ -68,9 +68,13 @@ pub(super) fn open(
     let (mut nodes, mut targets) = (BTreeMap::new(), BTreeMap::new());
     for (key, host) in known(&model.hosts, at, "hosts")?.into_iter().flatten() {
         let at = at.attribute("hosts").key(key);
-        let way = host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
-        targets.insert(key.clone(), target(way, key, &at.attribute("host"), client, None)?);
-        nodes.insert(key.clone(), SocketAddr::new(cluster_address(way, &host.address, &at)?, port));
+        let transport =
+            host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
+        targets.insert(key.clone(), target(transport, key, &at.attribute("host"), client, None)?);
+        nodes.insert(
+            key.clone(),
+            SocketAddr::new(cluster_address(transport, &host.address, &at)?, port),
+        );
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
     Ok((Access { name, authority, nodes }, fleet))
@@ -87,8 +91,8 @@ mod tests {
 
     fn opened(edit: &Json) -> Result<(Access, Fleet), Unresolved> {
         let host = |at: &str| {
-            let way = json!({"address": at, "transport": "local", "root": format!("/{at}")});
-            json!({"host": way, "address": at})
+            let transport = json!({"address": at, "transport": "local", "root": format!("/{at}")});
+            json!({"host": transport, "address": at})
         };
         let mut access = json!({
             "id": "1", "name": "prod", "endpoint": "api.example.test:443", "ca_certificate": "x",
@@ -113,11 +117,11 @@ mod tests {
     #[tokio::test]
     async fn names_missing_value() {
         let check = |edit: Json, expected: &str| {
-            let gap = match opened(&edit).unwrap_err() {
+            let unresolved = match opened(&edit).unwrap_err() {
                 Unresolved::Unknown(unknown) => format!("unknown {unknown}"),
-                Unresolved::Fault(fault) => format!("{}: {}", fault.path(), fault.detail()),
+                Unresolved::Invalid(fault) => format!("{}: {}", fault.path(), fault.detail()),
             };
-            assert!(gap.starts_with(expected), "{gap}");
+            assert!(unresolved.starts_with(expected), "{unresolved}");
         };
         check(json!({"name": "Prod!"}), "control_plane.name: It has no name.");
         check(json!({"ca_certificate": "?"}), "unknown `control_plane.ca_certificate`");

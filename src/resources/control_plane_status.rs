@@ -10,8 +10,8 @@ use tfplugin::value::Value;
 use tokio::time::Instant;
 
 use super::control_plane_access::{ControlPlaneAccessModel, open};
-use super::moment::timestamp;
 use super::provider::{Client, Ha, Unresolved};
+use super::timestamp::timestamp;
 use crate::actions::kubernetes::{NodeReport, Report, status};
 
 model! {
@@ -61,25 +61,25 @@ impl DataSource for ControlPlaneStatus {
         mut model: ControlPlaneStatusModel,
         context: &Context,
     ) -> Result<api::Answer<ControlPlaneStatusModel>, Diagnostics> {
-        // A look that takes its whole time is an error, and this one never fails.
+        // An observation that takes its whole time is an error, and this one never fails.
         let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
         let report = match open(&model.control_plane, &Path::root("control_plane"), client) {
             Ok((access, fleet)) => status(&fleet, &access, by).await,
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.control_plane);
-                tell(&mut model, report);
+                update_state(&mut model, report);
                 let detail = format!("{unknown} is known only after apply.");
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Fault(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
         };
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
             let summary = format!("{key} does not answer, or not completely");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
-        tell(&mut model, report);
+        update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }
 }
@@ -92,7 +92,7 @@ fn unobserved(control_plane: &Value<ControlPlaneAccessModel>) -> Report {
     Report { nodes, ..Report::default() }
 }
 
-fn tell(model: &mut ControlPlaneStatusModel, report: Report) {
+fn update_state(model: &mut ControlPlaneStatusModel, report: Report) {
     let Report { is_ready, nodes, controller_manager, scheduler } = report;
     model.ready = Value::Known(is_ready);
     model.controller_manager_leader = controller_manager.into();

@@ -94,7 +94,7 @@ impl DataSource for DnsLookup {
             return Err(Diagnostic::error("There is nothing to look up", detail).into());
         };
         let question = question(&name, ty);
-        // A look that takes its whole time is an error, and this one never fails.
+        // An observation that takes its whole time is an error, and this one never fails.
         let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
         let asked = servers.iter().map(async |(key, server)| {
             (key.clone(), reported(ask(server, &settings, &question, by).await))
@@ -113,8 +113,8 @@ fn short(server: &Server) -> String {
     if server.port == Server::PORT { server.address.clone() } else { server.to_string() }
 }
 
-fn missing(gap: Unresolved) -> Diagnostic {
-    gap.into_error().hint("Or name the servers to ask in `servers`.")
+fn missing(unresolved: Unresolved) -> Diagnostic {
+    unresolved.into_error().hint("Or name the servers to ask in `servers`.")
 }
 
 fn reported(answer: Result<Answer, DnsError>) -> LookupAnswer {

@@ -60,7 +60,7 @@ impl Resource for DnsRecord {
         let Wanted { planned, .. } = wanted;
         let (key, settings) = match ready(client, &planned) {
             Ok(ready) => ready,
-            Err(gap) => return Created::Nothing(gap.into_error().into()),
+            Err(unresolved) => return Created::Nothing(unresolved.into_error().into()),
         };
         let desired = match desired(&planned, key.ty, None) {
             Ok(desired) => desired,
@@ -93,7 +93,7 @@ impl Resource for DnsRecord {
         let (key, settings) = match ready(client, &state) {
             Ok(ready) => ready,
             Err(Unresolved::Unknown(unknown)) => return kept(state, unknown.warning()),
-            Err(Unresolved::Fault(fault)) => return Read::Failed(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Read::Failed(fault.into()),
         };
         let looked = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
         let (observed, server, is_first) = match looked {
@@ -142,7 +142,7 @@ impl Resource for DnsRecord {
         }
         let (key, settings) = match ready(client, &planned) {
             Ok(ready) => ready,
-            Err(gap) => return done(prior, gap.into_error().into()),
+            Err(unresolved) => return done(prior, unresolved.into_error().into()),
         };
         let owned = records(&prior, key.ty).map(|it| it.data);
         let desired = match desired(&planned, key.ty, owned) {
@@ -171,7 +171,7 @@ impl Resource for DnsRecord {
         };
         let (key, settings) = match ready(client, &state) {
             Ok(ready) => ready,
-            Err(gap) => return remains(state, gap.into_error()),
+            Err(unresolved) => return remains(state, unresolved.into_error()),
         };
         let owned = records(&state, key.ty).map(|it| it.data);
         let desired = Desired { records: None, owned, adopts: false };
@@ -237,7 +237,7 @@ fn ready(client: &Client, state: &DnsRecordModel) -> Result<(Key, Settings), Unr
     // The values have passed the same check before.
     let key = model::key(state).ok_or_else(|| {
         let detail = "`zone`, `name` and `type` do not name a record set.";
-        Unresolved::Fault(Diagnostic::error("The name of the DNS record is invalid", detail))
+        Unresolved::Invalid(Diagnostic::error("The name of the DNS record is invalid", detail))
     })?;
     Ok((key, settings))
 }
@@ -275,7 +275,7 @@ fn records(model: &DnsRecordModel, ty: Type) -> Option<Records> {
     Some(Records { ttl, data })
 }
 
-/// What a look tells: the server holds the whole.
+/// What an observation tells: the server holds the whole.
 fn see(state: &mut DnsRecordModel, records: &Records, ty: Type) {
     let none = BTreeSet::new();
     let own = state.records.known().unwrap_or(&none);

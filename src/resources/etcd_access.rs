@@ -56,7 +56,7 @@ pub(super) fn open(
     let wrong = |name: &str, detail: &str| {
         let fault = Diagnostic::error("This is not the `access` of an etcd cluster", detail);
         let fault = fault.at(at.attribute(name));
-        Unresolved::Fault(fault.hint("Hand over `access` of an `ha_etcd_cluster` as it is."))
+        Unresolved::Invalid(fault.hint("Hand over `access` of an `ha_etcd_cluster` as it is."))
     };
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, at, "name")?.and_then(|it| it.parse().ok());
@@ -73,9 +73,10 @@ pub(super) fn open(
     let (mut members, mut targets) = (BTreeMap::new(), BTreeMap::new());
     for ((key, host), endpoint) in hosts.into_iter().zip(endpoints) {
         let at = at.attribute("hosts").key(key);
-        let way = host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
-        targets.insert(key.clone(), target(way, key, &at.attribute("host"), client, None)?);
-        let address = cluster_address(way, &host.address, &at)?;
+        let transport =
+            host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
+        targets.insert(key.clone(), target(transport, key, &at.attribute("host"), client, None)?);
+        let address = cluster_address(transport, &host.address, &at)?;
         let port = endpoint.known().and_then(|it| port(it));
         let port = port.ok_or_else(|| wrong("endpoints", "One of them has no port."))?;
         members.insert(key.clone(), SocketAddr::new(address, port));
@@ -101,9 +102,9 @@ mod tests {
 
     fn whole() -> Json {
         let host = |address: &str| {
-            let way =
+            let transport =
                 json!({"address": address, "transport": "local", "root": format!("/{address}")});
-            json!({"host": way, "address": address})
+            json!({"host": transport, "address": address})
         };
         json!({
             "id": "1", "name": "prod", "ca_certificate": "x",
@@ -132,11 +133,11 @@ mod tests {
         let check = |change: &dyn Fn(&mut Json), expected: &str| {
             let mut access = whole();
             change(&mut access);
-            let gap = match opened(&access).unwrap_err() {
+            let unresolved = match opened(&access).unwrap_err() {
                 Unresolved::Unknown(unknown) => format!("unknown {unknown}"),
-                Unresolved::Fault(fault) => format!("{}: {}", fault.path(), fault.detail()),
+                Unresolved::Invalid(fault) => format!("{}: {}", fault.path(), fault.detail()),
             };
-            assert!(gap.starts_with(expected), "{gap}");
+            assert!(unresolved.starts_with(expected), "{unresolved}");
         };
         check(&|it| it["name"] = json!("Prod!"), "cluster.name: It has no name.");
         check(&|it| it["name"] = json!("?"), "unknown `cluster.name`");
@@ -146,13 +147,14 @@ mod tests {
             "cluster.endpoints: There must be one for each host.",
         );
         check(&|it| it["endpoints"][1] = json!("https://h"), "cluster.endpoints: One of them");
-        let way = |change: Json| move |it: &mut Json| it["hosts"]["b"]["host"] = change.clone();
+        let transport =
+            |change: Json| move |it: &mut Json| it["hosts"]["b"]["host"] = change.clone();
         check(
-            &way(json!({"address": "10.0.0.2"})),
+            &transport(json!({"address": "10.0.0.2"})),
             "unknown `ssh.private_key` of the provider block",
         );
         check(
-            &way(json!({"address": "127.0.0.3", "transport": "local"})),
+            &transport(json!({"address": "127.0.0.3", "transport": "local"})),
             "cluster.hosts[\"b\"].host.root: With",
         );
     }

@@ -2,10 +2,10 @@
 #![expect(clippy::disallowed_methods, reason = "judges by the clock whether a snapshot is overdue")]
 
 mod drift;
-mod forecast;
 mod lifecycle;
 mod model;
 mod spec;
+mod step_plan;
 #[cfg(test)]
 pub(super) mod tests;
 

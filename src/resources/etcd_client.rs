@@ -56,7 +56,8 @@ impl Ephemeral for EtcdClient {
         context: &Context,
     ) -> Result<Opened<Self>, Diagnostics> {
         let opened = open(&model.cluster, &Path::root("cluster"), client);
-        let (access, fleet) = opened.map_err(|gap| Diagnostics::from(gap.into_error()))?;
+        let (access, fleet) =
+            opened.map_err(|unresolved| Diagnostics::from(unresolved.into_error()))?;
         let user = model.user.known().cloned().unwrap_or_else(|| "root".to_owned());
         let ttl = model.ttl.known().copied().unwrap_or(TTL);
         let signing = issue(&fleet, &access, &user, ttl);

@@ -4,21 +4,21 @@ mod degraded;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
 mod fault_injection;
-mod filled;
-mod forecast;
 mod imported;
 mod lifecycle;
 mod listed;
 mod model;
+mod placeholders;
 mod restore;
 mod spec;
+mod step_plan;
 #[cfg(test)]
 pub(super) mod tests;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use planner::etcd::{Cluster, Settings};
+use planner::etcd::{Cluster, Refusal, Settings};
 use serde::{Deserialize, Serialize};
 
 use self::listed::Listed;
@@ -109,10 +109,23 @@ pub(super) fn remember(
     private.degraded =
         degraded::found(&private.degraded, observations, &degraded::corrupt(cluster), is_member);
     for (key, observation) in observations {
-        private.host_key_pins.meet(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {
             let last = Last { version: version.to_string(), address, is_current };
             private.last.insert(key.clone(), last);
         }
     }
+}
+
+/// Whether a run was refused only because hosts, or their disks, are not there.
+fn is_about_missing_host(it: &Refusal) -> bool {
+    matches!(
+        it,
+        Refusal::NobodyAnswers(_)
+            | Refusal::FormerUnreachable(_)
+            | Refusal::StateUnknown(_)
+            | Refusal::Unreachable(_)
+            | Refusal::QuorumLost { .. }
+            | Refusal::DiskMissing { .. }
+    )
 }

@@ -14,8 +14,8 @@ use time::OffsetDateTime;
 
 use super::etcd_access::{EtcdAccessModel, open};
 use super::host::{HostModel, known, target};
-use super::moment::timestamp;
 use super::provider::{Client, Ha, Unresolved};
+use super::timestamp::timestamp;
 use crate::actions::backup::{Stored, stored, stored_in};
 use crate::engine::Fleet;
 
@@ -121,12 +121,12 @@ impl DataSource for EtcdSnapshots {
         let ((cluster, fleet), store) = match opened {
             Ok(opened) => opened,
             Err(Unresolved::Unknown(unknown)) => {
-                tell(&mut model, Stored::default());
+                update_state(&mut model, Stored::default());
                 let detail = format!("{unknown} is known only after apply.");
                 let warning = Diagnostic::warning("The hosts cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Fault(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
         };
         let (directory, name) = (model.directory.or_default(), model.name.or_default());
         let of = Selection { cluster: &cluster, resource: "", backup: &name };
@@ -142,7 +142,7 @@ impl DataSource for EtcdSnapshots {
             }
         };
         let diags = found.unreachable.iter().map(reported).collect();
-        tell(&mut model, found);
+        update_state(&mut model, found);
         Ok(api::Answer { value: model, diags })
     }
 }
@@ -171,12 +171,12 @@ fn fleet(model: &EtcdSnapshotsModel, client: &Client) -> Result<(String, Fleet),
         return Ok((String::new(), Fleet::new(Arc::clone(&client.hosts), BTreeMap::new(), "none")));
     };
     let key = "host".to_owned();
-    let way = target(host, &key, &Path::root("host"), client, None)?;
-    let targets = BTreeMap::from([(key, way)]);
+    let transport = target(host, &key, &Path::root("host"), client, None)?;
+    let targets = BTreeMap::from([(key, transport)]);
     Ok((String::new(), Fleet::new(Arc::clone(&client.hosts), targets, "none")))
 }
 
-fn tell(model: &mut EtcdSnapshotsModel, found: Stored) {
+fn update_state(model: &mut EtcdSnapshotsModel, found: Stored) {
     let own = model.cluster.known().and_then(|it| it.id.known());
     let is_own = |it: &Manifest| own.is_none_or(|own| it.cluster_resource == *own);
     let newest = found.snapshots.iter().rev().find(|it| is_own(&it.1));

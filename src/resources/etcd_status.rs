@@ -10,8 +10,8 @@ use tfplugin::value::Value;
 use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccessModel, open};
-use super::moment::timestamp;
 use super::provider::{Client, Ha, Unresolved};
+use super::timestamp::timestamp;
 use crate::actions::etcd::{MemberReport, Report, status};
 
 model! {
@@ -69,25 +69,25 @@ impl DataSource for EtcdStatus {
         mut model: EtcdStatusModel,
         context: &Context,
     ) -> Result<api::Answer<EtcdStatusModel>, Diagnostics> {
-        // A look that takes its whole time is an error, and this one never fails.
+        // An observation that takes its whole time is an error, and this one never fails.
         let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
         let report = match open(&model.cluster, &Path::root("cluster"), client) {
             Ok((access, fleet)) => status(&fleet, &access, by).await,
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.cluster);
-                tell(&mut model, report);
+                update_state(&mut model, report);
                 let detail = format!("{unknown} is known only after apply.");
                 let warning = Diagnostic::warning("The members cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Fault(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
         };
         let unreachable = report.members.iter().filter_map(|(key, it)| {
             let summary = format!("{key} does not answer, or not completely");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
-        tell(&mut model, report);
+        update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }
 }
@@ -100,7 +100,7 @@ fn unobserved(cluster: &Value<EtcdAccessModel>) -> Report {
     Report { members, ..Report::default() }
 }
 
-fn tell(model: &mut EtcdStatusModel, report: Report) {
+fn update_state(model: &mut EtcdStatusModel, report: Report) {
     let Report { is_healthy, has_quorum, leader, revision, alarms, members } = report;
     model.healthy = Value::Known(is_healthy);
     model.quorum = Value::Known(has_quorum);

@@ -26,7 +26,7 @@ pub fn explain(summary: &str, stopped: &Stopped, saved: &str) -> Diagnostic {
     let diag = Diagnostic::error(summary, stopped);
     match stopped {
         Stopped::Refused(_) => diag.hint(saved),
-        Stopped::Unfit(_) | Stopped::Disconnected(_) => {
+        Stopped::PreflightFailed(_) | Stopped::Disconnected(_) => {
             diag.hint("Nothing was changed. Fix what is reported above, and apply again.")
         }
         Stopped::Locked(_) => diag.hint(
@@ -38,7 +38,7 @@ pub fn explain(summary: &str, stopped: &Stopped, saved: &str) -> Diagnostic {
         Stopped::NoEffect { .. } => diag.hint(&format!("{saved} The log of the service on that host says more: `journalctl -u` with its unit.")),
         Stopped::TimedOut { .. } => diag.hint(&format!("{saved} Raise `timeouts`, or see on that host why it takes so long; then apply again.")),
         Stopped::Cancelled { .. } => diag.hint(&format!("{saved} Apply again to continue.")),
-        Stopped::NotAnnounced { .. } => {
+        Stopped::NotApproved { .. } => {
             diag.hint(&format!("{saved} Plan again: the new plan will show it."))
         }
     }
@@ -75,9 +75,10 @@ mod tests {
             assert!(diag.detail().ends_with(hint), "{}", diag.detail());
         };
         check(&Stopped::Refused("two of three are down".into()), "The state has it all.");
-        let unfit = vec![("b".to_owned(), crate::engine::preflight::PreflightError::NotRoot)];
+        let invalid_error =
+            vec![("b".to_owned(), crate::engine::preflight::PreflightError::NotRoot)];
         check(
-            &Stopped::Unfit(unfit),
+            &Stopped::PreflightFailed(invalid_error),
             "Nothing was changed. Fix what is reported above, and apply again.",
         );
         check(&Stopped::Locked(lost()), "frees its lock within 30 s.");
@@ -87,6 +88,6 @@ mod tests {
         check(&Stopped::TimedOut { waiting_for: "b".to_owned() }, "then apply again.");
         check(&Stopped::Cancelled { after: None }, "Apply again to continue.");
         let kind = planner::Kind::Remove;
-        check(&Stopped::NotAnnounced { step: step(), kind }, "the new plan will show it.");
+        check(&Stopped::NotApproved { step: step(), kind }, "the new plan will show it.");
     }
 }

@@ -43,7 +43,7 @@ impl<HostLayout> HostSet<HostLayout> {
     /// left has a key of its own.
     ///
     /// # Errors
-    /// A way to a host or its site cannot be told.
+    /// A way to a host or its site cannot be determined.
     pub(super) fn out<'a, Part>(
         client: &Client,
         host_key_pins: &HostKeyPins,
@@ -57,17 +57,19 @@ impl<HostLayout> HostSet<HostLayout> {
         for (key, host, part) in parts {
             let (Some(host), Ok(name)) = (host.known(), key.parse::<Name>()) else { continue };
             let at = map.key(key);
-            let way = target(host, key, &at.attribute("host"), client, host_key_pins.of(host))?;
+            let transport =
+                target(host, key, &at.attribute("host"), client, host_key_pins.of(host))?;
             // What leads to a host that is wanted needs no second way.
-            if host_set.targets.values().any(|it| it.is_same_place(&way)) {
+            if host_set.targets.values().any(|it| it.is_same_place(&transport)) {
                 continue;
             }
             let is_former = host_set.targets.contains_key(key) || !is_wanted(&name);
             let fleet_key = if is_former { former_key(&name) } else { key.clone() };
-            let layout = layout(&ResolvedHost { key, name, host, at, way: &way }, part)?;
+            let layout =
+                layout(&ResolvedHost { key, name, host, at, transport: &transport }, part)?;
             host_set.places.insert(fleet_key.clone(), place_of(host));
             host_set.layouts.insert(fleet_key.clone(), layout);
-            host_set.targets.insert(fleet_key, way);
+            host_set.targets.insert(fleet_key, transport);
         }
         Ok(host_set)
     }
@@ -80,14 +82,14 @@ pub(super) struct ResolvedHost<'a> {
     pub(super) host: &'a HostModel,
     /// Where it is written.
     pub(super) at: Path,
-    pub(super) way: &'a Target,
+    pub(super) transport: &'a Target,
 }
 
 impl ResolvedHost<'_> {
     /// Nothing can be put below its root.
-    pub(super) fn unfit(&self, err: TextError) -> Unresolved {
+    pub(super) fn invalid_error(&self, err: TextError) -> Unresolved {
         let fault = Diagnostic::error("The root of a host cannot be used", &err);
-        Unresolved::Fault(fault.at(self.at.attribute("host").attribute("root")))
+        Unresolved::Invalid(fault.at(self.at.attribute("host").attribute("root")))
     }
 }
 
@@ -190,7 +192,7 @@ pub(super) async fn record_only(
     fleet.release().await;
 }
 
-/// What a read tells of hosts that did not answer.
+/// What a read reports hosts that did not answer.
 pub(super) fn unobserved(
     unreachable: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = Diagnostic> {

@@ -63,25 +63,25 @@ pub fn target(
     pin: Option<&str>,
 ) -> Result<Target, Unresolved> {
     let name = key.parse().map_err(|err| {
-        Unresolved::Fault(Diagnostic::error("A host has an unusable name", &err).at(at.clone()))
+        Unresolved::Invalid(Diagnostic::error("A host has an unusable name", &err).at(at.clone()))
     })?;
     let Some(is_local) = model.is_local() else {
-        return Err(Unresolved::Unknown(Unknown::Own(at.attribute("transport"))));
+        return Err(Unresolved::Unknown(Unknown::Attribute(at.attribute("transport"))));
     };
-    let way =
+    let transport =
         if is_local { local(model, at)? } else { Transport::Ssh(ssh(model, at, client, pin)?) };
-    Ok(Target { name, way })
+    Ok(Target { name, transport })
 }
 
 fn local(model: &HostModel, at: &Path) -> Result<Transport, Unresolved> {
     if !cfg!(target_os = "linux") {
         let detail = "With `transport = \"local\"` the machine that runs Terraform is the host.";
         let fault = Diagnostic::error("A local host needs Linux", detail);
-        return Err(Unresolved::Fault(fault.at(at.attribute("transport"))));
+        return Err(Unresolved::Invalid(fault.at(at.attribute("transport"))));
     }
     match known(&model.root, at, "root")? {
         Some(root) => Ok(Transport::Local { root: root.into() }),
-        None => Err(Unresolved::Fault(no_root(at))),
+        None => Err(Unresolved::Invalid(no_root(at))),
     }
 }
 
@@ -125,7 +125,7 @@ pub(super) fn known<'a, T>(
     name: &str,
 ) -> Result<Option<&'a T>, Unresolved> {
     if value.is_unknown() {
-        return Err(Unresolved::Unknown(Unknown::Own(at.attribute(name))));
+        return Err(Unresolved::Unknown(Unknown::Attribute(at.attribute(name))));
     }
     Ok(value.known())
 }
@@ -162,12 +162,16 @@ mod tests {
     fn checks_host_before_connection() {
         let check = |host: Json, expected: &str, wait: u64| {
             let target = found(&host, "a").unwrap();
-            let way = match &target.way {
+            let transport = match &target.transport {
                 Transport::Local { root } => format!("local {}", root.display()),
                 Transport::Ssh(it) => format!("{}@{}:{}", it.user, it.address, it.port),
                 Transport::Custom(_) => panic!("it is not there to be chosen"),
             };
-            assert_eq!((way.as_str(), target.boot_wait().as_secs()), (expected, wait), "{host}");
+            assert_eq!(
+                (transport.as_str(), target.boot_wait().as_secs()),
+                (expected, wait),
+                "{host}"
+            );
         };
         check(json!({"address": "h"}), "root@h:22", 300);
         check(json!({"address": "h", "connection": "edge"}), "ops@h:2200", 60);
@@ -179,18 +183,20 @@ mod tests {
     #[test]
     fn strips_comment_of_host_key() {
         let host = json!({"address": "h", "host_key": format!("{PIN} root@h")});
-        let Ok(Target { way: Transport::Ssh(target), .. }) = found(&host, "a") else { panic!() };
+        let Ok(Target { transport: Transport::Ssh(target), .. }) = found(&host, "a") else {
+            panic!()
+        };
         assert_eq!(target.host_key.as_deref(), Some(PIN));
     }
 
     #[test]
     fn names_missing_value() {
         let check = |host: Json, key: &str, expected: &str| {
-            let gap = match found(&host, key).unwrap_err() {
+            let unresolved = match found(&host, key).unwrap_err() {
                 Unresolved::Unknown(unknown) => format!("unknown {unknown}"),
-                Unresolved::Fault(fault) => format!("{}: {}", fault.path(), fault.summary()),
+                Unresolved::Invalid(fault) => format!("{}: {}", fault.path(), fault.summary()),
             };
-            assert_eq!(gap, expected, "{host}");
+            assert_eq!(unresolved, expected, "{host}");
         };
         check(json!({"address": "?"}), "a", "unknown `host.address`");
         check(json!({"address": "h", "user": "?"}), "a", "unknown `host.user`");

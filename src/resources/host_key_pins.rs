@@ -33,9 +33,9 @@ impl HostKeyPins {
         self.0.extend(shown.map(|(placement, it)| (placement.clone(), it.clone())));
     }
 
-    /// What a host has shown in a look: it is believed where nothing is known yet, as an apply does. This is how an import
+    /// What a host has shown in an observation: it is believed where nothing is known yet, as an apply does. This is how an import
     /// comes to its keys.
-    pub(super) fn meet(&mut self, places: &Places, key: &str, shown: Option<&str>) {
+    pub(super) fn trust_on_first_use(&mut self, places: &Places, key: &str, shown: Option<&str>) {
         if let (Some(shown), Some(placement)) = (shown, places.get(key)) {
             self.0.entry(placement.clone()).or_insert_with(|| shown.to_owned());
         }
@@ -60,9 +60,9 @@ mod tests {
     fn keeps_key_by_address() {
         let places = Places::from([("a".to_owned(), place_of(&host("192.0.2.1", None)))]);
         let mut host_key_pins = HostKeyPins::default();
-        host_key_pins.meet(&places, "a", Some("first"));
-        host_key_pins.meet(&places, "a", Some("second"));
-        host_key_pins.meet(&places, "b", Some("of nobody"));
+        host_key_pins.trust_on_first_use(&places, "a", Some("first"));
+        host_key_pins.trust_on_first_use(&places, "a", Some("second"));
+        host_key_pins.trust_on_first_use(&places, "b", Some("of nobody"));
         assert_eq!(host_key_pins.of(&host("192.0.2.1", None)), Some("first"));
         // The map was edited: another machine has this name now.
         assert_eq!(host_key_pins.of(&host("192.0.2.2", None)), None);

@@ -43,15 +43,15 @@ pub(super) fn is_one_machine(
 }
 
 /// Everything that is wrong with the hosts of the map at `map`, as far as they are known. For validate and plan.
-pub fn check(map: &Path, placed: &[HostConfig<'_>]) -> Diagnostics {
+pub fn check(map: &Path, configs: &[HostConfig<'_>]) -> Diagnostics {
     let mut faults = Diagnostics::new();
-    for it in placed {
+    for it in configs {
         if let Err(err) = it.key.parse::<HostName>() {
             let summary = format!("{:?} is not a valid host name", it.key);
             faults.push(Diagnostic::error(summary, &err).at(map.key(it.key)));
         }
     }
-    let hosts: Vec<_> = placed
+    let hosts: Vec<_> = configs
         .iter()
         .filter_map(|it| {
             Some(Host {
@@ -63,11 +63,11 @@ pub fn check(map: &Path, placed: &[HostConfig<'_>]) -> Diagnostics {
         })
         .collect();
     faults.extend(hosts.iter().flat_map(|it| check_one(it.model, &it.at.attribute("host"))));
-    let is_loopback_legal = placed.iter().all(|it| match it.host {
+    let is_loopback_legal = configs.iter().all(|it| match it.host {
         Value::Known(host) => host.is_local() != Some(false),
         _ => true,
     });
-    faults.extend(hosts.iter().filter_map(|it| it.unfit(is_loopback_legal)));
+    faults.extend(hosts.iter().filter_map(|it| it.invalid_error(is_loopback_legal)));
     faults.extend(twice(
         &hosts,
         "Two hosts have the same address in the cluster",
@@ -114,7 +114,7 @@ pub fn check_one(host: &HostModel, at: &Path) -> Diagnostics {
 /// What is wrong with the connections that the hosts name. For a plan, where the provider block may still be unknown.
 pub fn check_connections<'a>(
     map: &Path,
-    placed: impl Iterator<Item = HostConfig<'a>>,
+    configs: impl Iterator<Item = HostConfig<'a>>,
     client: &Client,
 ) -> Diagnostics {
     let fault = |it: HostConfig<'_>| {
@@ -122,11 +122,11 @@ pub fn check_connections<'a>(
         let at = map.key(it.key).attribute("host");
         let name = known(&host.connection, &at, "connection").ok()?;
         match client.connection(name.map(String::as_str), &at.attribute("connection")) {
-            Err(Unresolved::Fault(fault)) => Some(fault),
+            Err(Unresolved::Invalid(fault)) => Some(fault),
             Err(Unresolved::Unknown(_)) | Ok(_) => None,
         }
     };
-    placed.filter_map(fault).collect()
+    configs.filter_map(fault).collect()
 }
 
 /// The address that the cluster uses for the host of the element at `at`: its `address`, otherwise that of its host.
@@ -144,14 +144,14 @@ pub fn cluster_address(
                 format!("Services bind to it, so it must be an IP address, and is {text:?}.");
             let fault =
                 Diagnostic::error("The address in the cluster is not an IP address", detail);
-            Unresolved::Fault(fault.at(at.attribute("address")))
+            Unresolved::Invalid(fault.at(at.attribute("address")))
         });
     }
     let text = known(&host.address, &at.attribute("host"), "address")?;
     text.and_then(|it| ip(it)).ok_or_else(|| {
         let detail = "`host.address` is a name, and services bind to an IP address.";
         let fault = Diagnostic::error("The address in the cluster is missing", detail);
-        Unresolved::Fault(fault.at(at.attribute("address")).hint("Set `address` next to `host`."))
+        Unresolved::Invalid(fault.at(at.attribute("address")).hint("Set `address` next to `host`."))
     })
 }
 
@@ -173,10 +173,10 @@ impl Host<'_> {
     }
 
     /// Why nothing can bind to its address in the cluster, or nobody could connect to that.
-    fn unfit(&self, is_loopback_legal: bool) -> Option<Diagnostic> {
+    fn invalid_error(&self, is_loopback_legal: bool) -> Option<Diagnostic> {
         let address = match cluster_address(self.model, self.address, &self.at) {
             Ok(address) => address,
-            Err(Unresolved::Fault(fault)) => return Some(fault),
+            Err(Unresolved::Invalid(fault)) => return Some(fault),
             Err(Unresolved::Unknown(_)) => return None,
         };
         if address.is_unspecified() || address.is_multicast() {
@@ -298,14 +298,14 @@ mod tests {
         let cluster = datum(&json!({ "members": members }), Cluster::schema(0).ty());
         let cluster: Cluster = decode(&cluster).unwrap();
         let members = cluster.members.into_known().unwrap();
-        let placed = |(key, it): (&'_ String, &'_ Member)| (key.clone(), it.clone());
-        let members: Vec<_> = members.iter().map(placed).collect();
-        let placed = members.iter().map(|(key, it)| HostConfig {
+        let configs = |(key, it): (&'_ String, &'_ Member)| (key.clone(), it.clone());
+        let members: Vec<_> = members.iter().map(configs).collect();
+        let configs = members.iter().map(|(key, it)| HostConfig {
             key,
             host: &it.host,
             address: &it.address,
         });
-        work(&Path::root("members"), &placed.collect::<Vec<_>>())
+        work(&Path::root("members"), &configs.collect::<Vec<_>>())
     }
 
     fn reported(faults: &Diagnostics) -> Vec<String> {
@@ -454,8 +454,8 @@ mod tests {
         let by = |name: &str| json!({"a": {"host": {"address": "10.0.0.1", "connection": name}}});
         let check = |provider: Json, members: Json, expected: &[&str]| {
             let client = tests::client(provider, &[]);
-            let faults = with(&members, |map, placed| {
-                check_connections(map, placed.iter().copied(), &client)
+            let faults = with(&members, |map, configs| {
+                check_connections(map, configs.iter().copied(), &client)
             });
             assert_eq!(reported(&faults), expected, "{members}");
         };

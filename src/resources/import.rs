@@ -173,9 +173,9 @@ impl ImportTarget {
         let is_name = |it: &&str| it.parse::<HostName>().is_ok();
         let address = self.host.address.known().map(String::as_str).filter(is_name);
         let called = address.unwrap_or(&self.name);
-        let way = target(&self.host, called, &Path::default(), client, None);
-        let way = way.map_err(Unresolved::into_error)?;
-        let found = match client.hosts.connect(&way, WaitPolicy::Once).await {
+        let transport = target(&self.host, called, &Path::default(), client, None);
+        let transport = transport.map_err(Unresolved::into_error)?;
+        let found = match client.hosts.connect(&transport, WaitPolicy::Once).await {
             Ok(host) => recorded(&host, kind, name).await,
             Err(error) => Err(Unrecorded::Unasked(error)),
         };
@@ -373,8 +373,8 @@ mod tests {
     #[test]
     fn prints_valid_import_command() {
         let check = |host: HostModel, expected: &str| {
-            let way = import_command("ha_etcd_cluster", "prod", &host);
-            assert!(way.contains(expected), "{way}");
+            let command = import_command("ha_etcd_cluster", "prod", &host);
+            assert!(command.contains(expected), "{command}");
             if host.connection.is_null() {
                 let id = format!("prod@{}", placement(&host));
                 assert_eq!(ImportTarget::parse(&id).unwrap().host, host);

@@ -52,7 +52,8 @@ pub(super) async fn credentials(
 ) -> Result<Credentials, Diagnostics> {
     let at = Path::root("control_plane");
     let opened = open(control_plane, &at, client);
-    let (access, fleet) = opened.map_err(|gap| Diagnostics::from(gap.into_error()))?;
+    let (access, fleet) =
+        opened.map_err(|unresolved| Diagnostics::from(unresolved.into_error()))?;
     let signing = issue(&fleet, &access, (subject.user, subject.group), subject.ttl);
     let issued = timeout(context.remaining(), signing).await;
     let Issued { certificate, key } = issued

@@ -11,8 +11,8 @@ use tfplugin::value::{Secret, Value};
 
 use super::control_plane_access::ControlPlaneAccessModel;
 use super::kubeconfig::{ClientSubject, credentials, file};
-use super::moment::timestamp;
 use super::provider::{Client, Ha};
+use super::timestamp::timestamp;
 
 const TTL: Duration = Duration::from_hours(1);
 

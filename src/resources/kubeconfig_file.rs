@@ -23,8 +23,8 @@ use time::OffsetDateTime;
 
 use super::control_plane_access::ControlPlaneAccessModel;
 use super::kubeconfig::{ClientSubject, Credentials, credentials, credentials_in, file};
-use super::moment::timestamp;
 use super::provider::{Client, Ha};
+use super::timestamp::timestamp;
 use crate::actions::kubernetes::ADMINISTRATORS;
 use crate::actions::local_file::{create_file, read_file, remove_file, replace_file};
 
@@ -149,12 +149,12 @@ impl Resource for KubeconfigFile {
         let text = state.path.or_default();
         let path = FilePath::new(&text);
         let removed = read_file(path).and_then(|found| {
-            let owner = found.map_or(Owner::This, |it| owner_of(&state, &private, &it.content));
-            if owner == Owner::This { remove_file(path).map(|()| owner) } else { Ok(owner) }
+            let owner = found.map_or(Writer::This, |it| writer_of(&state, &private, &it.content));
+            if owner == Writer::This { remove_file(path).map(|()| owner) } else { Ok(owner) }
         });
         match removed {
-            Ok(Owner::This | Owner::Successor) => Deleted::Gone(Diagnostics::new()),
-            Ok(Owner::User) => {
+            Ok(Writer::This | Writer::Successor) => Deleted::Gone(Diagnostics::new()),
+            Ok(Writer::User) => {
                 let detail = format!("{text} was edited, and may hold what is of use to you.");
                 let kept = Diagnostic::warning("The kubeconfig was left where it is", detail);
                 Deleted::Gone(kept.hint("Remove it when you do not need it any more.").into())
@@ -198,9 +198,9 @@ impl Resource for KubeconfigFile {
     }
 }
 
-/// Whose the file is that lies at the path of an object.
+/// Whose the file is that is at the path of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Owner {
+enum Writer {
     /// It is as this object has written it.
     This,
     /// The object that takes its place has written it: with `create_before_destroy` it comes first.
@@ -210,7 +210,7 @@ enum Owner {
 }
 
 /// An object that goes away before its replacement comes has no private data: then its state tells.
-fn owner_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]) -> Owner {
+fn writer_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]) -> Writer {
     let found = written_for(state, content);
     let is_same = if private.digest.is_empty() {
         let expires = found.as_ref().map(|it| timestamp(it.expires));
@@ -219,9 +219,9 @@ fn owner_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8])
         digest(content) == private.digest
     };
     match found {
-        _ if is_same => Owner::This,
-        Some(_) => Owner::Successor,
-        None => Owner::User,
+        _ if is_same => Writer::This,
+        Some(_) => Writer::Successor,
+        None => Writer::User,
     }
 }
 

@@ -2,12 +2,12 @@
 
 #[cfg(test)]
 mod fault_injection;
-mod filled;
-mod forecast;
 mod imported;
 mod lifecycle;
 mod model;
+mod placeholders;
 mod spec;
+mod step_plan;
 #[cfg(test)]
 pub(super) mod tests;
 

@@ -70,14 +70,14 @@ impl DataSource for LoadBalancerStatus {
         let (name, id, fleet) = match open(&model.load_balancer, client) {
             Ok(opened) => opened,
             Err(Unresolved::Unknown(unknown)) => {
-                tell(&mut model, Report::default());
+                update_state(&mut model, Report::default());
                 let detail = format!("{unknown} is known only after apply.");
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Fault(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
         };
-        // A look that takes its whole time is an error, and this one never fails.
+        // An observation that takes its whole time is an error, and this one never fails.
         let limit = context.remaining() * 9 / 10;
         let report = status(&fleet, &name, &id, limit).await;
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
@@ -85,7 +85,7 @@ impl DataSource for LoadBalancerStatus {
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
-        tell(&mut model, report);
+        update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn open(
     let wrong = |name: &str, detail: &str| {
         let fault = Diagnostic::error("This is not the `access` of a load balancer", detail);
         let fault = fault.at(Path::root("load_balancer").attribute(name));
-        Unresolved::Fault(fault.hint("Hand over `access` of an `ha_load_balancer` as it is."))
+        Unresolved::Invalid(fault.hint("Hand over `access` of an `ha_load_balancer` as it is."))
     };
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, &at, "name")?.and_then(|it| it.parse().ok());
@@ -108,14 +108,15 @@ pub(super) fn open(
     let mut targets = BTreeMap::new();
     for (key, host) in known(&model.hosts, &at, "hosts")?.into_iter().flatten() {
         let at = at.attribute("hosts").key(key).attribute("host");
-        let way = host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
-        targets.insert(key.clone(), target(way, key, &at, client, None)?);
+        let transport =
+            host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
+        targets.insert(key.clone(), target(transport, key, &at, client, None)?);
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
     Ok((name, id, fleet))
 }
 
-fn tell(model: &mut LoadBalancerStatusModel, report: Report) {
+fn update_state(model: &mut LoadBalancerStatusModel, report: Report) {
     model.virtual_ip_holder = report.holder.into();
     let nodes = report.nodes.into_iter().map(|(key, it)| {
         let (reachable, serving) = (it.is_reachable.into(), it.serves.into());

@@ -20,7 +20,6 @@ mod explain;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
 mod fake_engine;
-mod filled;
 mod fleet;
 pub mod host;
 mod host_key_pins;
@@ -39,8 +38,8 @@ mod load_balancer_status;
     reason = "a test reads files, and asks resources directly"
 )]
 mod messages;
-mod moment;
 mod network;
+mod placeholders;
 #[cfg(test)]
 mod planned;
 mod programs;
@@ -51,6 +50,7 @@ mod recorded;
 mod released;
 mod secrets;
 pub mod support;
+mod timestamp;
 
 use tfplugin::api::Registry;
 

@@ -77,7 +77,7 @@ fn by(settings: &Artifacts) -> By {
 fn source(settings: &Artifacts, project: Project) -> Result<Source, Unresolved> {
     let wrong = |what: &str, err: &dyn std::error::Error| {
         let summary = format!("`{what}` of the provider block cannot be used");
-        Unresolved::Fault(Diagnostic::error(summary, format!("{err}.")))
+        Unresolved::Invalid(Diagnostic::error(summary, format!("{err}.")))
     };
     let mut source = Source::upstream(project);
     let (name, url) = match project {

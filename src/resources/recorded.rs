@@ -50,8 +50,8 @@ pub(super) fn value_of(value: &Datum, nested: Option<(Nesting, &[Attribute])>) -
 }
 
 /// The way to a host.
-pub(super) fn host(way: &Value<HostModel>) -> Json {
-    let host = way.or_default();
+pub(super) fn host(transport: &Value<HostModel>) -> Json {
+    let host = transport.or_default();
     json!({
         "address": host.address.known(), "port": host.port.known(),
         "user": host.user.known(), "connection": host.connection.known(),
@@ -83,7 +83,7 @@ pub(super) fn object(applied: Json) -> Map<String, Json> {
     }
 }
 
-/// The model that a record tells of, but for what is computed. `what` is how people call such an object, `parts` what it
+/// The model that a record reports, but for what is computed. `what` is how people call such an object, `parts` what it
 /// consists of, `has_parts` whether there are any.
 pub(super) fn restored<M: Model>(
     record: &Record,
@@ -91,7 +91,7 @@ pub(super) fn restored<M: Model>(
     parts: &str,
     has_parts: impl Fn(&M) -> bool,
 ) -> Result<M, Diagnostics> {
-    let unfit = |faults: &Diagnostics| {
+    let invalid_error = |faults: &Diagnostics| {
         let none = format!("it has no {parts}.");
         let why = faults.iter().next().map_or(none.as_str(), Diagnostic::detail);
         let detail = format!("The {} {:?}: {why}", record.kind, record.name);
@@ -101,8 +101,8 @@ pub(super) fn restored<M: Model>(
     };
     let mut applied = record.applied.clone();
     applied.insert("name".to_owned(), record.name.as_str().into());
-    let model = configured::<M>(&Json::Object(applied)).map_err(|faults| unfit(&faults))?;
-    if has_parts(&model) { Ok(model) } else { Err(unfit(&Diagnostics::new())) }
+    let model = configured::<M>(&Json::Object(applied)).map_err(|faults| invalid_error(&faults))?;
+    if has_parts(&model) { Ok(model) } else { Err(invalid_error(&Diagnostics::new())) }
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ impl Host {
     }
 
     pub(crate) async fn observe(&mut self) -> Unit {
-        self.act(Action::Look).await.unwrap()
+        self.act(Action::Observe).await.unwrap()
     }
 
     pub(crate) async fn words(&mut self) -> String {

@@ -169,7 +169,7 @@ impl Client {
         Some(Self { stream, path: caller.path })
     }
 
-    /// Who answers, or what. None: the connection is gone, or the answer is a refusal, which is told.
+    /// Who answers, or what. None: the connection is gone, or the answer is a refusal, which is reported.
     pub(crate) fn ask(&mut self) -> Option<String> {
         let question = format!("GET {} HTTP/1.1\r\nHost: kubernetes\r\n\r\n", self.path);
         self.stream.write_all(question.as_bytes()).ok()?;

@@ -42,12 +42,12 @@ pub(crate) struct Spec {
 }
 
 impl Workspace {
-    /// None: there is no Nginx, or no HAProxy, and that is said.
+    /// None: there is no Nginx, or no HAProxy, and that is reported.
     pub(crate) fn with_nginx(engine: Engine) -> Option<Self> {
         if has("nginx") { Self::new(engine) } else { None }
     }
 
-    /// None: there is no HAProxy, and that is said.
+    /// None: there is no HAProxy, and that is reported.
     pub(crate) fn new(engine: Engine) -> Option<Self> {
         if !has("haproxy") {
             return None;

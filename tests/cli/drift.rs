@@ -1,4 +1,4 @@
-//! Somebody else changed an object.
+//! Another party changed an object.
 
 use serde_json::json;
 

@@ -37,7 +37,7 @@ impl Run {
         self
     }
 
-    /// Fails with errors of its own: nothing crashed, and no bug was told.
+    /// Fails with errors of its own: nothing crashed, and no bug was reported.
     #[track_caller]
     pub(crate) fn fails(self) -> Self {
         let run = self.fails_and_lives();

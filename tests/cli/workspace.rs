@@ -92,7 +92,7 @@ impl Workspace {
         Some(serde_json::from_slice(&json).unwrap())
     }
 
-    /// Writes an object as somebody else would.
+    /// Writes an object as another party would.
     pub(crate) fn put_object(&self, object: &Value) {
         let name = object["name"].as_str().unwrap();
         fs::write(self.object_path(name), object.to_string()).unwrap();

@@ -1,11 +1,11 @@
-//! Who gets in, with what, and what is told.
+//! Who gets in, with what, and what is reported.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::control_plane::plane::ControlPlaneEnv;
+use crate::control_plane::environment::ControlPlaneEnv;
 
-const TOLD: &str = r#"
+const CREDENTIALS: &str = r#"
 ephemeral "ha_kubeconfig" "eve" {
   control_plane = ha_control_plane.this.access
   user          = "eve"
@@ -36,14 +36,14 @@ output "status" { value = data.ha_control_plane_status.this }
 "#;
 
 pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
-    on.spec(&["a"], "", TOLD);
+    on.spec(&["a"], "", CREDENTIALS);
     on.apply();
     let status = on.state()["outputs"]["status"]["value"].clone();
     assert_eq!(status["ready"], true, "{status}");
     assert_eq!(status["nodes"]["a"]["version"], "1.34.4", "{status}");
     assert!(status["scheduler_leader"].as_str().is_some_and(|it| it.contains('_')), "{status}");
 
-    // What is used where nothing is said, is told.
+    // What is used where nothing is set is reported.
     let groups = fs::read_to_string(on.path("groups")).unwrap();
     assert_eq!(groups, r#"["ha:cluster-admins"]"#);
 
@@ -65,7 +65,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     let state = fs::read_to_string(on.path("terraform.tfstate")).unwrap();
     assert!(!state.contains(key) && !state.contains("PRIVATE KEY"));
 
-    // A file that was edited, or is gone, is made again; one of somebody else is left alone.
+    // A file that was edited, or is gone, is made again; one of another party is left alone.
     fs::write(&path, format!("{text}# mine\n")).unwrap();
     on.spec(&["a"], "", "");
     on.plan().prints("kubeconfig was edited");

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::control_plane::plane::{ControlPlaneEnv, NODES};
+use crate::control_plane::environment::{ControlPlaneEnv, NODES};
 use crate::engine::Engine;
 
 #[test]

@@ -1,6 +1,6 @@
-//! Stories for which one node is enough, one after the other on the same.
+//! Scenarios for which one node is enough, one at a time on the same.
 
-use crate::control_plane::plane::ControlPlaneEnv;
+use crate::control_plane::environment::ControlPlaneEnv;
 use crate::control_plane::{credentials, versions};
 use crate::engine::Engine;
 

@@ -11,10 +11,10 @@ use rustix::process::{Signal, kill_process};
 use serde_json::json;
 
 use crate::bind::Bind;
-use crate::control_plane::plane::{ControlPlaneEnv, NODES};
+use crate::control_plane::environment::{ControlPlaneEnv, NODES};
 use crate::engine::Engine;
 use crate::processes::until;
-use crate::published_folder::Published;
+use crate::published_directory::Published;
 use crate::run::Run;
 
 /// The last number of the address of the load balancer.
@@ -48,7 +48,7 @@ module "control_plane" {
 /// Lines of its first plan: no change may add some without notice.
 const MOST_LINES: usize = 475;
 
-/// False is said.
+/// False is reported.
 fn has_haproxy() -> bool {
     let has = Path::new("/usr/sbin/haproxy").exists();
     if !has {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use formats::recovery::{Bundle, Identity, open};
 
-use crate::control_plane::plane::ControlPlaneEnv;
+use crate::control_plane::environment::ControlPlaneEnv;
 use crate::engine::Engine;
 use crate::run::Run;
 
@@ -98,7 +98,7 @@ fn recovers_lost_nodes_from_bundle() {
     on.until_kubectl("a", &account, "serviceaccount/default");
     let token = on.kubectl("b", &["create", "token", "default"]);
 
-    // The bundle holds what lies on the nodes, and nothing else.
+    // The bundle holds what is on the nodes, and nothing else.
     let kept = on.bundle();
     fs::write(on.path("kept.age"), &kept).unwrap();
     let bundle = opened(&kept, IDENTITY);
@@ -133,9 +133,9 @@ fn recovers_lost_nodes_from_bundle() {
     let untouched = left();
     let plan = |identity: &str| on.with_identity("plan", &["-out=plan"], identity);
     // A warning: before a destroy an engine makes the same plan.
-    let way = "set recover_from to its recovery bundle";
-    plan(IDENTITY).succeeds().prints(way).prints("a destroy continues with what is left");
-    on.with_identity("apply", &["plan"], IDENTITY).fails().prints(way);
+    let hint = "set recover_from to its recovery bundle";
+    plan(IDENTITY).succeeds().prints(hint).prints("a destroy continues with what is left");
+    on.with_identity("apply", &["plan"], IDENTITY).fails().prints(hint);
     let from = format!("recover_from = file({:?})", on.path("kept.age"));
     on.spec_kept(&[RECIPIENT], &from);
     let wrong = plan(OTHER_IDENTITY).fails();
@@ -155,7 +155,7 @@ fn recovers_lost_nodes_from_bundle() {
     let again = opened(&on.bundle(), IDENTITY);
     assert_eq!((again.files, again.id), (bundle.files, bundle.id));
 
-    // And if the state is lost with them: what lies in etcd is nobody's without the bundle.
+    // And if the state is lost with them: what is in etcd is nobody's without the bundle.
     for node in NODES {
         on.end(node);
     }

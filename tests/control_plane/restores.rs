@@ -5,7 +5,7 @@ use std::fs;
 use planner::kubernetes::EncryptionKey;
 use serde_json::{Value, json};
 
-use crate::control_plane::plane::{ControlPlaneEnv, NODES};
+use crate::control_plane::environment::{ControlPlaneEnv, NODES};
 use crate::engine::Engine;
 
 const SHOP: [&str; 4] = ["get", "namespace", "shop", "-o"];

@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Signal, kill_process};
 
 use crate::binaries::binaries;
-use crate::control_plane::plane::{ControlPlaneEnv, PROGRAMS, VERSION};
+use crate::control_plane::environment::{ControlPlaneEnv, PROGRAMS, VERSION};
 use crate::processes::until;
 use crate::relabeled::{digest, mislabel, relabel};
 

@@ -38,7 +38,7 @@ pub(crate) struct Bind {
 pub(crate) struct Special<'a> {
     /// Gets the zone from this one.
     pub(crate) primary: Option<&'a Bind>,
-    /// Where its secondary will be, which it tells of changes.
+    /// Where its secondary will be, which it reports changes.
     pub(crate) secondary: Option<u16>,
     /// The file of its zone is not readable.
     pub(crate) is_broken: bool,
@@ -156,7 +156,7 @@ impl Bind {
         format!("{ttl}: {}", data.join(" "))
     }
 
-    /// Somebody else puts these records in place of what there is; none remove it.
+    /// Another party puts these records in place of what there is; none remove it.
     #[track_caller]
     pub(crate) fn put(&self, name: &str, ty: &str, ttl: u32, data: &[&str]) {
         Self::put_with(&self.settings, name, ty, ttl, data);

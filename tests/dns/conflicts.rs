@@ -1,4 +1,4 @@
-//! What somebody else has put there.
+//! What another party has put there.
 
 use crate::dns::workspace::{Workspace, record};
 use crate::engine::for_each_engine;

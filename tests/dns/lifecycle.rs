@@ -49,7 +49,7 @@ fn creates_updates_and_destroys_record(at: &Workspace) {
 
     at.record("ttl = 60\nrecords = [\"10.0.0.2\", \"10.0.0.3\"]\non_conflict = \"adopt\"");
     bind.freeze();
-    // What is only recorded needs no server; that it does not answer is told, and no more.
+    // What is only recorded needs no server; that it does not answer is reported, and no more.
     at.run(&["apply", "-auto-approve", "-refresh=false"]).succeeds().prints("0 added, 1 changed");
     bind.thaw();
     at.plan_is_empty();

@@ -58,9 +58,9 @@ fn logs_events_of_every_library() {
     let (_, main) = sources.iter().find(|(path, _)| path == "src/main.rs").unwrap();
     let logging = sources.iter().filter(|(_, text)| text.contains("\nuse tracing::"));
     let libraries = logging.filter_map(|(path, _)| path.strip_prefix("crates/")?.split('/').next());
-    let silent: Vec<_> =
+    let undocumented: Vec<_> =
         libraries.filter(|it| *it != "tfplugin" && !main.contains(&format!("\"{it}\""))).collect();
-    assert!(silent.is_empty(), "not among the `crates` of src/main.rs: {silent:?}");
+    assert!(undocumented.is_empty(), "not among the `crates` of src/main.rs: {undocumented:?}");
 }
 
 /// Every use of another layer in this file that the table does not allow.

@@ -1,5 +1,5 @@
 //! The reference documentation: that of the provider is the one in `docs/`, and a sample provider
-//! with every rule shows how each is told.
+//! with every rule shows how each is reported.
 #![allow(clippy::disallowed_methods, reason = "it compares files")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 

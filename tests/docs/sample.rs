@@ -155,7 +155,7 @@ model! {
 model! {
     /// A foot.
     pub(crate) struct Foot {
-        /// Where it stands. Its own rule is not told, for an element of a set has no address.
+        /// Where it stands. Its own rule is not reported, for an element of a set has no address.
         corner: Value<String> = required().records_change(),
     }
 }

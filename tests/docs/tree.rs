@@ -1,4 +1,4 @@
-//! Pages against the files of a folder.
+//! Pages against the files of a directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -60,7 +60,7 @@ fn first_difference(file: &str, wanted: &str) -> String {
     "in its line ends".to_owned()
 }
 
-/// The paths of all files below a folder that may not exist, with `/` on every system.
+/// The paths of all files below a directory that may not exist, with `/` on every system.
 fn files(root: &Path, below: &str) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root.join(below)) else { return Vec::new() };
     let entries = entries.map(Result::unwrap).map(|it| {
@@ -70,14 +70,14 @@ fn files(root: &Path, below: &str) -> Vec<String> {
     entries.flatten().collect()
 }
 
-/// The names of the folders in a folder that may not exist.
+/// The names of the directories in a directory that may not exist.
 pub(crate) fn folders(root: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root) else { return Vec::new() };
     let folders = entries.map(Result::unwrap).filter(|it| it.file_type().unwrap().is_dir());
     folders.map(|it| it.file_name().to_str().unwrap().to_owned()).collect()
 }
 
-/// A folder of its own for a test.
+/// A directory of its own for a test.
 fn scratch(pages: &[Page]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let wanted = pages.iter().map(|it| (it.path.clone(), &it.text)).collect();

@@ -35,7 +35,7 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// None: there is no program, and that is said.
+    /// None: there is no program, and that is reported.
     pub(crate) fn new(on: &Local) -> Option<Self> {
         let home = binaries("versitygw", VERSION)?;
         let (behind, front) = ((on.number(200), 7070).into(), (on.number(201), 7070).into());
@@ -117,7 +117,7 @@ impl Gateway {
         )
     }
 
-    /// The same as an agent is told it.
+    /// The same as an agent is given it.
     pub(crate) fn message(&self) -> ObjectStore {
         let bucket = Bucket {
             name: BUCKET.to_owned(),

@@ -22,7 +22,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// None: there are no programs, and that is said.
+    /// None: there are no programs, and that is reported.
     pub(crate) fn new(engine: Engine) -> Option<Self> {
         let programs = binaries("etcd", VERSION)?;
         let at = Self { hosts: LocalHosts::new(engine, 64), programs };

@@ -97,7 +97,7 @@ fn reads_status_and_connects(on: &Local) {
         assert!(!is_of_engine || !text.contains("PRIVATE KEY"), "{} has a key", path.display());
     }
 
-    // Neither a look nor a signature takes a lock or writes anything, and the journal has nothing to tell.
+    // Neither an observation nor a signature takes a lock or writes anything, and the journal has nothing to tell.
     let kept = || ["etc", "var/lib/ha", "var/lib/ha-agent"].map(|it| tree(&on.root("a").join(it)));
     let held = hold(on, "a");
     let before = kept();
@@ -110,7 +110,7 @@ fn reads_status_and_connects(on: &Local) {
     held();
     assert_eq!(status(on)["healthy"], true);
 
-    // A member that is down is told of, and is in nobody's way.
+    // A member that is down is reported, and is in nobody's way.
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes("b", program) {
             // It may have gone with its supervisor.
@@ -180,7 +180,7 @@ fn hold(on: &Local, node: &str) -> impl FnOnce() {
     let ((is_held, held), (end, ended)) = (channel(), channel::<()>());
     let run = async move {
         let hosts = Hosts::new("another run".to_owned(), Some(agents));
-        let target = Target { name: "a".parse().unwrap(), way: Transport::Local { root } };
+        let target = Target { name: "a".parse().unwrap(), transport: Transport::Local { root } };
         let host = hosts.connect(&target, WaitPolicy::Once).await.unwrap();
         let locked = host.lock("etcd_cluster-prod", 0).await.unwrap();
         is_held.send(()).unwrap();

@@ -16,10 +16,10 @@ fn installs_release_archive_from_mirror(on: &Local) {
     fs::create_dir_all(&mirror).unwrap();
     let place = pack(on, &mirror);
     let sums = format!("{RELEASE}_SHA256SUMS");
-    let check = tell(Command::new("sha256sum").args(["--check", &sums]).current_dir(&mirror));
+    let check = output_of(Command::new("sha256sum").args(["--check", &sums]).current_dir(&mirror));
     assert_eq!(check, format!("{RELEASE}_{place}.zip: OK\n{RELEASE}_manifest.json: OK\n"));
     let archive = mirror.join(format!("{RELEASE}_{place}.zip"));
-    let list = tell(Command::new("unzip").arg("-Z1").arg(&archive));
+    let list = output_of(Command::new("unzip").arg("-Z1").arg(&archive));
     let program = format!("terraform-provider-ha_v{}", env!("CARGO_PKG_VERSION"));
     assert_eq!(list.lines().collect::<Vec<_>>(), [&format!("ha-agent_{place}"), &program]);
 
@@ -47,15 +47,15 @@ fn pack(on: &Local, to: &Path) -> String {
     let program = on.path("program");
     let mut strip = Command::new("install");
     strip.args(["-s", env!("CARGO_BIN_EXE_terraform-provider-ha")]).arg(&program);
-    tell(&mut strip);
+    output_of(&mut strip);
     let mut dist = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/dist-pack"));
     dist.arg(to).args([env!("CARGO_PKG_VERSION"), &place]).arg(program).arg(agent);
-    tell(&mut dist);
+    output_of(&mut dist);
     place
 }
 
 /// What a command says that succeeds.
-fn tell(command: &mut Command) -> String {
+fn output_of(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()

@@ -144,10 +144,10 @@ fn leaves_lost_hosts_behind(on: &Local) {
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
     let text = fs::read_to_string(on.path("main.tf")).unwrap();
     let (address, other) = (on.address("a"), on.address("e"));
-    let way = format!("host = {{ address = \"{address}\"");
+    let transport = format!("host = {{ address = \"{address}\"");
     let instead = format!("address = \"{address}\", host = {{ address = \"{other}\"");
-    assert!(text.contains(&way));
-    fs::write(on.path("main.tf"), text.replace(&way, &instead)).unwrap();
+    assert!(text.contains(&transport));
+    fs::write(on.path("main.tf"), text.replace(&transport, &instead)).unwrap();
     on.apply()
         .prints("The connection to a host was recorded, but not tested")
         .prints("none of a, b, c answers");

@@ -80,7 +80,7 @@ fn restores_from_store(on: &Local) {
     it.run(&["destroy", "-auto-approve"]).succeeds();
 }
 
-/// Each is told before any member notices, and nothing of it stays.
+/// Each is reported before any member notices, and nothing of it stays.
 fn refuses_mismatch(it: &Backed, on: &Local) {
     let wanted = |snapshot: &str| {
         let more = format!("{STORE}, snapshot = \"{snapshot}\", discard_current_data = true");

@@ -363,8 +363,8 @@ fn uploads_each_slot_once(on: &Local) {
     let is_data = |it: &PathBuf| it.extension().is_some_and(|it| it == "zst");
     let is_whole = || {
         let data: BTreeSet<_> = it.stored().into_iter().map(|it| it.1).collect();
-        let lies: BTreeSet<_> = it.store.objects().into_iter().filter(is_data).collect();
-        (data == lies).then_some(())
+        let on_disk: BTreeSet<_> = it.store.objects().into_iter().filter(is_data).collect();
+        (data == on_disk).then_some(())
     };
     wait_for("manifests for all data", is_whole);
     it.run(&["destroy", "-auto-approve"]).succeeds();

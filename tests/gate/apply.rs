@@ -227,7 +227,7 @@ async fn checks_unknown_values_before_apply() {
     assert_eq!(seen(applied.new_state.as_ref()), prior);
     assert_eq!(applied.private, private("planned"));
     assert_eq!(applied.new_identity, identity("a"));
-    // A wrong value is told once, though it is both configured and planned.
+    // A wrong value is reported once, though it is both configured and planned.
     let wrong = json!({"name": "", "size": 3, "id": "?", "seen": "?"});
     let applied = apply(&service, apply_of(&json!({"name": ""}), &Json::Null, &wrong)).await;
     assert_eq!(reported(&applied.diagnostics), "error: `name` has a wrong value");

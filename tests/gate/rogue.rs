@@ -204,7 +204,7 @@ impl DataSource for HostObservation {
     }
 }
 
-/// An ephemeral resource; closing it is told as a warning.
+/// An ephemeral resource; closing it is reported as a warning.
 pub(crate) struct Loan {
     pub(crate) open: fn(ThingModel) -> Result<(ThingModel, Diagnostics), Diagnostics>,
     pub(crate) renew: fn() -> Result<(), Diagnostics>,

@@ -49,7 +49,7 @@ fn release(at: &Local) -> PathBuf {
     server
 }
 
-/// How many nodes did not say at the same time that they are ready, at the worst moment, until it is told to end.
+/// How many nodes did not say at the same time that they are ready, at the worst moment, until it is asked to end.
 fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::JoinHandle<()>) {
     let (ends, worst) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let urls: Vec<_> = nodes.iter().map(|it| Local::url(it, "/readyz")).collect();
@@ -97,10 +97,10 @@ async fn rolls_back_upgrade_that_does_not_serve() {
 
     // A good program comes in its place, and the same apply continues.
     for host in ["b", "c"] {
-        let lies = at.root(host).join("usr/local/lib/ha/kubernetes/1.34.5/kube-apiserver");
-        fs::remove_file(&lies).unwrap();
-        fs::copy(&good, &lies).unwrap();
-        fs::set_permissions(&lies, fs::Permissions::from_mode(0o755)).unwrap();
+        let on_disk = at.root(host).join("usr/local/lib/ha/kubernetes/1.34.5/kube-apiserver");
+        fs::remove_file(&on_disk).unwrap();
+        fs::copy(&good, &on_disk).unwrap();
+        fs::set_permissions(&on_disk, fs::Permissions::from_mode(0o755)).unwrap();
     }
     let done = at.converge(false).await;
     Local::steps(&done);

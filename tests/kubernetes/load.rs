@@ -54,7 +54,7 @@ struct Absence {
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
     answered: usize,
-    /// Asked once more on another connection, since the server that goes away has told so.
+    /// Asked once more on another connection, since the server that goes away has reported so.
     again: usize,
     pub(crate) failed: Vec<String>,
     /// That one request took.
@@ -124,7 +124,7 @@ impl Reported {
         assert!(self.absence.worst <= 1 && self.without_any().is_zero(), "{self:?}");
     }
 
-    /// The longest time in which no API server was ready, as far as a look every 250 ms can tell.
+    /// The longest time in which no API server was ready, as far as an observation every 250 ms can tell.
     pub(crate) fn without_any(&self) -> Duration {
         self.absence.longest
     }

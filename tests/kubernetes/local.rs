@@ -56,7 +56,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// With an etcd cluster that runs. None: there are no programs, and that is said.
+    /// With an etcd cluster that runs. None: there are no programs, and that is reported.
     pub(crate) async fn new(nodes: &[&str]) -> Option<Self> {
         Self::with_version(VERSION, nodes).await
     }
@@ -101,7 +101,10 @@ impl Local {
     }
 
     fn target(&self, node: &str) -> Target {
-        Target { name: node.parse().unwrap(), way: Transport::Local { root: self.root(node) } }
+        Target {
+            name: node.parse().unwrap(),
+            transport: Transport::Local { root: self.root(node) },
+        }
     }
 
     fn programs(&self, project: Project) -> Arc<Programs> {

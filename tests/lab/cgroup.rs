@@ -71,7 +71,7 @@ fn children(directory: &Path) -> Vec<PathBuf> {
     entries.map(|it| it.path()).filter(|it| it.is_dir()).collect()
 }
 
-/// Kills until nothing is left; processes that are being born meanwhile are caught by the next look.
+/// Kills until nothing is left; processes that are being born meanwhile are caught by the next observation.
 pub(crate) fn kill(name: &str) -> Result<(), String> {
     let gone = within(Duration::from_secs(20), || {
         let left = processes(name);

@@ -16,7 +16,7 @@ const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const TAKEOVER: Duration = Duration::from_secs(40);
 
 impl ControlPlaneEnv {
-    /// Whoever leads: the name of a host, `_`, and an id of the process, as it lies in etcd.
+    /// Whoever leads: the name of a host, `_`, and an id of the process, as it is in etcd.
     fn holder(&self, component: &str) -> Option<String> {
         let key = format!("/registry/leases/kube-system/{component}");
         let found = self.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;

@@ -51,14 +51,14 @@ impl ControlPlaneEnv {
     }
 
     #[track_caller]
-    fn until_said(&self, host: usize, arguments: &[&str], printed: &str) {
+    fn until_prints(&self, host: usize, arguments: &[&str], printed: &str) {
         until_within(UP, &format!("{arguments:?} through h{host} says {printed:?}"), || {
             let output = self.ask(host, arguments);
             (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
         });
     }
 
-    /// Copies what lies on a host of the newest snapshot. The path of its data here.
+    /// Copies what is on a host of the newest snapshot. The path of its data here.
     fn take_along(&self) -> String {
         let mut found = Vec::new();
         for host in ALL {
@@ -105,12 +105,12 @@ fn reads_secrets_on_rebuilt_hosts() {
     on.on.at.apply_until_clean();
     for host in ALL {
         // In base64: its key is on the nodes again.
-        on.until_said(host, &word, "U2VzYW1l");
+        on.until_prints(host, &word, "U2VzYW1l");
     }
     // Whoever works on what is there sees it.
     let made = on.ask(1, &["create", "namespace", "shop"]);
     assert!(made.status.success(), "{made:?}");
     let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];
-    on.until_said(2, &account, "serviceaccount/default");
+    on.until_prints(2, &account, "serviceaccount/default");
     on.on.at.destroy();
 }

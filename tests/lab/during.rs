@@ -19,12 +19,12 @@ pub(crate) type Interruption = fn(&Running);
 /// No apply of these tests needs longer, whatever is done to hosts and members meanwhile.
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
-/// Where an apply tells of its steps.
+/// Where an apply reports its steps.
 const LOG: &str = "amid.log";
 
 /// Which runs lose their provider, and what none of them exceeds.
 pub(crate) struct Kills {
-    /// For each run, whether its provider is killed after its first step that no run before has told of.
+    /// For each run, whether its provider is killed after its first step that no run before has reported.
     pub(crate) chosen: fn(usize) -> bool,
     /// No run takes longer.
     pub(crate) limit: Duration,
@@ -32,7 +32,7 @@ pub(crate) struct Kills {
     pub(crate) most: usize,
 }
 
-/// An apply that has told of a step with these words.
+/// An apply that has reported a step with these words.
 #[track_caller]
 pub(crate) fn during(at: &Workspace, words: &str) -> Running {
     let running = start(at, &[]);
@@ -65,7 +65,7 @@ pub(crate) fn converges(at: &Workspace, running: Running) {
     at.plan_is_empty();
 }
 
-/// Applies until it succeeds; runs are killed as soon as they tell of a step of which no run before has told: each begins
+/// Applies until it succeeds; runs are killed as soon as they tell of a step of which no run before has reported: each begins
 /// with what it may not take from an earlier one, such as a snapshot. How many were killed.
 #[track_caller]
 pub(crate) fn killed_after_steps(at: &Workspace, arguments: &[&str], kills: &Kills) -> usize {

@@ -8,19 +8,19 @@ use serde_json::json;
 use crate::balancer::faults::{FOUND, TAKEN_OVER, during};
 use crate::balancer::load::Load;
 use crate::bind::Bind;
+use crate::endpoint::EndpointEnv;
 use crate::engine::Engine;
 use crate::etcd::client::Client;
-use crate::front_door::Door;
 use crate::lab::Lab;
 use crate::processes::until;
-use crate::published_folder::Published;
+use crate::published_directory::Published;
 
 /// Hosts by their names in the examples, and their numbers in the lab.
 const HOSTS: [(&str, usize); 5] = [("a", 0), ("b", 1), ("c", 2), ("lb1", 3), ("lb2", 4)];
 pub(crate) const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
 /// An example with what each of them asks for; `hosts` are those that it has.
-fn example<'a>(on: &'a Door, dir: &'a str, hosts: &[(&str, usize)]) -> Published<'a> {
+fn example<'a>(on: &'a EndpointEnv, dir: &'a str, hosts: &[(&str, usize)]) -> Published<'a> {
     let cluster = &on.plane.on;
     let provider = env!("CARGO_BIN_EXE_terraform-provider-ha");
     cluster.at.overrides(std::path::Path::new(provider).parent().unwrap());
@@ -35,7 +35,7 @@ fn example<'a>(on: &'a Door, dir: &'a str, hosts: &[(&str, usize)]) -> Published
     it
 }
 
-pub(crate) fn ssh<'a>(on: &'a Door, bind: &Bind) -> Published<'a> {
+pub(crate) fn ssh<'a>(on: &'a EndpointEnv, bind: &Bind) -> Published<'a> {
     let mut it = example(on, "examples/ssh", &HOSTS);
     it.variables.insert("dns_zone", "example.test".to_owned());
     it.variables.insert("dns_server", bind.server.to_string());
@@ -50,7 +50,7 @@ pub(crate) fn members(of: &mut Published<'_>, names: &[&str]) {
 #[test]
 fn runs_ssh_example_on_five_hosts() {
     let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
-    let on = Door::on(lab, Engine::Tofu);
+    let on = EndpointEnv::on(lab, Engine::Tofu);
     let mut example = ssh(&on, &bind);
     let before = ALL.map(|it| on.lab().hosts[it].own_files());
     let began = Instant::now();
@@ -81,7 +81,7 @@ fn runs_ssh_example_on_five_hosts() {
     }
 }
 
-/// After a destroy nothing more lies on a host than the guide says, and nothing runs.
+/// After a destroy nothing more is on a host than the guide says, and nothing runs.
 #[track_caller]
 pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSet<String>) {
     let page = include_str!("../../docs/guides/hosts.md");
@@ -107,7 +107,7 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
 /// is replaced by another one, and all of it is destroyed.
 fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     let Some(lab) = Lab::with_hosts_of(suite, 4) else { return };
-    let on = Door::on(lab, engine);
+    let on = EndpointEnv::on(lab, engine);
     let mut example = example(&on, "examples/stacked", &HOSTS[..3]);
     let began = Instant::now();
     example.apply_until_clean();

@@ -74,7 +74,7 @@ impl Lab {
         format!("{}/payload", self.hosts[host].machine)
     }
 
-    /// Cuts the host off: nothing gets in or out, and nobody is told.
+    /// Cuts the host off: nothing gets in or out, and no peer is notified.
     pub(crate) fn isolate(&self, host: usize) {
         self.block(End::Host(host), End::Anyone);
         self.block(End::Anyone, End::Host(host));

@@ -353,7 +353,7 @@ fn cleans_up_killed_labs() {
     let left = traces(&name, Path::new(&directory));
     assert!(left.iter().any(|it| it.starts_with("process")), "{left:?}");
 
-    // The next one takes the name again, so its own traces are told by their age.
+    // The next one takes the name again, so its own traces are recognised by their age.
     let (mut next, next_name, _) = lab_elsewhere();
     let now = traces(&name, Path::new(&directory));
     assert_eq!(next_name, name);

@@ -43,7 +43,7 @@ mod engine;
 #[path = "../cli/processes.rs"]
 mod processes;
 #[path = "../support/published.rs"]
-mod published_folder;
+mod published_directory;
 #[allow(dead_code, reason = "the tests of the engines need more of it")]
 #[path = "../cli/run.rs"]
 mod run;
@@ -55,9 +55,9 @@ mod balancer;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_restores;
+mod endpoint;
 mod etcd;
 mod examples;
-mod front_door;
 mod hosts;
 mod secrets;
 mod ssh;

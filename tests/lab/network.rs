@@ -1,6 +1,6 @@
 //! The bridge of a lab, and what gets lost on it.
 //!
-//! Packets are dropped by nftables between the ports of the bridge, so nobody is told: no FIN, no ICMP. The rules name
+//! Packets are dropped by nftables between the ports of the bridge, so no peer is notified: no FIN, no ICMP. The rules name
 //! ports, not addresses, so they hold for virtual addresses and ARP too, and outlive a restart of a host.
 
 use crate::claim::Claim;

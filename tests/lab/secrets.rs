@@ -118,11 +118,11 @@ pub(crate) fn watch(
 ) -> (usize, Vec<String>) {
     let (mut observations, mut found) = (0, Vec::new());
     while !life.is_finished() {
-        let propagation =
+        let command_lines =
             fs::read_dir("/proc").unwrap().flatten().map(|it| it.path().join("cmdline"));
         let hosts = lab.hosts.iter().flat_map(|it| cgroup::processes(&it.machine));
         let hosts = hosts.map(|it| PathBuf::from(format!("/proc/{it}/environ")));
-        for path in propagation.chain(hosts) {
+        for path in command_lines.chain(hosts) {
             let text = String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
             let secret = secrets.iter().position(|it| text.contains(it.as_str()));
             found.extend(secret.map(|it| format!("{}: secret {it}", path.display())));

@@ -40,7 +40,7 @@ const PROGRAM: &str = "echo \"it is said ☃\"; while :; do sleep 60; done";
 async fn lock(lab: &Lab) -> Locked {
     let agents = env::var_os("HA_AGENT_DIRECTORY").expect("`make lab` builds the agents");
     let hosts = Arc::new(Hosts::new("lab".to_owned(), Some(agents.into())));
-    let target = Target { name: "a".parse().unwrap(), way: Transport::Ssh(root(lab, 0)) };
+    let target = Target { name: "a".parse().unwrap(), transport: Transport::Ssh(root(lab, 0)) };
     hosts.connect(&target, WaitPolicy::Once).await.unwrap().lock("lab", 0).await.unwrap()
 }
 
@@ -84,7 +84,7 @@ async fn hostile_strings_arrive(lab: &Lab, host: &Locked) {
         let text = lab.ssh(0, &format!("cat {process}/{what}"));
         text.trim_end_matches('\0').split('\0').map(str::to_owned).collect()
     };
-    // The program is told by its name, whatever file that is.
+    // The program is recognised by its name, whatever file that is.
     assert_eq!(split("cmdline")[1..], definition.arguments);
     let environment = split("environ");
     for (name, value) in &definition.environment {

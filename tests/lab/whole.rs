@@ -10,10 +10,10 @@ use crate::balancer::faults::during;
 use crate::balancer::load::Load;
 use crate::bind::Bind;
 use crate::during::{LIMIT, during_command, kill_engine};
+use crate::endpoint::EndpointEnv;
 use crate::engine::Engine;
 use crate::etcd::client::Client;
 use crate::examples::{ALL, leaves_what_is_documented, members, ssh};
-use crate::front_door::Door;
 use crate::lab::Lab;
 use crate::processes::until_within;
 
@@ -24,13 +24,13 @@ const BALANCERS: [usize; 2] = [3, 4];
 const NEXT: &str = "1.35.4";
 
 /// What clients noticed, as rows of a table.
-struct HostState<'a> {
+struct Timeline<'a> {
     client: Client,
     load: &'a Load,
     rows: Vec<String>,
 }
 
-impl HostState<'_> {
+impl Timeline<'_> {
     fn during(&mut self, what: &str, fault: impl FnOnce()) {
         let began = Instant::now();
         self.client.lap();
@@ -51,7 +51,7 @@ impl HostState<'_> {
 #[ignore = "minutes: run by `make soak`"]
 fn keeps_every_acknowledged_write() {
     let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
-    let on = Door::on(lab, Engine::Terraform);
+    let on = EndpointEnv::on(lab, Engine::Terraform);
     let mut example = ssh(&on, &bind);
     let before = ALL.map(|it| on.lab().hosts[it].own_files());
     let began = Instant::now();
@@ -64,31 +64,31 @@ fn keeps_every_acknowledged_write() {
     let client = Client::start(&on.plane.on, &ALL);
     let load = Load::start(on.to(), &on.caller());
     load.runs_on();
-    let mut notes = HostState { client, load: &load, rows: Vec::new() };
-    notes.during("nothing happens", || load.runs_on());
+    let mut timeline = Timeline { client, load: &load, rows: Vec::new() };
+    timeline.during("nothing happens", || load.runs_on());
     let three = ["a", "b", "c"];
     let other = ["a", "b", "lb1"];
     members(&mut example, &["a", "b", "c", "lb1", "lb2"]);
-    notes.during("from three to five", || drop(example.apply_until_clean()));
+    timeline.during("from three to five", || drop(example.apply_until_clean()));
     members(&mut example, &three);
-    notes.during("from five to three", || drop(example.apply_until_clean()));
+    timeline.during("from five to three", || drop(example.apply_until_clean()));
 
-    notes.during("the power of c is cut", || {
+    timeline.during("the power of c is cut", || {
         on.lab().cut_power(2);
         load.runs_on();
     });
     members(&mut example, &other);
-    notes.during("lb1 takes its place", || drop(example.apply_until_clean()));
+    timeline.during("lb1 takes its place", || drop(example.apply_until_clean()));
     assert!(on.plane.on.members(0).contains_key("lb1"));
     on.lab().rebuild(2);
     members(&mut example, &three);
-    notes.during("c is another machine, and Terraform is killed", || {
+    timeline.during("c is another machine, and Terraform is killed", || {
         let apply = example.command_on_state("apply", &["-auto-approve"]);
         let running = during_command(&on.plane.on.at, apply, "learner");
         kill_engine(&running);
         assert!(!running.end_within(LIMIT).status.success());
     });
-    notes.during("the next apply continues", || {
+    timeline.during("the next apply continues", || {
         // The agents of the one that was killed are at their step for half a minute at most.
         until_within(LIMIT, "an apply", || {
             let run = example.run_on_state("apply", &["-auto-approve"]);
@@ -100,18 +100,18 @@ fn keeps_every_acknowledged_write() {
 
     let holder = on.holder(&BALANCERS);
     let standby = BALANCERS.into_iter().find(|it| *it != holder).unwrap();
-    notes.during("the power of the active balancer is cut", || {
+    timeline.during("the power of the active balancer is cut", || {
         on.lab().cut_power(holder);
         assert_eq!(on.holder(&[standby]), standby);
     });
-    notes.during("it comes back", || {
+    timeline.during("it comes back", || {
         on.lab().start(holder);
         example.plan_is_empty();
     });
 
     on.plane.offer(NEXT);
     example.variables.insert("kubernetes_version", NEXT.to_owned());
-    notes.during("Kubernetes goes to the next minor", || {
+    timeline.during("Kubernetes goes to the next minor", || {
         example.apply_until_clean().prints("restart kube-apiserver on");
     });
     for host in [0, 1, 2] {
@@ -121,9 +121,9 @@ fn keeps_every_acknowledged_write() {
     }
 
     // What only the lost ones have acknowledged would be lost with them: so nobody writes any more.
-    notes.client.stop();
+    timeline.client.stop();
     example.variables.insert("restore", "{ generation = 1, from = \"survivor\" }".to_owned());
-    notes.during("two of three machines are lost, what the third has is restored", || {
+    timeline.during("two of three machines are lost, what the third has is restored", || {
         for host in [0, 1] {
             on.lab().cut_power(host);
         }
@@ -139,7 +139,7 @@ fn keeps_every_acknowledged_write() {
         example.variables.insert("host_keys", keys.to_string());
         example.apply_until_clean().prints("prove the data of a member that is left");
     });
-    let HostState { client, rows, .. } = notes;
+    let Timeline { client, rows, .. } = timeline;
     let rows = rows.join("\n");
     drop(load);
     let writes = client.end();

@@ -22,7 +22,7 @@ pub(crate) struct Record {
     /// The last applied state in MessagePack, so that an import finds the thing whole.
     #[serde(default)]
     pub(crate) state: Vec<u8>,
-    /// Set by hand in a test: somebody else changed the object.
+    /// Set by hand in a test: another party changed the object.
     #[serde(default)]
     pub(crate) edited: bool,
 }

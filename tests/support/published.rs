@@ -1,4 +1,4 @@
-//! A configuration where it lies in the repository, as users get it. Nothing is written there.
+//! A configuration where it is in the repository, as users get it. Nothing is written there.
 
 use std::collections::BTreeMap;
 use std::path::Path;

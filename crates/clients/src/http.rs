@@ -41,7 +41,7 @@ pub enum Proxy {
 /// Why there is no way.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
-    /// Its text is not told: it may hold a password.
+    /// Its text is not reported: it may hold a password.
     #[error("the proxy is not an http or https URL")]
     Proxy,
     /// Text that holds something else, or nothing.

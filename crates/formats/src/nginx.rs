@@ -179,7 +179,7 @@ mod tests {
     }
 
     /// As Nginx reads the argument of `return`.
-    fn told(config: &str) -> Status {
+    fn status_of(config: &str) -> Status {
         let (_, text) = config.split_once("return \"").unwrap();
         let text = text.split_once('"').unwrap().0;
         Status::parse(&text.replace(r"\r", "\r").replace(r"\n", "\n")).unwrap()
@@ -194,7 +194,7 @@ mod tests {
         let found = mark(&config, &[a, b].into(), &[a].into());
         assert_eq!((backends(&found), marked(&found)), ([a, b, c].into(), [a].into()));
         assert!(found.contains("server 10.0.0.1:6443 max_fails=1 fail_timeout=1s down;\n"));
-        let status = told(&found);
+        let status = status_of(&found);
         assert_eq!((status.digest.as_str(), status.listens), ("0a", vec![at("10.0.0.9:1")]));
         let up: Vec<_> = status.backends.iter().map(|(name, it)| (name.as_str(), it.1)).collect();
         assert_eq!(up, [("a", false), ("b", false), ("c", true)]);

@@ -5,8 +5,8 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::fault::AgentError;
-use super::place::Root;
+use super::error::AgentError;
+use super::path_handle::Root;
 
 /// Unless the provider says otherwise.
 pub(super) const USUAL: &str = "/usr/local/lib/ha";
@@ -14,7 +14,7 @@ const UNITS: &str = "/etc/systemd/system";
 /// How each unit of ours begins.
 const HEADER: &str = "# Written by terraform-provider-ha.";
 
-/// The directory of binaries that services of this host run, if it is another one than the agent was told. To write their units
+/// The directory of binaries that services of this host run, if it is another one than the agent was given. To write their units
 /// again would restart all of them.
 pub(super) fn elsewhere(root: &Root) -> Result<Option<String>, AgentError> {
     // There is one for each host in a directory.

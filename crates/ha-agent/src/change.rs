@@ -10,11 +10,11 @@ use sha256::Sha256;
 use tokio::task::spawn_blocking;
 
 use super::clock;
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::journal;
 use super::life::Life;
 use super::lock::{Held, Locks};
-use super::place::Root;
+use super::path_handle::Root;
 
 /// What calls share.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::change::Host;
-use super::fault::{AgentError, chain};
+use super::error::{AgentError, chain};
 use super::snapshot::credentials;
 
 /// The kernel sends a first packet four times until then, so a few lost ones are no silence.
@@ -82,7 +82,7 @@ async fn reach(
     let connected = timeout(limit, TcpStream::connect(address)).await;
     match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(stream) => match known {
-            Some(known) => match meet(stream, address, known).await {
+            Some(known) => match handshake(stream, address, known).await {
                 Ok(()) => (Outcome::Open, String::new()),
                 Err(error) => (Outcome::Unproven, chain(&error)),
             },
@@ -96,7 +96,7 @@ async fn reach(
 }
 
 /// That it answers us is proof for both: a member refuses whose certificate it does not know.
-async fn meet(
+async fn handshake(
     stream: TcpStream,
     address: SocketAddr,
     known: &Credentials,

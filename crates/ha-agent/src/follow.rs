@@ -13,13 +13,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::error::{AgentError, chain};
 use super::facts::network;
-use super::fault::{AgentError, chain};
 use super::options::Follow;
 use super::program::{self, Call};
 
 /// How soon it is seen that the address came or left. It takes keepalived longer to move it.
-const LOOK: Duration = Duration::from_millis(200);
+const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
 /// A command that takes longer hangs.
 const LIMIT: Duration = Duration::from_mins(1);
 /// After a failure, and twice as long after each further one.
@@ -36,7 +36,7 @@ pub(super) fn follow(args: &Follow) -> io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let is_here = || is_here(args.address);
         tokio::select! {
-            () = live(args, (LOOK, AGAIN), is_here) => Ok(()),
+            () = live(args, (OBSERVATION_LIMIT, AGAIN), is_here) => Ok(()),
             _ = terminate.recv() => Ok(()),
         }
     });
@@ -50,13 +50,13 @@ fn is_here(address: IpAddr) -> bool {
     network::addresses().is_ok_and(|all| all.iter().any(|it| it.address == address))
 }
 
-async fn live(args: &Follow, (look, again): (Duration, Duration), is_here: impl Fn() -> bool) {
+async fn live(args: &Follow, (interval, again): (Duration, Duration), is_here: impl Fn() -> bool) {
     loop {
-        until(look, &is_here).await;
+        until(interval, &is_here).await;
         let mut longer = PAUSE;
         loop {
             let mut pause = again;
-            match run(args, look, &is_here).await {
+            match run(args, interval, &is_here).await {
                 Ok(()) => longer = PAUSE,
                 Err(_) if !is_here() => break,
                 Err(fault) => {
@@ -65,7 +65,7 @@ async fn live(args: &Follow, (look, again): (Duration, Duration), is_here: impl 
                 }
             }
             // It may leave meanwhile.
-            let gone = until(look, || !is_here());
+            let gone = until(interval, || !is_here());
             if tokio::time::timeout(pause, gone).await.is_ok() {
                 break;
             }
@@ -73,14 +73,18 @@ async fn live(args: &Follow, (look, again): (Duration, Duration), is_here: impl 
     }
 }
 
-async fn until(look: Duration, is_so: impl Fn() -> bool) {
+async fn until(interval: Duration, is_so: impl Fn() -> bool) {
     while !is_so() {
-        sleep(look).await;
+        sleep(interval).await;
     }
 }
 
 /// It and all that it has started end when the address leaves: another host speaks then.
-async fn run(args: &Follow, look: Duration, is_here: impl Fn() -> bool) -> Result<(), AgentError> {
+async fn run(
+    args: &Follow,
+    interval: Duration,
+    is_here: impl Fn() -> bool,
+) -> Result<(), AgentError> {
     let gone = watch::Sender::new(false);
     let call = Call {
         program: args.program.clone(),
@@ -91,7 +95,7 @@ async fn run(args: &Follow, look: Duration, is_here: impl Fn() -> bool) -> Resul
         ending: Some(gone.subscribe()),
     };
     let watch = async {
-        until(look, || !is_here()).await;
+        until(interval, || !is_here()).await;
         gone.send_replace(true);
         std::future::pending().await
     };
@@ -142,7 +146,7 @@ mod tests {
         let (log, is_here) = (dir.path().join("log"), AtomicBool::new(false));
         // It has been noticed that the address is elsewhere.
         let is_noticed = AtomicBool::new(false);
-        let look = || {
+        let interval = || {
             let is_here = is_here.load(Ordering::SeqCst);
             is_noticed.store(!is_here, Ordering::SeqCst);
             is_here
@@ -150,7 +154,7 @@ mod tests {
         let noticed = || until(SOON, || is_noticed.load(Ordering::SeqCst));
         // It fails once.
         let args = sh("echo x >>\"$0\"; test $(wc -l <\"$0\") != 1", &log);
-        let told = async {
+        let reported = async {
             noticed().await;
             assert!(!log.exists(), "another host has the address");
             is_here.store(true, Ordering::SeqCst);
@@ -161,8 +165,8 @@ mod tests {
             wait_for(&log, "x\nx\nx\n").await;
         };
         tokio::select! {
-            () = live(&args, (SOON, AGAIN), look) => {}
-            () = told => {}
+            () = live(&args, (SOON, AGAIN), interval) => {}
+            () = reported => {}
         }
     }
 

@@ -18,9 +18,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
+use super::error::AgentError;
 use super::facts;
-use super::fault::AgentError;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;

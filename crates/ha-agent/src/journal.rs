@@ -7,13 +7,13 @@ use agent_api::JournalEntry as Entry;
 use agent_api::journal_entry::Phase;
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, fsync, openat, renameat};
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::observe;
 use super::line;
-use super::place::{PathHandle, Root};
+use super::path_handle::{PathHandle, Root};
 use super::state;
 
-const FOLDER: &str = "journal";
+const DIRECTORY: &str = "journal";
 const NAME: &str = "entries";
 /// The entries before those; the ones before that are gone.
 const OLD_NAME: &str = "entries.old";
@@ -36,9 +36,9 @@ pub(super) fn append(root: &Root, entry: &Entry) -> Result<(), AgentError> {
     if entry.what.len() > LONGEST_TEXT || entry.caller.len() > LONGEST_TEXT {
         return Err(AgentError::Invalid(format!("a text is longer than {LONGEST_TEXT} bytes")));
     }
-    let place = state::place(root, FOLDER, NAME)?;
-    let failed = |doing: &str| AgentError::failed(format!("{doing} {}", place.path()));
-    let mut file = open(&place)?;
+    let handle = state::handle(root, DIRECTORY, NAME)?;
+    let failed = |doing: &str| AgentError::failed(format!("{doing} {}", handle.path()));
+    let mut file = open(&handle)?;
     let length = file.seek(SeekFrom::End(0)).map_err(failed("measure"))?;
     let mut text = render(entry);
     if length > 0 && !ends_line(&mut file).map_err(failed("read"))? {
@@ -46,10 +46,11 @@ pub(super) fn append(root: &Root, entry: &Entry) -> Result<(), AgentError> {
         text.insert(0, '\n');
     }
     file.write_all(text.as_bytes()).map_err(failed("write"))?;
-    fsync(&file).map_err(place.failed("make durable"))?;
+    fsync(&file).map_err(handle.failed("make durable"))?;
     if length > FULL {
         // Under the lock: a process that waits for it opens again.
-        renameat(place.parent(), NAME, place.parent(), OLD_NAME).map_err(place.failed("rename"))?;
+        renameat(handle.parent(), NAME, handle.parent(), OLD_NAME)
+            .map_err(handle.failed("rename"))?;
     }
     Ok(())
 }
@@ -58,7 +59,7 @@ pub(super) fn append(root: &Root, entry: &Entry) -> Result<(), AgentError> {
 pub(super) fn read(root: &Root, last: usize, lock: &str) -> Result<(Vec<Entry>, u32), AgentError> {
     let (mut entries, mut unreadable) = (Vec::new(), 0);
     for name in [OLD_NAME, NAME] {
-        let (_, content) = observe::read(&state::place(root, FOLDER, name)?, MOST_BYTES)?;
+        let (_, content) = observe::read(&state::handle(root, DIRECTORY, name)?, MOST_BYTES)?;
         for line in content.split(|it| *it == b'\n').filter(|it| !it.is_empty()) {
             match std::str::from_utf8(line).ok().and_then(parse) {
                 Some(entry) if lock.is_empty() || entry.lock == lock => entries.push(entry),
@@ -74,15 +75,15 @@ pub(super) fn read(root: &Root, last: usize, lock: &str) -> Result<(Vec<Entry>, 
 }
 
 /// Opens it for adding, alone: several agents may work on a host.
-fn open(place: &PathHandle) -> Result<File, AgentError> {
+fn open(handle: &PathHandle) -> Result<File, AgentError> {
     let flags = OFlags::RDWR | OFlags::APPEND | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     loop {
-        let file = openat(place.parent(), place.name(), flags, Mode::RUSR | Mode::WUSR)
-            .map_err(place.failed("open"))?;
-        flock(&file, FlockOperation::LockExclusive).map_err(place.failed("lock"))?;
+        let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)
+            .map_err(handle.failed("open"))?;
+        flock(&file, FlockOperation::LockExclusive).map_err(handle.failed("lock"))?;
         let file = File::from(file);
-        let opened = rustix::fs::fstat(&file).map_err(place.failed("inspect"))?;
-        let now = rustix::fs::statat(place.parent(), place.name(), rustix::fs::AtFlags::empty());
+        let opened = rustix::fs::fstat(&file).map_err(handle.failed("inspect"))?;
+        let now = rustix::fs::statat(handle.parent(), handle.name(), rustix::fs::AtFlags::empty());
         // It may have been renamed while the lock was waited for.
         if now.is_ok_and(|it| it.st_ino == opened.st_ino) {
             return Ok(file);

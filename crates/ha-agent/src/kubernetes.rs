@@ -9,8 +9,8 @@ use agent_api::{BindAdministratorsReply, BindAdministratorsRequest};
 use clients::kubernetes::{Api, Binding, CallError, NameError};
 
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
-use super::place::HostPath;
+use super::error::AgentError;
+use super::path_handle::HostPath;
 use super::{clock, forward, pki};
 
 /// Binds both, or says which of them was refused.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, watch};
 use tokio::time::timeout;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 
 /// Shared by all calls.
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use rustix::net::{
 };
 use tokio::task::spawn_blocking;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::program::{self, Call};
 
 /// Nobody who is there needs longer to say so.

@@ -13,14 +13,14 @@ use agent_api::{Claim, Holder};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, openat};
 use rustix::io::Errno;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::observe;
 use super::files::owner::Owner;
 use super::files::put::{Wanted, put};
-use super::place::Root;
+use super::path_handle::Root;
 use super::{line, name, state};
 
-const FOLDER: &str = "locks";
+const DIRECTORY: &str = "locks";
 /// What a holder writes below its line when its client is gone.
 const ENDING: &str = "ending";
 /// A lock file holds one short line.
@@ -116,7 +116,7 @@ impl Locks {
     }
 
     /// Tells whoever asks from now on that the steps at work are the last of this agent.
-    pub(super) fn tell_end(&self) {
+    pub(super) fn report_end(&self) {
         for held in self.held().values() {
             // One that nobody can read this of is refused, as if this agent went on.
             let _ = (&held.locked).write_all(format!("{ENDING}\n").as_bytes());
@@ -150,10 +150,10 @@ impl Locks {
 }
 
 fn open(root: &Root, lock: &str) -> Result<File, AgentError> {
-    let place = state::place(root, FOLDER, &format!("{lock}.lock"))?;
+    let handle = state::handle(root, DIRECTORY, &format!("{lock}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = openat(place.parent(), place.name(), flags, Mode::RUSR | Mode::WUSR);
-    file.map(File::from).map_err(place.failed("open"))
+    let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR);
+    file.map(File::from).map_err(handle.failed("open"))
 }
 
 fn note_holder(file: &mut File, generation: u64, asker: &Asker) -> std::io::Result<()> {
@@ -184,22 +184,22 @@ fn holder(file: File) -> Holder {
 }
 
 fn last_generation(root: &Root, lock: &str) -> Result<u64, AgentError> {
-    let place = state::place(root, FOLDER, &format!("{lock}.generation"))?;
-    let (_, text) = observe::read(&place, MOST_BYTES)?;
+    let handle = state::handle(root, DIRECTORY, &format!("{lock}.generation"))?;
+    let (_, text) = observe::read(&handle, MOST_BYTES)?;
     if text.is_empty() {
         return Ok(0);
     }
     // To begin again could let an old run think that it is the newest.
     let number = String::from_utf8(text).ok().and_then(|it| it.trim_end().parse().ok());
-    number.ok_or_else(|| AgentError::Refused(format!("{} holds no number", place.path())))
+    number.ok_or_else(|| AgentError::Refused(format!("{} holds no number", handle.path())))
 }
 
 fn note_generation(root: &Root, lock: &str, generation: u64) -> Result<(), AgentError> {
-    let place = state::place(root, FOLDER, &format!("{lock}.generation"))?;
+    let handle = state::handle(root, DIRECTORY, &format!("{lock}.generation"))?;
     let content = format!("{generation}\n");
     let mode = Mode::RUSR | Mode::WUSR;
     let wanted = Wanted { content: content.as_bytes(), mode, owner: Owner::of_agent() };
-    put(&place, wanted).map(drop)
+    put(&handle, wanted).map(drop)
 }
 
 /// Whether a run may begin or continue.
@@ -297,7 +297,7 @@ mod tests {
         };
         let step = ask(&first, &root, 0, "anna");
         assert_eq!(reported(), Some(("anna".to_owned(), false)));
-        first.tell_end();
+        first.report_end();
         drop(first);
         assert_eq!(reported(), Some(("anna".to_owned(), true)));
         drop(step);

@@ -2,16 +2,16 @@
 
 use rustix::fs::Mode;
 
+use super::error::AgentError;
 use super::facts::system;
-use super::fault::AgentError;
 use super::files::observe;
 use super::files::owner::Owner;
 use super::files::put::{Wanted, put};
-use super::place::Root;
+use super::path_handle::Root;
 use super::state;
 
 /// Below the directory of the agent's state, in a root of its own.
-const FOLDER: &str = "machine";
+const DIRECTORY: &str = "machine";
 const FILE: &str = "id";
 /// A UUID and a line feed.
 const MOST_BYTES: u64 = 100;
@@ -21,8 +21,8 @@ pub(super) fn id(root: &Root) -> Result<String, AgentError> {
     if !root.is_own() {
         return Ok(system::optional("/etc/machine-id")?.trim().to_owned());
     }
-    let Some(place) = state::find(root, FOLDER, FILE)? else { return Ok(String::new()) };
-    let (_, text) = observe::read(&place, MOST_BYTES)?;
+    let Some(handle) = state::find(root, DIRECTORY, FILE)? else { return Ok(String::new()) };
+    let (_, text) = observe::read(&handle, MOST_BYTES)?;
     Ok(String::from_utf8_lossy(&text).trim().to_owned())
 }
 
@@ -32,9 +32,9 @@ pub(super) fn ensure(root: &Root) -> Result<(), AgentError> {
         return Ok(());
     }
     let id = system::read("/proc/sys/kernel/random/uuid")?.replace('-', "");
-    let place = state::place(root, FOLDER, FILE)?;
+    let handle = state::handle(root, DIRECTORY, FILE)?;
     let mode = Mode::RUSR | Mode::WUSR;
-    put(&place, Wanted { content: id.as_bytes(), mode, owner: Owner::of_agent() })?;
+    put(&handle, Wanted { content: id.as_bytes(), mode, owner: Owner::of_agent() })?;
     Ok(())
 }
 

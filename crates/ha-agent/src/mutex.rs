@@ -9,12 +9,12 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::fault::AgentError;
-use super::place::Root;
+use super::error::AgentError;
+use super::path_handle::Root;
 use super::program::ended;
 use super::state;
 
-const FOLDER: &str = "mutex";
+const DIRECTORY: &str = "mutex";
 const NAME: &str = "system";
 /// Nobody is told when it is free.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -34,16 +34,16 @@ pub(super) async fn alone(
     limit: Duration,
     ending: watch::Receiver<bool>,
 ) -> Result<Alone, AgentError> {
-    let place = state::place(root, FOLDER, NAME)?;
+    let handle = state::handle(root, DIRECTORY, NAME)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = openat(place.parent(), place.name(), flags, Mode::RUSR | Mode::WUSR)
-        .map_err(place.failed("open"))?;
+    let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)
+        .map_err(handle.failed("open"))?;
     let taken = async {
         loop {
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(()),
                 Err(Errno::WOULDBLOCK | Errno::INTR) => sleep(PAUSE).await,
-                Err(error) => return Err(place.failed("lock")(error)),
+                Err(error) => return Err(handle.failed("lock")(error)),
             }
         }
     };

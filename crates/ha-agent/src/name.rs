@@ -1,6 +1,6 @@
 //! Names that become parts of a path or words of a command: what they may hold. Pure.
 
-use super::fault::AgentError;
+use super::error::AgentError;
 
 /// A name that may stand as a file name: of a lock, a record, a move.
 pub(super) fn file(kind: &str, name: &str) -> Result<(), AgentError> {

@@ -17,8 +17,8 @@ use tonic::Status;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use super::dial::reach_all;
+use super::error::AgentError;
 use super::facts::{network, system};
-use super::fault::AgentError;
 
 /// Ports are closed then, whatever became of the client: a service may need them.
 const OPEN: Duration = Duration::from_secs(30);

@@ -7,11 +7,11 @@ use agent_api::{PlaceAgentReply, PlaceAgentRequest};
 use rustix::fs::Mode;
 
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::directory;
 use super::files::owner::Owner;
 use super::files::put::{Wanted, put};
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 
 /// It may have been replaced or removed since it was started: this is what runs.
 const PROGRAM: &str = "/proc/self/exe";
@@ -36,7 +36,7 @@ fn place(root: &Root, path: &HostPath) -> Result<bool, AgentError> {
     let content = std::fs::read(PROGRAM).map_err(AgentError::failed("read the agent itself"))?;
     directory::make_above(root, path)?;
     let mode = Mode::RWXU | Mode::RGRP | Mode::XGRP | Mode::ROTH | Mode::XOTH;
-    put(&root.place(path)?, Wanted { content: &content, mode, owner: Owner::of_agent() })
+    put(&root.handle(path)?, Wanted { content: &content, mode, owner: Owner::of_agent() })
 }
 
 #[cfg(test)]

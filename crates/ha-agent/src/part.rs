@@ -15,8 +15,8 @@ use rustix::path::Arg;
 use tokio::sync::mpsc;
 
 use super::artifacts::{available, full};
-use super::fault::AgentError;
-use super::place::{HostPath, OWN};
+use super::error::AgentError;
+use super::path_handle::{HostPath, OWN};
 
 /// How their names end.
 const PART: &str = ".part";
@@ -36,7 +36,7 @@ impl Part {
     /// For its owner alone. Those that were left by a process that was killed are swept.
     ///
     /// # Errors
-    /// There is no room for so many bytes, or somebody else writes the same.
+    /// There is no room for so many bytes, or another party writes the same.
     pub(super) fn begin(
         directory: &OwnedFd,
         path: &HostPath,

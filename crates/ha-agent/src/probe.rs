@@ -16,7 +16,7 @@ use super::options::Probe;
 /// The head of an answer; more is not read.
 const MOST: u64 = 1024;
 
-/// Then the service manager is told, which shows the reason in the log and tries again.
+/// Then the service manager is notified, which shows the reason in the log and tries again.
 const ADDRESS_PAUSES: u32 = 50;
 const ADDRESS_PAUSE: Duration = Duration::from_millis(200);
 
@@ -63,7 +63,7 @@ fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(limit))?;
-    // Nginx answers without a look at the question, and ends the connection, with which that fails.
+    // Nginx answers without an observation at the question, and ends the connection, with which that fails.
     let asked = stream.write_all(b"GET /alive HTTP/1.0\r\n\r\n");
     let mut text = Vec::new();
     let read = stream.take(MOST).read_to_end(&mut text);

@@ -18,7 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::owner::Owner;
 
 /// Where programs of the system lie.

@@ -5,15 +5,15 @@ use agent_api::Record;
 use agent_api::file::Kind;
 use rustix::fs::{Dir, Mode};
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::observe;
 use super::files::owner::Owner;
 use super::files::put::{Wanted, put};
 use super::files::remove::remove;
-use super::place::{OWN, Root};
+use super::path_handle::{OWN, Root};
 use super::{name, state};
 
-const FOLDER: &str = "records";
+const DIRECTORY: &str = "records";
 const MOST_BYTES: u64 = 1 << 20;
 const HEAD: &[u8] = b"format ";
 
@@ -26,13 +26,13 @@ pub(super) fn put_record(root: &Root, record: &Record) -> Result<bool, AgentErro
     }
     let mode = Mode::RUSR | Mode::WUSR;
     let wanted = Wanted { content: &content, mode, owner: Owner::of_agent() };
-    put(&state::place(root, FOLDER, &record.name)?, wanted)
+    put(&state::handle(root, DIRECTORY, &record.name)?, wanted)
 }
 
 /// Removes a record. True when there was one.
 pub(super) fn remove_record(root: &Root, record: &str) -> Result<bool, AgentError> {
     name::file("record", record)?;
-    state::find(root, FOLDER, record)?.map_or(Ok(false), |it| remove(&it, false))
+    state::find(root, DIRECTORY, record)?.map_or(Ok(false), |it| remove(&it, false))
 }
 
 /// The records with these names, as far as they exist, or all.
@@ -44,13 +44,13 @@ pub(super) fn get_records(root: &Root, names: &[String]) -> Result<Vec<Record>, 
 
 fn get(root: &Root, record: &str) -> Result<Option<Record>, AgentError> {
     name::file("record", record)?;
-    let Some(place) = state::find(root, FOLDER, record)? else { return Ok(None) };
-    let (seen, content) = observe::read(&place, MOST_BYTES)?;
+    let Some(handle) = state::find(root, DIRECTORY, record)? else { return Ok(None) };
+    let (seen, content) = observe::read(&handle, MOST_BYTES)?;
     if seen.kind() == Kind::Absent {
         return Ok(None);
     }
     let (format, content) = parse(&content)
-        .ok_or_else(|| AgentError::Refused(format!("{} is not a record", place.path())))?;
+        .ok_or_else(|| AgentError::Refused(format!("{} is not a record", handle.path())))?;
     let content = content.to_vec().into();
     Ok(Some(Record { name: record.to_owned(), format, content }))
 }
@@ -63,10 +63,10 @@ fn parse(text: &[u8]) -> Option<(u32, &[u8])> {
 
 /// Sorted, so that the answer does not depend on the file system.
 fn all(root: &Root) -> Result<Vec<String>, AgentError> {
-    let Some(place) = state::find(root, FOLDER, "any")? else { return Ok(Vec::new()) };
+    let Some(handle) = state::find(root, DIRECTORY, "any")? else { return Ok(Vec::new()) };
     let mut names = Vec::new();
-    for entry in Dir::read_from(place.parent()).map_err(place.failed("list what is beside"))? {
-        let entry = entry.map_err(place.failed("list what is beside"))?;
+    for entry in Dir::read_from(handle.parent()).map_err(handle.failed("list what is beside"))? {
+        let entry = entry.map_err(handle.failed("list what is beside"))?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if ![".", ".."].contains(&name.as_str()) && !name.starts_with(OWN) {
             names.push(name);

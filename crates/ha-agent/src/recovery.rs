@@ -9,9 +9,9 @@ use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephe
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::change::Host;
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::observe;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 
 /// A file of keys has some 250 bytes, a certificate less than 2 KiB.
 const MOST_BYTES: u64 = 64 << 10;
@@ -46,8 +46,8 @@ fn sealed(
 
 fn text(root: &Root, path: &HostPath) -> Result<String, AgentError> {
     let missing = || AgentError::Refused(format!("there is no {path}"));
-    let place = root.find(path)?.ok_or_else(missing)?;
-    let (seen, content) = observe::read(&place, MOST_BYTES)?;
+    let handle = root.find(path)?.ok_or_else(missing)?;
+    let (seen, content) = observe::read(&handle, MOST_BYTES)?;
     if seen.kind() == Kind::Absent {
         return Err(missing());
     }

@@ -9,7 +9,7 @@ use agent_api::Claim;
 use super::artifacts;
 use super::journal;
 use super::lock::{Asker, Locks, Outcome};
-use super::place::Root;
+use super::path_handle::Root;
 use super::record::get_records;
 use super::supervise;
 

@@ -12,10 +12,10 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::calls as files;
 use super::lock::Asker;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 use super::{
     artifacts, backup, binaries, clock, dial, facts, forward, journal, kubernetes, listen, machine,
     network_check, own, packages, pki, record, recovery, restore, run, services, snapshot, users,
@@ -27,7 +27,7 @@ pub(super) const FORMAT: u32 = 1;
 pub(super) const MESSAGE_LIMIT: usize = (16 << 20) + (64 << 10);
 /// Answers of a forwarded stream that wait for the client.
 const WAITING: usize = 4;
-/// Who calls is told to others in a line.
+/// Who calls is asked to others in a line.
 const LONGEST_CALLER: usize = 200;
 
 /// Answers calls.
@@ -232,7 +232,7 @@ impl Agent for Rpc {
         let name = request.subject.as_ref().map_or("", |it| &it.common_name);
         let journaled =
             JournaledChange::new(format!("sign a certificate for {name:?} with {path}"), &request);
-        let is_question = claim.is_none() && pki::is_for_a_moment(&request);
+        let is_question = claim.is_none() && pki::is_short_lived(&request);
         let work = move |root: &Root| pki::sign(root, &path, &request, clock::now());
         if is_question {
             return answer(self.host.blocking(move |it| work(&it.root)).await?);

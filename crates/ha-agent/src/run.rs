@@ -15,9 +15,9 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::owner::Owner;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 use super::program::{self, Call, Confined};
 
 const LIMIT: u32 = 60;
@@ -75,7 +75,7 @@ pub(super) async fn run(
     })
 }
 
-/// Only root can become somebody else, and a host in a directory has nobody else.
+/// Only root can become another party, and a host in a directory has nobody else.
 async fn owner(root: &Arc<Root>, user: String) -> Result<Option<Owner>, AgentError> {
     if root.is_own() || !rustix::process::geteuid().is_root() {
         return Ok(None);

@@ -13,21 +13,21 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 
 use super::binaries::USUAL;
+use super::error::AgentError;
 use super::facts::system;
-use super::fault::AgentError;
 use super::files::directory::{make, make_above};
 use super::files::owner::Owner;
 use super::files::remove::remove_tree;
 use super::mutex;
 use super::part::names;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 use super::program::{self, Call};
 
 /// Where binaries lie on such a host, unless in a directory that the user has chosen: below `/usr/local/lib` none has a label with
 /// which they could be services.
 const BINARIES: &str = "/usr/local/bin/ha";
 /// The same, from the directory of all projects.
-const WAY: &str = "../../bin/ha";
+const LINK: &str = "../../bin/ha";
 /// Stays where it is: keepalived starts it, which may start everything.
 const PROBE: &str = "probe";
 /// Lets HAProxy connect to every port, and listen on it. Without it those of HTTP are all that it has.
@@ -35,7 +35,7 @@ const PORTS: &str = "haproxy_connect_any";
 /// A changed boolean takes a build of the policy.
 const LIMIT: Duration = Duration::from_mins(5);
 
-/// Where the kernel tells of SELinux, and where the programs for it lie.
+/// Where the kernel reports SELinux, and where the programs for it lie.
 #[derive(Clone, Copy)]
 struct System<'a> {
     kernel: &'a str,
@@ -141,7 +141,7 @@ fn gather(
     }
     let to = HostPath::parse(BINARIES.as_bytes())?;
     make_above(root, &to)?;
-    make(&root.place(&to)?, Mode::from_raw_mode(0o755), Owner::of_agent())?;
+    make(&root.handle(&to)?, Mode::from_raw_mode(0o755), Owner::of_agent())?;
     let after = root.directory(&to).map_err(AgentError::failed(format!("open {to}")))?;
     for name in projects {
         relocate(before, &after, &name)
@@ -158,7 +158,7 @@ fn relocate(before: &OwnedFd, after: &OwnedFd, name: &str) -> rustix::io::Result
     }
     // No link leads there, so nothing runs from it: an agent was killed here, or somebody has removed the links.
     remove_tree(after.as_fd(), name, stat.st_dev)?;
-    symlinkat(format!("{WAY}/{name}"), after, name)?;
+    symlinkat(format!("{LINK}/{name}"), after, name)?;
     renameat_with(before, name, after, name, RenameFlags::EXCHANGE)?;
     fsync(after)?;
     fsync(before)

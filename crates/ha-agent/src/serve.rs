@@ -18,7 +18,7 @@ use super::change::Host;
 use super::life::Life;
 use super::lock::Locks;
 use super::options::{self, Options, Subcommand, USAGE};
-use super::place::Root;
+use super::path_handle::Root;
 use super::rpc::{FORMAT, MESSAGE_LIMIT, Rpc};
 use super::{backup, follow, nginx, probe, stdio, supervise};
 
@@ -48,20 +48,20 @@ pub(super) fn run() -> ExitCode {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
         }
         None => {
-            tell(USAGE);
+            report(USAGE);
             return ExitCode::from(2);
         }
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell(&format!("ha-agent: {error}\n"));
+            report(&format!("ha-agent: {error}\n"));
             ExitCode::FAILURE
         }
     }
 }
 
-fn tell(text: &str) {
+fn report(text: &str) {
     // There is nobody else to tell.
     let _ = io::stderr().write_all(text.as_bytes());
 }
@@ -80,7 +80,7 @@ fn serve(options: &Options) -> io::Result<()> {
         let host = Arc::new(Host { root, locks, life });
         let ended =
             live(Arc::clone(&host), options.client_silence, tokio::io::join(reader, writer)).await;
-        host.locks.tell_end();
+        host.locks.report_end();
         host.life.end().await;
         ended
     });

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::mutex;
 use super::name;
-use super::place::Root;
+use super::path_handle::Root;
 use super::program::{self, Call};
 use super::{selinux, supervise};
 
@@ -50,7 +50,7 @@ pub(super) async fn serve(
     let Ok(action) = Action::try_from(request.action) else {
         return Err(AgentError::Invalid(format!("there is no action {}", request.action)));
     };
-    if action != Action::Look {
+    if action != Action::Observe {
         let journaled =
             JournaledChange::new(format!("{} {unit:?}", action.as_str_name()), &request);
         let (root, ending) = (Arc::clone(&host.root), host.life.ending());
@@ -138,7 +138,7 @@ fn ends(state: &str) -> bool {
 
 fn verb(action: Action) -> &'static str {
     match action {
-        Action::Look => "show",
+        Action::Observe => "show",
         Action::Enable => "enable",
         Action::Disable => "disable",
         Action::Start => "start",

@@ -16,12 +16,12 @@ use rustix::fs::{AtFlags, Mode, RenameFlags, statat, unlinkat};
 use tokio::sync::{mpsc, watch};
 
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::owner::Owner;
 use super::files::{directory, observe};
 use super::forward;
 use super::part::{Part, names};
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 use super::program::ended;
 
 /// How the names of snapshots end.
@@ -108,8 +108,8 @@ pub(super) async fn send(
 pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials, AgentError> {
     let read = |path: &[u8]| {
         let path = HostPath::parse(path)?;
-        let place = root.find(&path)?;
-        let content = place.map(|it| observe::read(&it, MOST_PEM)).transpose()?;
+        let handle = root.find(&path)?;
+        let content = handle.map(|it| observe::read(&it, MOST_PEM)).transpose()?;
         let content = content.map(|it| it.1).unwrap_or_default();
         String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not PEM")))
     };
@@ -158,7 +158,7 @@ struct Saving {
 impl Saving {
     fn begin(root: &Root, path: &HostPath, name: String, size: u64) -> Result<Self, AgentError> {
         directory::make_above(root, path)?;
-        directory::make(&root.place(path)?, Mode::RWXU, Owner::of_agent())?;
+        directory::make(&root.handle(path)?, Mode::RWXU, Owner::of_agent())?;
         let directory = root.directory(path).map_err(AgentError::failed(format!("open {path}")))?;
         let part = Part::begin(&directory, path, &name, size)?;
         Ok(Self { directory, path: path.clone(), name, part })

@@ -9,11 +9,11 @@ use agent_api::{EnsureUserReply, EnsureUserRequest};
 use bytes::Bytes;
 use tokio::task::spawn_blocking;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::accounts::{Account, Database, account};
 use super::files::owner::Owner;
 use super::name;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 use super::program::{self, Call};
 
 /// The account files are locked by the tools themselves, and another may be at work.

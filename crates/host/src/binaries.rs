@@ -61,7 +61,7 @@ impl Binaries {
     /// Those in the directory that `HA_AGENT_DIRECTORY` names, else those next to the running program.
     ///
     /// # Errors
-    /// As [`Binaries::beside`], or when the system does not say where this program is.
+    /// As [`Binaries::next to`], or when the system does not say where this program is.
     pub fn find() -> Result<Self, BinariesError> {
         if let Some(directory) = env::var_os(VARIABLE) {
             return Self::beside(Path::new(&directory));

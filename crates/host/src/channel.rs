@@ -16,7 +16,7 @@ use super::connect::Stream;
 /// With the patience below, a peer that stalls is noticed within 13 s. SSH keepalive alone would not notice an agent
 /// that is stopped.
 const PING: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(8);
+const WAIT_LIMIT: Duration = Duration::from_secs(8);
 /// The defaults of HTTP/2 make a slow upload over a long way. The agent has the same.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
@@ -47,7 +47,7 @@ impl Channel {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .keep_alive_interval(PING)
-            .keep_alive_timeout(PATIENCE)
+            .keep_alive_timeout(WAIT_LIMIT)
             .keep_alive_while_idle(true);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
         Ok((Self(sender), connection))

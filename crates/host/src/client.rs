@@ -79,7 +79,7 @@ struct Inner {
 }
 
 impl Host {
-    /// Speaks to the agent at the other end of a stream, which has said its first line. `caller` is told to whoever
+    /// Speaks to the agent at the other end of a stream, which has said its first line. `caller` is asked to whoever
     /// finds a lock taken. `key` is what the host has proven to be, where the way there has such a thing.
     ///
     /// # Errors
@@ -238,7 +238,7 @@ impl Host {
     ///
     /// # Errors
     /// As every call; also where there are no such files.
-    pub async fn meet(
+    pub async fn dial_with_tls(
         &self,
         targets: &[SocketAddr],
         files: [String; 3],

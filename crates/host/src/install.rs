@@ -16,7 +16,7 @@ impl InstallDirectory {
         is_path.then(|| Self(text.to_owned()))
     }
 
-    /// Of releases, and of what services run of ours. SELinux has the label of services for what lies in a `bin` below `/opt`.
+    /// Of releases, and of what services run of ours. SELinux has the label of services for what is in a `bin` below `/opt`.
     pub fn binaries(&self) -> String {
         if self.0 == USUAL { self.0.clone() } else { format!("{}/bin", self.0) }
     }

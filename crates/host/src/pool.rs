@@ -20,13 +20,13 @@ pub struct Target {
     /// How the user calls it.
     pub name: HostName,
     /// How to get there.
-    pub way: Transport,
+    pub transport: Transport,
 }
 
 impl Target {
     /// How long it is waited for when it may be starting.
     pub fn boot_wait(&self) -> Duration {
-        match &self.way {
+        match &self.transport {
             Transport::Ssh(target) => target.connection.boot_wait,
             Transport::Local { .. } | Transport::Custom(_) => Duration::ZERO,
         }
@@ -34,7 +34,7 @@ impl Target {
 
     /// Whether both lead to the same machine as far as their words tell, whoever logs in.
     pub fn is_same_place(&self, other: &Self) -> bool {
-        match (&self.way, &other.way) {
+        match (&self.transport, &other.transport) {
             (Transport::Local { root }, Transport::Local { root: other }) => root == other,
             (Transport::Ssh(it), Transport::Ssh(other)) => {
                 (&it.address, it.port) == (&other.address, other.port)
@@ -44,9 +44,9 @@ impl Target {
         }
     }
 
-    /// What stands before each path of the host in what its programs are told.
+    /// What stands before each path of the host in what its programs are given.
     pub fn root(&self) -> &str {
-        match &self.way {
+        match &self.transport {
             Transport::Local { root } => root.to_str().unwrap_or_default(),
             Transport::Ssh(_) | Transport::Custom(_) => "",
         }
@@ -54,7 +54,7 @@ impl Target {
 
     /// Where the host keeps binaries, as the host calls it.
     pub fn binaries(&self) -> String {
-        match &self.way {
+        match &self.transport {
             Transport::Ssh(it) => it.install_directory.binaries(),
             Transport::Local { .. } | Transport::Custom(_) => {
                 InstallDirectory::default().binaries()
@@ -80,7 +80,7 @@ pub enum Transport {
 /// How long a host that does not answer is waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitPolicy {
-    /// One try, for a look: it may not have been built yet. Not even the directory of a local host is made.
+    /// One try, for an observation: it may not have been built yet. Not even the directory of a local host is made.
     Once,
     /// Until it has started, or this moment.
     Boot(Instant),
@@ -126,7 +126,7 @@ fn again(error: &Arc<ConnectError>) -> ConnectError {
 }
 
 impl Hosts {
-    /// None yet. `caller` is told to whoever finds a lock taken. The agents are those that lie in `directory`; without
+    /// None yet. `caller` is asked to whoever finds a lock taken. The agents are those that lie in `directory`; without
     /// one, as [`Binaries::find`] has it.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
         let (agents, connectors) = (OnceLock::new(), HashMap::new());
@@ -169,7 +169,7 @@ impl Hosts {
     /// The connection to a host, a new one if there is none or it was lost.
     ///
     /// # Errors
-    /// [`HostError::Unreachable`], always; whether it may be another time is told by
+    /// [`HostError::Unreachable`], always; whether it may be another time is reported by
     /// [`is_transient`](HostError::is_transient).
     pub async fn connect(
         &self,
@@ -180,7 +180,7 @@ impl Hosts {
             host: target.name.clone(),
             source: Box::new(source),
         };
-        let slot = self.slot(&target.way);
+        let slot = self.slot(&target.transport);
         let limit = match wait_policy {
             WaitPolicy::Once => ONCE,
             WaitPolicy::Boot(by) => by.saturating_duration_since(Instant::now()).max(ONCE),
@@ -219,9 +219,9 @@ impl Hosts {
         }
     }
 
-    fn slot(&self, way: &Transport) -> Arc<Mutex<Slot>> {
+    fn slot(&self, transport: &Transport) -> Arc<Mutex<Slot>> {
         let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(slots.entry(way.key()).or_default())
+        Arc::clone(slots.entry(transport.key()).or_default())
     }
 
     async fn open_local(
@@ -240,7 +240,7 @@ impl Hosts {
 
     async fn open(&self, target: &Target, wait_policy: WaitPolicy) -> Result<Host, ConnectError> {
         let began = Instant::now();
-        let (stream, key): (Box<dyn Stream>, _) = match &target.way {
+        let (stream, key): (Box<dyn Stream>, _) = match &target.transport {
             Transport::Local { root } => {
                 match self.connectors.get(root.to_str().unwrap_or_default()) {
                     Some(it) => (it.connect()?, None),

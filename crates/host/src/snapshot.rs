@@ -7,7 +7,7 @@ use super::messages::{
 use super::{Host, HostError, Locked};
 
 impl Host {
-    /// What lies in a directory of this host of a backup of a cluster, and why a store did not take it. The cluster is known by
+    /// What is in a directory of this host of a backup of a cluster, and why a store did not take it. The cluster is known by
     /// name and id; an empty text stands for any.
     ///
     /// # Errors
@@ -28,7 +28,7 @@ impl Host {
         self.call(call, async |mut it| it.list_backups(request).await).await
     }
 
-    /// What lies in a store of a backup of a cluster, as this host sees it.
+    /// What is in a store of a backup of a cluster, as this host sees it.
     ///
     /// # Errors
     /// It cannot be read from here.

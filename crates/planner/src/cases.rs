@@ -36,7 +36,7 @@ pub(crate) trait Case: Sized {
 /// Words that change what they follow. They are tried in order, so "healthy leader" stands before "healthy".
 pub(crate) type Words<T> = [(&'static str, fn(&mut T))];
 
-/// The name at the start of "a healthy": a letter. What is said of all hosts begins with a longer word.
+/// The name at the start of "a healthy": a letter. What is reported of all hosts begins with a longer word.
 pub(crate) fn letter(text: &str) -> Option<(Name, &str)> {
     let (name, rest) = text.split_once(' ').unwrap_or((text, ""));
     let is_letter = matches!(name.as_bytes(), [b'a'..=b'z']);
@@ -72,7 +72,7 @@ pub(crate) fn apply<T>(
     Ok(())
 }
 
-/// Asks the planner every case in the files of this folder.
+/// Asks the planner every case in the files of this directory.
 pub(crate) fn check<C: Case>(folder: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(folder);
     let mut faults = Vec::new();

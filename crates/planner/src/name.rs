@@ -17,7 +17,7 @@ pub enum TextError {
     #[error(
         "a directory is an absolute path of letters, digits, `-`, `_`, `.` and `/`, without `..`"
     )]
-    Folder,
+    DirPath,
 }
 
 /// What becomes of what a resource keeps on its hosts when it is destroyed.
@@ -41,7 +41,7 @@ texts! { TextError:
             && !it.ends_with('-')
     };
     /// An absolute path without surprises: no `..`, no spaces, no signs that a unit file would expand, no slash at its end.
-    DirPath else Folder if |it| {
+    DirPath else DirPath if |it| {
         let is_part = |it: &str| !it.is_empty() && it != "." && it != "..";
         it.bytes().all(|it| is_plain(it, b"-_./"))
             && it.strip_prefix('/').is_some_and(|it| it.split('/').all(is_part))

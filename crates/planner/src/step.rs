@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a planner wants to happen, after one look at everything.
+/// What a planner wants to happen, after one observation at everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<S, R> {
     /// All is as desired.

@@ -1,4 +1,4 @@
-//! What the user is told: errors and warnings, at a path when an attribute is at fault.
+//! What the user is shown: errors and warnings, at a path when an attribute is at fault.
 
 use std::error::Error;
 
@@ -25,7 +25,7 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    /// An error; `detail` is a text or an error, of which the whole chain of sources is told.
+    /// An error; `detail` is a text or an error, of which the whole chain of sources is reported.
     pub fn error(summary: impl Into<String>, detail: impl Explain) -> Self {
         Self::new(Severity::Error, summary.into(), detail.explain())
     }
@@ -101,7 +101,7 @@ impl Diagnostic {
     }
 }
 
-/// What can be told in a diagnostic's detail.
+/// What can be determined in a diagnostic's detail.
 pub trait Explain {
     /// The text; of an error with all its sources.
     fn explain(self) -> String;

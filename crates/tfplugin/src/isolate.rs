@@ -34,7 +34,7 @@ pub async fn isolate<T: Send + 'static>(
     })
 }
 
-/// Keeps the report of a panic for the caller of [`isolate`]. False when there is none, so that somebody else must
+/// Keeps the report of a panic for the caller of [`isolate`]. False when there is none, so that another party must
 /// tell.
 pub(super) fn keep(report: &str) -> bool {
     REPORT
@@ -61,10 +61,10 @@ mod tests {
     #[tokio::test]
     async fn finishes_without_caller() {
         let (go, gate) = oneshot::channel::<()>();
-        let (tell, reported) = oneshot::channel();
+        let (sender, reported) = oneshot::channel();
         let caller = isolate(async move {
             gate.await.unwrap();
-            tell.send("done").unwrap();
+            sender.send("done").unwrap();
         });
         let mut caller = Box::pin(caller);
         let pending = std::future::poll_fn(|context| {

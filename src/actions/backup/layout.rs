@@ -15,7 +15,7 @@ use crate::actions::{OwnedResource, etcd};
 
 /// What stands for the program in a stamp, wherever it lies.
 pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
-const FOLDER: &str = "/etc/etcd-backup";
+const DIRECTORY: &str = "/etc/etcd-backup";
 /// Of the file with the keys.
 pub(super) const KEYS_MODE: u32 = 0o600;
 /// Where snapshots wait for a store.
@@ -93,7 +93,7 @@ impl RunConfig {
     }
 
     pub(super) fn keys_path(&self) -> String {
-        format!("{FOLDER}/{}.keys", self.title())
+        format!("{DIRECTORY}/{}.keys", self.title())
     }
 
     fn title(&self) -> String {
@@ -117,7 +117,7 @@ impl RunConfig {
     }
 
     pub(super) fn settings_path(&self) -> String {
-        format!("{FOLDER}/{}.json", self.title())
+        format!("{DIRECTORY}/{}.json", self.title())
     }
 }
 
@@ -132,7 +132,7 @@ pub struct HostLayout {
     pub endpoint: SocketAddr,
     /// How many come before it.
     pub rank: u32,
-    /// What stands before each path in what programs are told.
+    /// What stands before each path in what programs are given.
     pub root: String,
     /// Where the host keeps binaries.
     pub binaries: String,

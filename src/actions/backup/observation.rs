@@ -1,4 +1,4 @@
-//! One host in one look.
+//! One host in one observation.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use planner::host::MachineId;
 use sha256::Sha256;
 
 use super::layout::{HostLayout, KEYS_MODE, PROGRAM, RunConfig};
-use crate::actions::{Marker, Owner as Recorded, Running, record_name, stamp, stamp_path};
+use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
 
 /// How the sentence of drift ends for a host whose agent is to be updated.
 pub const OTHER_AGENT: &str = "the backup agent is of another provider version";
@@ -25,7 +25,7 @@ pub struct HostObservation {
     pub(super) files: [File; 2],
     /// The digest of the agent that is to lie there.
     agent: [u8; 32],
-    /// What lies in its place: its digest.
+    /// What is in its place: its digest.
     program: Option<Vec<u8>>,
     keys: Keys,
     edited: Vec<String>,
@@ -46,10 +46,10 @@ struct Keys {
 }
 
 impl Keys {
-    fn of(run_config: &RunConfig, lies: Option<&messages::File>) -> Self {
+    fn of(run_config: &RunConfig, on_disk: Option<&messages::File>) -> Self {
         let specified = run_config.keys().map(Sha256::digest);
-        let lies = lies.filter(|it| it.kind() != file::Kind::Absent);
-        let are_right = match (lies, specified) {
+        let on_disk = on_disk.filter(|it| it.kind() != file::Kind::Absent);
+        let are_right = match (on_disk, specified) {
             (None, None) => true,
             (Some(it), Some(specified)) => {
                 let specified: [u8; 32] = specified;
@@ -58,7 +58,7 @@ impl Keys {
             }
             (None, Some(_)) | (Some(_), None) => false,
         };
-        Self { specified, are_there: lies.is_some(), are_right }
+        Self { specified, are_there: on_disk.is_some(), are_right }
     }
 }
 
@@ -109,7 +109,7 @@ impl HostObservation {
         stamp_of(&self.files, Some(&self.agent), self.keys.specified)
     }
 
-    /// Whether something lies in the place of the agent.
+    /// Whether something is in the place of the agent.
     pub(super) fn has_program(&self) -> bool {
         self.program.is_some()
     }

@@ -8,7 +8,7 @@ use host::messages::{self, Backup};
 use crate::actions::unreachable;
 use crate::engine::{Fleet, chain};
 
-/// What lies on the hosts of a fleet, or in a store.
+/// What is on the hosts of a fleet, or in a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
     /// Those that count, each with the key of its host or the name of the store; the oldest first.

@@ -1,4 +1,4 @@
-//! What a running proxy tells of itself, whichever it is.
+//! What a running proxy reports itself, whichever it is.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,13 +29,13 @@ pub(super) async fn answer(
         }
         Engine::Nginx => {
             let stream = host.forward_socket(&files.alive()).await.ok()?;
-            read(&told(stream).await?)
+            read(&read_status(stream).await?)
         }
     }
 }
 
 /// It speaks first, and then it has nothing more to say.
-async fn told(stream: impl AsyncRead + Unpin) -> Option<String> {
+async fn read_status(stream: impl AsyncRead + Unpin) -> Option<String> {
     let (mut stream, mut text) = (stream.take(MOST), String::new());
     timeout(LIMIT, stream.read_to_string(&mut text)).await.ok()?.ok()?;
     Some(text)
@@ -43,14 +43,14 @@ async fn told(stream: impl AsyncRead + Unpin) -> Option<String> {
 
 /// In the words of HAProxy.
 fn read(text: &str) -> Option<(Status, Vec<SocketAddr>)> {
-    let told = nginx::Status::parse(text)?;
+    let read_status = nginx::Status::parse(text)?;
     let server = |(name, (endpoint, is_up)): (String, (SocketAddr, bool))| {
         let state = if is_up { "UP" } else { "DOWN" }.to_owned();
         let last_check = String::new();
         (name, Server { endpoint, is_up, is_drained: false, sessions: 0, state, last_check })
     };
-    let servers = told.backends.into_iter().map(server).collect();
-    Some((Status { description: told.digest, servers }, told.listens))
+    let servers = read_status.backends.into_iter().map(server).collect();
+    Some((Status { description: read_status.digest, servers }, read_status.listens))
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     async fn reads_status_of_nginx() {
         let text =
             "HTTP/1.0 200 OK\r\n\r\n0a\n10.0.0.100:6443\na 10.0.0.1:6443 up\nb [::1]:1 down\n";
-        let (status, listens) = read(&told(text.as_bytes()).await.unwrap()).unwrap();
+        let (status, listens) = read(&read_status(text.as_bytes()).await.unwrap()).unwrap();
         assert_eq!(
             (status.description.as_str(), listens),
             ("0a", vec!["10.0.0.100:6443".parse().unwrap()])

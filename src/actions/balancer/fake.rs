@@ -111,7 +111,7 @@ impl Machines {
         self.state().failure = Some((change, failure));
     }
 
-    /// Before the change of that number the provider is gone, which is told by this.
+    /// Before the change of that number the provider is gone, which is reported by this.
     pub(crate) fn kills_at(&self, change: usize) -> CancellationToken {
         let token = CancellationToken::new();
         self.state().kill = Some((change, token.clone()));
@@ -202,7 +202,7 @@ impl Machines {
 }
 
 impl State {
-    /// Processes read their files when they start and when they are told to, and the virtual IP goes where it may be.
+    /// Processes read their files when they start and when they are asked to, and the virtual IP goes where it may be.
     fn advance(&mut self, hosts: &BTreeMap<String, FakeHost>) {
         let served = self.serving(hosts);
         for (at, host) in hosts {
@@ -363,7 +363,7 @@ impl Around for Machines {
         let at = self.at(host)?;
         let config = self.settled().proxies.get(&at)?.read.text.clone();
         if address == fake_nginx::SOCKET {
-            return fake_nginx::tells(&config);
+            return fake_nginx::status_line(&config);
         }
         if address != SOCKET || description(&config).is_empty() {
             return None;

@@ -17,7 +17,7 @@ pub(super) fn reads(host: &FakeHost) -> Option<((u32, u32), String)> {
 }
 
 /// It says what its file has it say, to whoever connects. None: this is no file of it.
-pub(super) fn tells(config: &str) -> Option<DuplexStream> {
+pub(super) fn status_line(config: &str) -> Option<DuplexStream> {
     let (_, text) = config.split_once("return \"")?;
     let text = text.split_once('"')?.0.replace("\\r", "\r").replace("\\n", "\n");
     let (near, mut far) = tokio::io::duplex(text.len());

@@ -12,7 +12,7 @@ use planner::name::Name;
 
 use super::perform::keys;
 use super::{Balancer, HostLayout, RunConfig};
-use crate::actions::{Owner, record_name};
+use crate::actions::{Recorded, record_name};
 use crate::engine::most_severe;
 use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 
@@ -33,7 +33,7 @@ pub async fn needs(
 ) -> Result<Needs, HostError> {
     let records = host.records(&[&record_name(&run_config.own.claim)]).await?;
     let root = !layout.placement.is_local;
-    if Owner::of(&records, &run_config.own.claim) != Owner::Nobody {
+    if Recorded::of(&records, &run_config.own.claim) != Recorded::Nobody {
         return Ok(Needs { root, ..Needs::default() });
     }
     let front = run_config.desired.binds(&layout.placement).into_iter();

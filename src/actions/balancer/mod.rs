@@ -9,9 +9,9 @@ mod answer;
 pub(crate) mod fake;
 #[cfg(test)]
 mod fake_nginx;
+mod host_facts;
 mod layout;
 mod listen;
-mod look;
 mod observation;
 mod perform;
 mod run_config;
@@ -126,11 +126,11 @@ impl<'a> Balancer<'a> {
             self.observe_once().await;
         }
         self.judge_silence();
-        self.look_for_faults().await;
+        self.find_faults().await;
     }
 
     /// Asks keepalived why no node holds the virtual IP, where that stays so.
-    async fn look_for_faults(&mut self) {
+    async fn find_faults(&mut self) {
         self.faults.clear();
         let facts = || self.observations.values().map(|it| &it.facts);
         if facts().any(|it| it.holds) || !facts().any(Facts::takes_part) {

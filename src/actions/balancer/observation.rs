@@ -1,4 +1,4 @@
-//! One node in one look.
+//! One node in one observation.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,13 +11,11 @@ use planner::host::{MachineId, Owner};
 use sha256::Sha256;
 
 use super::answer::answer;
+use super::host_facts::{HostFacts, State, request, versions};
 use super::layout::{HostLayout, Wanted};
-use super::look::{Look, State, request, versions};
 use super::run_config::RunConfig;
 use super::status::applied_address;
-use crate::actions::{
-    Marker, Owner as Recorded, Running as Service, SeenHost, record_name, stamp_path,
-};
+use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
 
 /// A node that answered completely.
 #[derive(Clone, Debug)]
@@ -153,28 +151,30 @@ pub(super) async fn observe(
     if let Some((path, it)) = all.iter().find(|(_, it)| it.kind() == file::Kind::StateUnknown) {
         return Err(incomplete(format!("{path}: {}", it.error)));
     }
-    let look = Look { layout, facts: &facts, files: all };
-    let (mut proxy, reported) = match look.unit(&layout.proxy_unit()) {
+    let host_facts = HostFacts { layout, facts: &facts, files: all };
+    let (mut proxy, reported) = match host_facts.unit(&layout.proxy_unit()) {
         State::Alive => ask(host, layout, &wanted).await,
         State::Down => (Process::Stopped, None),
         State::Absent => (Process::Absent, None),
     };
-    let mut edited = edited(&wanted, &look.files);
+    let mut edited = edited(&wanted, &host_facts.files);
     if let Process::Running(running) = &mut proxy {
         running.is_cramped |= room(host, layout).await? < desired.open_files();
-        let idle = look.idle();
+        let idle = host_facts.idle();
         running.matches_spec &= idle.is_none();
         edited.extend(idle.map(|it| format!("{it} does not run")));
     }
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let (predecessor, stamp) =
-        (look.predecessor(host).await, stamp_path(&layout.keepalived_unit()));
+        (host_facts.predecessor(host).await, stamp_path(&layout.keepalived_unit()));
     let good = File { path: files.good(layout.engine()), ..wanted.config.clone() };
     let has = |own: IpAddr| facts.addresses.iter().any(|it| it.address == own.to_string());
     let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
-    let keepalived = match keepalived(&look, &wanted) {
+    let keepalived = match keepalived(&host_facts, &wanted) {
         // Whoever took its unit away was killed before the rest.
-        Keepalived::Absent if look.has(&files.vrrp()) || look.has(&stamp) => Keepalived::Stopped,
+        Keepalived::Absent if host_facts.has(&files.vrrp()) || host_facts.has(&stamp) => {
+            Keepalived::Stopped
+        }
         found => found,
     };
     // Until keepalived has read another address, it moves the one before.
@@ -184,14 +184,14 @@ pub(super) async fn observe(
         facts: Facts {
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),
-            foreign: look.foreign(recorded != Recorded::Nobody, predecessor),
-            has_programs: look.has_programs(desired),
+            foreign: host_facts.foreign(recorded != Recorded::Nobody, predecessor),
+            has_programs: host_facts.has_programs(desired),
             versions,
             most_files: facts.open_files,
             has_network: desired.virtual_ip.is_none()
                 || wanted.vrrp.is_some() && has(layout.placement.address),
-            on_disk: on_disk(&wanted, &look.files),
-            good: lies(&good, &look.files),
+            on_disk: on_disk(&wanted, &host_facts.files),
+            good: file_state(&good, &host_facts.files),
             proxy,
             predecessor,
             keepalived,
@@ -201,9 +201,9 @@ pub(super) async fn observe(
         marker: Marker::of(&records, &run_config.own.claim),
         edited,
         wanted,
-        packages: look.packages(desired),
-        has_nginx: look.has_nginx(),
-        has_hook: look.unit(&layout.hook_unit()) != State::Absent,
+        packages: host_facts.packages(desired),
+        has_nginx: host_facts.has_nginx(),
+        has_hook: host_facts.unit(&layout.hook_unit()) != State::Absent,
         status: reported,
         links: facts.links.clone(),
         host_key: host.key().map(str::to_owned),
@@ -236,7 +236,7 @@ async fn room(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
     Ok(std::str::from_utf8(&note.content).ok().and_then(|it| it.parse().ok()).unwrap_or_default())
 }
 
-fn lies(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState {
+fn file_state(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState {
     let Some(found) = all.get(&file.path) else { return FileState::Nothing };
     let digest: [u8; 32] = Sha256::digest(&file.content);
     match found.kind() {
@@ -247,11 +247,11 @@ fn lies(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState {
 }
 
 fn on_disk(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> FileState {
-    let mut each = wanted.files().map(|it| lies(it, all));
+    let mut each = wanted.files().map(|it| file_state(it, all));
     if each.all(|it| it == FileState::Desired) && !lacks_probe(wanted, all) {
         return FileState::Desired;
     }
-    let is_begun = lies(&wanted.config, all) != FileState::Nothing;
+    let is_begun = file_state(&wanted.config, all) != FileState::Nothing;
     if is_begun { FileState::Other } else { FileState::Nothing }
 }
 
@@ -261,7 +261,7 @@ fn lacks_probe(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> bool
 }
 
 fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<String> {
-    let sentence = |it: &File| match lies(it, all) {
+    let sentence = |it: &File| match file_state(it, all) {
         FileState::Desired => None,
         FileState::Nothing => Some(format!("{} is gone", it.path)),
         FileState::Other => Some(format!("{} was edited", it.path)),
@@ -271,10 +271,11 @@ fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<Strin
 }
 
 /// With what follows the virtual IP.
-fn keepalived(look: &Look<'_>, wanted: &Wanted) -> Keepalived {
-    let found = Service::of(look.facts, &look.layout.keepalived_unit(), &wanted.stamp());
+fn keepalived(host_facts: &HostFacts<'_>, wanted: &Wanted) -> Keepalived {
+    let found =
+        Service::of(host_facts.facts, &host_facts.layout.keepalived_unit(), &wanted.stamp());
     let hook = if wanted.hook.is_some() { State::Alive } else { State::Absent };
-    let is_current = found.is_current && look.unit(&look.layout.hook_unit()) == hook;
+    let is_current = found.is_current && host_facts.unit(&host_facts.layout.hook_unit()) == hook;
     match (found.has_unit, found.runs) {
         (_, true) => Keepalived::Running { is_current },
         (true, false) => Keepalived::Stopped,

@@ -83,7 +83,7 @@ impl Balancer<'_> {
                 };
                 self.on(host, async |it| give_all(&it, names, give).await).await
             }
-            Step::Rollback { host } => self.put_back(host).await,
+            Step::Rollback { host } => self.roll_back(host).await,
             Step::SaveLastGood { host } => self.on(host, async |it| keep(&it).await).await,
             Step::StartKeepalived { host } => {
                 self.on(host, async |it| run_keepalived(&it, Act::Start).await).await
@@ -143,7 +143,7 @@ impl Balancer<'_> {
         self.try_it(key, async |it| act(&it, engine, action).await).await
     }
 
-    /// Whether it helped is seen by the next look. What the service refuses is for the planner too: it puts back. What was
+    /// Whether it helped is seen by the next observation. What the service refuses is for the planner too: it puts back. What was
     /// lost partway was not tried: the note about it may be missing.
     async fn try_it<A>(
         &mut self,
@@ -158,7 +158,7 @@ impl Balancer<'_> {
         Ok(())
     }
 
-    async fn put_back(&mut self, key: &Name) -> Result<(), HostError> {
+    async fn roll_back(&mut self, key: &Name) -> Result<(), HostError> {
         let own = key.to_string();
         let unit = self.layouts.get(&own).map(HostLayout::proxy_unit).unwrap_or_default();
         let logs = async |_, host: Locked| host.logs(&unit, LINES).await;

@@ -13,7 +13,7 @@ use super::observation::ask;
 use super::perform::At;
 use crate::actions::{remove_service, stamp_path};
 
-/// A process that becomes ready does so within a second; a check of a backend may hold the first look up.
+/// A process that becomes ready does so within a second; a check of a backend may hold the first observation up.
 const COMES_UP: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::KIND;
 use super::answer::answer;
-use crate::actions::{Owner, record_name};
+use crate::actions::{Recorded, record_name};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, chain};
 use clients::haproxy::{Server, Status};
@@ -92,7 +92,7 @@ async fn read_status(
     let (facts, records) = tokio::try_join!(host.facts(FactsRequest::default()), async {
         host.records(&[&records]).await
     })?;
-    let owner = Owner::of(&records, claim);
+    let owner = Recorded::of(&records, claim);
     let has = |it: IpAddr| facts.addresses.iter().any(|own| own.address == it.to_string());
     let holds = applied_address(&owner).is_some_and(has);
     let applied = owner.record().map(|it| &it.applied);
@@ -111,7 +111,7 @@ async fn read_status(
 }
 
 /// The virtual IP of the last apply, by the record of a host.
-pub(super) fn applied_address(owner: &Owner) -> Option<IpAddr> {
+pub(super) fn applied_address(owner: &Recorded) -> Option<IpAddr> {
     let virtual_ip = owner.record()?.applied.get("virtual_ip")?;
     virtual_ip.get("address")?.as_str()?.split('/').next()?.parse().ok()
 }

@@ -40,7 +40,7 @@ pub enum Shown {
 }
 
 impl RecordReconciler<'_> {
-    /// Waits until every name server of the zone shows the records, and tells of each what it shows at last. A server
+    /// Waits until every name server of the zone shows the records, and reports each what it shows at last. A server
     /// that does not answer is not waited for.
     ///
     /// # Errors

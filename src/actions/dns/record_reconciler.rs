@@ -60,7 +60,7 @@ pub enum Stopped {
     },
 }
 
-/// As often as an update is sent whose prerequisites do not hold although a look has just shown that they do.
+/// As often as an update is sent whose prerequisites do not hold although an observation has just shown that they do.
 const MOST_UNMET: usize = 5;
 /// How long to wait until a server shows what it has taken: zones that are signed by the server lag behind.
 const SHOW_PAUSE: Duration = Duration::from_millis(200);
@@ -86,7 +86,7 @@ impl Sight {
         Self { observed: Observed::Absent, data: Vec::new() }
     }
 
-    /// A create and a removal begin without a look: their prerequisites look closer, for they see no wildcards. A
+    /// A create and a removal begin without an observation: their prerequisites look closer, for they see no wildcards. A
     /// replacement does not: whether one is needed depends on the TTL, which no prerequisite asks for.
     fn presumed(desired: &Desired) -> Option<Self> {
         match (&desired.records, &desired.owned) {
@@ -129,7 +129,7 @@ impl<'a> RecordReconciler<'a> {
     ///
     /// # Guarantees
     /// - Every update has a prerequisite: that there is no such set, or that it holds what was seen.
-    /// - When the answer to an update is lost, nothing is sent before a look.
+    /// - When the answer to an update is lost, nothing is sent before an observation.
     ///
     /// # Errors
     /// It is not as desired, for the reason told.
@@ -154,7 +154,7 @@ impl<'a> RecordReconciler<'a> {
                     continue;
                 }
                 (Err(refusal), None) => {
-                    // What a look shows may be made of a wildcard. To be refused it must exist.
+                    // What an observation shows may be made of a wildcard. To be refused it must exist.
                     if is_confirmed || !self.is_absent(&mut run).await? {
                         return Err(Stopped::Refused(refusal));
                     }

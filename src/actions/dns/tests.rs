@@ -196,7 +196,7 @@ async fn ignores_wildcard_answers() {
         ..Case::of(API, WILD, "10.0.0.1/30", "-")
     };
     created.check().await;
-    // It was removed by somebody else, and a read took the wildcard for it.
+    // It was removed by another party, and a read took the wildcard for it.
     let again = Case {
         asked: &["A?", REPLACE, PROBE, CREATE, "A?"],
         holds: "* A 60 10.0.0.9; api A 30 10.0.0.1",

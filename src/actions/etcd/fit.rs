@@ -7,7 +7,7 @@ use planner::etcd::Desired;
 
 use super::layout::HostLayout;
 use super::run_config::RunConfig;
-use crate::actions::{Owner, is_former, record_name};
+use crate::actions::{Recorded, is_former, record_name};
 use crate::engine::preflight::{Access, Needs, NetworkNeeds, Port};
 use crate::engine::{Fleet, Stopped};
 
@@ -29,7 +29,7 @@ pub async fn preflight(
     let needs = async |key: String, host: Locked| {
         let layout = &layouts[&key];
         let records = host.records(&[&record_name(&run_config.own.claim)]).await?;
-        let is_new = Owner::of(&records, &run_config.own.claim) == Owner::Nobody;
+        let is_new = Recorded::of(&records, &run_config.own.claim) == Recorded::Nobody;
         Ok::<_, HostError>(needs(layout, run_config, is_new))
     };
     fleet.preflight(&keys, needs).await

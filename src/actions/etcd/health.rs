@@ -41,7 +41,7 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
 }
 
 /// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. Whoever is asked for
-/// his health says none of that: it is told to those alone who have a certificate. None when no voter tells in time.
+/// his health says none of that: it is asked to those alone who have a certificate. None when no voter tells in time.
 pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     let issued = issue(fleet, access, "provider", LIFETIME).await.ok()?;
     let credentials = Credentials::new(&access.authority, &issued.certificate, &issued.key).ok()?;

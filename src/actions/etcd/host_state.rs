@@ -23,7 +23,7 @@ pub(super) struct HostState {
     /// A quorum was seen.
     pub(super) is_formed: bool,
     pub(super) voters: BTreeSet<u64>,
-    /// By which address the others were told to find it.
+    /// By which address the others were asked to find it.
     #[serde(rename = "told")]
     pub(super) reported: Option<IpAddr>,
     pub(super) started: Option<Started>,
@@ -103,7 +103,7 @@ impl HostState {
         self.token.clone().map(Token)
     }
 
-    /// Whose data lies there, given that there is some. What nobody has noted belongs to nobody of us.
+    /// Whose data is there, given that there is some. What nobody has noted belongs to nobody of us.
     pub(super) fn data(&self) -> Data {
         let [cluster, member] = [self.cluster, self.member].map(Option::unwrap_or_default);
         Data { cluster: ClusterId(cluster), member: MemberId(member) }
@@ -114,7 +114,7 @@ impl HostState {
         self.started = Some(Started { version, address, stamp });
     }
 
-    /// A disk on which data was, and which is not there now: what lies in its place is nothing of the member.
+    /// A disk on which data was, and which is not there now: what is in its place is nothing of the member.
     pub(super) fn missing_disk(&self, now: &BTreeMap<String, Disk>) -> Option<Disk> {
         let is_missing = |(path, noted): &(&String, &Disk)| {
             noted.is_missing(now.get(*path).map_or("/", |it| it.mount.as_str()))

@@ -70,7 +70,7 @@ pub struct HostLayout {
     pub host: HostName,
     /// Where its member is to be.
     pub placement: Placement,
-    /// What stands before each path in what programs are told.
+    /// What stands before each path in what programs are given.
     pub root: String,
     /// How the others reach the member.
     pub peer_url: PeerUrl,
@@ -78,7 +78,7 @@ pub struct HostLayout {
     data_dir: DirPath,
     wal_dir: Option<DirPath>,
     log_name: &'static str,
-    /// The log lies in `wal_dir` itself, where a restore by an earlier version has put it.
+    /// The log is in `wal_dir` itself, where a restore by an earlier version has put it.
     is_log_in_place: bool,
     files: Files,
     binaries: String,
@@ -149,7 +149,7 @@ impl HostLayout {
         format!("{}/etcd", self.binaries)
     }
 
-    /// With the log where it lies on the host: a member that is told another place starts without it, and panics once the leader
+    /// With the log where it is on the host: a member that is told another place starts without it, and panics once the leader
     /// speaks to it.
     ///
     /// # Errors
@@ -169,7 +169,7 @@ impl HostLayout {
         Ok(Self { is_log_in_place: names.any(|it| it.ends_with(SEGMENT)), ..self.clone() })
     }
 
-    /// Nothing lies in `wal_dir` any more.
+    /// Nothing is in `wal_dir` any more.
     pub(super) fn forget_log(&mut self) {
         self.is_log_in_place = false;
     }
@@ -237,7 +237,7 @@ impl HostLayout {
         if self.is_log_in_place { "" } else { self.log_name }
     }
 
-    /// Where it tells of its health, in plain HTTP.
+    /// Where it reports its health, in plain HTTP.
     pub(super) fn metrics(&self, desired: &Desired) -> String {
         std::net::SocketAddr::new(self.metrics_address(), desired.ports.metrics).to_string()
     }
@@ -422,7 +422,7 @@ mod tests {
         let placement = desired.members[&name];
         let layout = HostLayout::new(&desired, name, host.clone(), placement, "").unwrap();
         let fake = FakeHost::new("a");
-        let target = Target { name: host, way: Transport::Custom(Arc::new(fake.clone())) };
+        let target = Target { name: host, transport: Transport::Custom(Arc::new(fake.clone())) };
         let hosts = Hosts::new("anna".to_owned(), None);
         let host = hosts.connect(&target, WaitPolicy::Once).await.unwrap();
         let check = async |layout: &HostLayout, log_name: &str, expected: &str| {

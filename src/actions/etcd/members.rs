@@ -18,8 +18,8 @@ use crate::actions::signing::ClientKey;
 const SETTLES: Duration = Duration::from_millis(5500);
 /// A process that does not serve for so long hangs.
 const STUCK: Duration = Duration::from_secs(30);
-/// For a look, in which a member without a quorum is one that does not serve.
-const LOOK: Duration = Duration::from_secs(3);
+/// For an observation, in which a member without a quorum is one that does not serve.
+const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
 /// Longer than any run.
 const LIFETIME: Duration = Duration::from_hours(24);
 
@@ -36,7 +36,7 @@ pub(super) struct Round {
     stuck: BTreeSet<String>,
     /// Members and processes that were connected since then.
     settled: Option<(String, Instant)>,
-    /// Members that the next look does not give time to find a leader, with their processes.
+    /// Members that the next observation does not give time to find a leader, with their processes.
     leaderless: BTreeMap<String, u32>,
 }
 
@@ -82,7 +82,7 @@ impl EtcdCluster<'_> {
                     let process = alive[&key];
                     ask(opened.ok()?, process, leaderless.get(&key) == Some(&process)).await
                 };
-                Ok(timeout(LOOK * 2, asks).await.ok().flatten())
+                Ok(timeout(OBSERVATION_LIMIT * 2, asks).await.ok().flatten())
             });
             for (key, answer) in asked.await {
                 if let Ok(Some(answer)) = answer {
@@ -159,7 +159,7 @@ impl EtcdCluster<'_> {
 
 /// `was_leaderless`: it has waited for a leader before, in vain, and is not to do so again.
 pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<Answer> {
-    let reported = timeout(LOOK, api.status()).await.ok()?.ok()?;
+    let reported = timeout(OBSERVATION_LIMIT, api.status()).await.ok()?.ok()?;
     let header = reported.header.unwrap_or_default();
     let mut answer = Answer {
         id: header.member_id,
@@ -179,11 +179,11 @@ pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
         api,
     };
     if !reported.is_learner && (answer.has_leader || !was_leaderless) {
-        let list = timeout(LOOK, answer.api.members()).await;
+        let list = timeout(OBSERVATION_LIMIT, answer.api.members()).await;
         answer.members = list.ok().and_then(Result::ok);
         answer.serves = answer.members.is_some();
         if answer.serves {
-            answer.alarms = timeout(LOOK, answer.api.alarms()).await.ok()?.ok()?;
+            answer.alarms = timeout(OBSERVATION_LIMIT, answer.api.alarms()).await.ok()?.ok()?;
         }
     }
     Some(answer)
@@ -213,7 +213,7 @@ impl Round {
         }
     }
 
-    /// Nothing was done that could bring a leader: who has waited for one in vain need not wait in the next look too.
+    /// Nothing was done that could bring a leader: who has waited for one in vain need not wait in the next observation too.
     pub(super) fn expect_no_leader(&mut self) {
         let leaderless = self.answers.iter().filter(|(_, it)| !it.has_leader && !it.serves);
         self.leaderless = leaderless.map(|(key, it)| (key.clone(), it.process)).collect();
@@ -284,7 +284,7 @@ pub(super) fn explain(host: HostName, error: CallError) -> HostError {
 mod tests {
     use super::*;
 
-    /// systemd starts it again after each crash, and a look now and then finds another process.
+    /// systemd starts it again after each crash, and an observation now and then finds another process.
     #[tokio::test(start_paused = true)]
     async fn detects_crash_loop() {
         let mut round = Round::default();

@@ -4,30 +4,30 @@
 //! the agents of their hosts (`members`). The journal that the planner reads is a record of its own (`host_state`).
 
 mod access;
-mod certify;
+mod certificates;
 mod consumers;
-mod cut;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a member knows since when it runs")]
 pub(crate) mod fake;
 mod fit;
 mod health;
 mod host_state;
+mod install;
 mod layout;
 mod leaving;
 mod members;
 mod observation;
 mod perform;
+mod raft_snapshot;
 mod restore;
+mod routes;
 mod run_config;
 mod running;
 mod snapshot;
-mod stage;
 mod status;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test measures time")]
 mod tests;
-mod ways;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -257,9 +257,9 @@ pub fn drift(
     let mut found: Vec<_> =
         hosts.flat_map(|(layout, observation)| observation.drift(layout)).collect();
     if !observations.is_empty()
-        && let Ok(desired) = certify::desired(run_config, layouts, observations)
+        && let Ok(desired) = certificates::desired(run_config, layouts, observations)
     {
-        found.extend(pki::drift(&desired, &certify::observed(layouts, observations)));
+        found.extend(pki::drift(&desired, &certificates::observed(layouts, observations)));
     }
     found
 }

@@ -1,4 +1,4 @@
-//! One host in one look: everything that is asked of its agent, and nothing of its member.
+//! One host in one observation: everything that is asked of its agent, and nothing of its member.
 #![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use crate::actions::host_state::Journal as _;
 use crate::actions::installed::{actual, installed};
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
-use crate::actions::{Marker, Owner as Recorded, SeenHost, record_name};
+use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// A host that answered completely.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl HostObservation {
         self.host_key.as_deref()
     }
 
-    /// Whether the data of this member lies there.
+    /// Whether the data of this member is there.
     pub fn holds(&self, member: MemberId) -> bool {
         self.facts.data.is_some_and(|it| it.member == member)
     }
@@ -99,12 +99,12 @@ impl HostObservation {
         self.authority().is_some() && matches!(self.pki.authority.key, Found::Is(_))
     }
 
-    /// The cluster whose data lies there.
+    /// The cluster whose data is there.
     pub fn cluster(&self) -> Option<u64> {
         self.host_state.cluster.filter(|_| self.host_state.is_formed)
     }
 
-    /// The member whose data lies there, or should.
+    /// The member whose data is there, or should.
     pub fn member(&self) -> Option<MemberId> {
         self.host_state.member.map(MemberId)
     }
@@ -147,7 +147,7 @@ impl HostObservation {
         self.facts.running
     }
 
-    /// What a start makes of the unit that lies there, whichever provider has written it.
+    /// What a start makes of the unit that is there, whichever provider has written it.
     pub(super) fn on_disk(&self) -> Option<Settings> {
         let on_disk = self.facts.on_disk?;
         Some(Settings { is_current: on_disk.is_current || self.is_unit_released, ..on_disk })
@@ -240,7 +240,7 @@ pub(super) async fn observe(
         call: "report all that was asked".to_owned(),
         reason: what,
     };
-    if let Some(error) = unseen(&facts) {
+    if let Some(error) = unknown_state(&facts) {
         return Err(incomplete(error));
     }
     let Some(host_state) = HostState::of(&records, &run_config.own.claim) else {
@@ -252,9 +252,10 @@ pub(super) async fn observe(
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
     let environment = is_there.then_some(&environment.content[..]);
     let read = layout.read_unit(&run_config.desired, &unit.content, environment);
-    let (lies, is_unit_released) = judge_unit(read.as_ref(), &facts);
+    let (unit_settings, is_unit_released) = judge_unit(read.as_ref(), &facts);
     // To write it again restarts nothing.
-    let on_disk = lies.map(|it| Settings { is_current: it.is_current && !is_unit_released, ..it });
+    let on_disk =
+        unit_settings.map(|it| Settings { is_current: it.is_current && !is_unit_released, ..it });
     let initial = read.map(|it| it.initial).unwrap_or_default();
     let disks = disks(&facts);
     let seen = facts.units.first();
@@ -277,7 +278,7 @@ pub(super) async fn observe(
         data: has_data.then(|| host_state.data()),
         unit,
         seeds: initial.seeds(),
-        staged: installed(&facts.projects, &["etcd", "etcdctl", "etcdutl"]),
+        installed: installed(&facts.projects, &["etcd", "etcdctl", "etcdutl"]),
         reported: host_state.reported,
         on_disk,
         is_address_gone: on_disk.is_some_and(|it| is_gone(it.address, &facts.addresses)),
@@ -287,7 +288,7 @@ pub(super) async fn observe(
         certificates: if has_copy { judge(&pki, &specs) } else { Certificates::Missing },
     };
     Ok(HostObservation {
-        is_unit_edited: lies.is_none_or(|it| !it.is_spec(run_config.desired.version)),
+        is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_released,
         is_newer: on_disk.is_some_and(|it| run_config.desired.version < it.version),
         mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
@@ -326,7 +327,7 @@ fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificate>; 3]) -> 
 }
 
 /// Why something that was asked for is not known.
-fn unseen(facts: &messages::FactsReply) -> Option<String> {
+fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
     let file = facts.files.iter().find(|it| it.kind() == file::Kind::StateUnknown);
     let file = file.map(|it| format!("{}: {}", String::from_utf8_lossy(&it.path), it.error));
     let disk = || facts.disks.iter().find(|it| !it.error.is_empty());

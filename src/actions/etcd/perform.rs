@@ -22,11 +22,11 @@ impl EtcdCluster<'_> {
             Step::TakeOwnership { hosts } => self.claim(&Self::keys(hosts)).await,
             Step::CleanUp { hosts } => self.clean(&Self::keys(hosts), Data::Aside).await,
             Step::IssueCertificates { hosts } => match hosts.first() {
-                Some(first) => self.certify(first.as_str()).await,
+                Some(first) => self.issue_certificates(first.as_str()).await,
                 None => Ok(()),
             },
             Step::InstallRelease { hosts, version } => {
-                self.stage(&Self::keys(hosts), *version).await
+                self.install_release(&Self::keys(hosts), *version).await
             }
             Step::Prepare { hosts, version } => self.prepare(&Self::keys(hosts), *version).await,
             Step::Rewrite { hosts } => {
@@ -242,7 +242,7 @@ impl EtcdCluster<'_> {
         let existing = self.round.cluster().is_some();
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
-            make_folders(&host, layout).await?;
+            make_directories(&host, layout).await?;
             let kept = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
             let initial = match &initial {
                 Some(initial) => initial.clone(),
@@ -369,7 +369,7 @@ impl EtcdCluster<'_> {
     }
 }
 
-async fn make_folders(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
+async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     host.ensure_user(USER, USER, layout.data_dir()).await?;
     for path in layout.data_dirs() {
         host.make_directory(path, 0o700, (USER, USER), true).await?;

@@ -16,7 +16,7 @@ use super::members::{Answer, ask};
 use super::run_config::{PEER, SERVER};
 use crate::engine::{Fleet, chain};
 
-/// Longer than any look.
+/// Longer than any observation.
 const LIFETIME: Duration = Duration::from_mins(10);
 
 /// How a cluster is.

@@ -1,4 +1,4 @@
-//! What a look costs, and what a host is asked for.
+//! What an observation costs, and what a host is asked for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -90,7 +90,7 @@ async fn reads_in_three_round_trips() {
         layouts.insert(name.to_string(), layout);
         targets.insert(
             name.to_string(),
-            Target { name: host, way: Transport::Custom(Arc::new(fake.clone())) },
+            Target { name: host, transport: Transport::Custom(Arc::new(fake.clone())) },
         );
     }
     let hosts = Arc::new(Hosts::new("anna".to_owned(), None));

@@ -19,7 +19,7 @@ pub(super) struct EncryptionFile {
 
 impl EncryptionFile {
     /// # Errors
-    /// Why it cannot be told what it holds.
+    /// Why it cannot be determined what it holds.
     pub(super) fn parse(content: &[u8]) -> Result<Self, String> {
         let text = std::str::from_utf8(content).map_err(|_| "it is not UTF-8".to_owned())?;
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -81,7 +81,7 @@ impl EncryptionFile {
         Ok(())
     }
 
-    /// `ours` are the keys that hosts of the control plane have. Without any it cannot be told which is its own.
+    /// `ours` are the keys that hosts of the control plane have. Without any it cannot be determined which is its own.
     fn unmanaged(&self, ours: &[EncryptionKey]) -> Vec<String> {
         let is_other = |it: &&EncryptionKey| !ours.is_empty() && !ours.contains(it);
         let same_name = self

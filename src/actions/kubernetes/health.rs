@@ -19,13 +19,13 @@ use crate::engine::{Fleet, chain};
 
 /// An API server is ready three seconds after its start, and later where all of them start at once on few processors.
 const STUCK: Duration = Duration::from_mins(1);
-/// For a look, in which a component that does not answer is one that does not serve.
-const LOOK: Duration = Duration::from_secs(4);
+/// For an observation, in which a component that does not answer is one that does not serve.
+const OBSERVATION_LIMIT: Duration = Duration::from_secs(4);
 /// Between two questions to a component that becomes ready.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longer than any run.
 const LIFETIME: Duration = Duration::from_hours(24);
-/// Longer than any look.
+/// Longer than any observation.
 const BRIEF: Duration = Duration::from_mins(10);
 
 /// Who the provider is to the API.
@@ -88,14 +88,15 @@ impl ControlPlane<'_> {
         let asked = self.fleet.some(&keys, async |key, host| {
             let (layout, alive) = (&layouts[&key], &alive[&key]);
             let socket = |it| observations[&key].socket(layout, desired, it);
-            // One that becomes ready is seen when it does, and not at some later look.
+            // One that becomes ready is seen when it does, and not at some later observation.
             let server = async {
                 let credentials = credentials.as_ref().filter(|_| is_any(alive))?;
                 let server = Server::new(desired, socket(Component::ApiServer));
-                timeout(LOOK, reported_by(&host, server, credentials)).await.ok()
+                timeout(OBSERVATION_LIMIT, reported_by(&host, server, credentials)).await.ok()
             };
             let healthy = async |it: Component| {
-                alive.contains(&it) && timeout(LOOK, comes_up(&host, socket(it))).await.is_ok()
+                alive.contains(&it)
+                    && timeout(OBSERVATION_LIMIT, becomes_healthy(&host, socket(it))).await.is_ok()
             };
             Ok(tokio::join!(
                 server,
@@ -140,7 +141,7 @@ impl ControlPlane<'_> {
             .map_err(|it| failed(it.to_string()))
     }
 
-    /// Who leads, as far as holders can be told apart.
+    /// Who leads, as far as holders can be distinguished.
     pub(super) fn leaders(&self) -> Option<Leaders> {
         let [manager, scheduler] = self.round.holders.as_ref()?;
         let leader = |holder: &Option<String>| match holder {
@@ -202,7 +203,7 @@ async fn reported_by(host: &Host, server: Server, credentials: &Credentials) -> 
 }
 
 /// Asks until it is healthy.
-async fn comes_up(host: &Host, at: SocketAddr) {
+async fn becomes_healthy(host: &Host, at: SocketAddr) {
     while !ask_other(host, at).await {
         sleep(PAUSE).await;
     }
@@ -233,7 +234,7 @@ pub(super) async fn hangs(host: &Host, server: Server, credentials: &Credentials
             Ok(_) | Err(CallError::Open(_) | CallError::Broken(..)) => false,
         }
     };
-    timeout(LOOK, read).await.unwrap_or(true)
+    timeout(OBSERVATION_LIMIT, read).await.unwrap_or(true)
 }
 
 /// A binding that a creation makes, and somebody has deleted since.
@@ -345,7 +346,7 @@ pub async fn ask_health(
             let missing = async { missing_binding(&api).await.ok().flatten() };
             Some(if is_ready { Health::Ready { missing: missing.await } } else { Health::NotReady })
         };
-        Ok(timeout(LOOK, ready).await.ok().flatten().unwrap_or(Health::NotReady))
+        Ok(timeout(OBSERVATION_LIMIT, ready).await.ok().flatten().unwrap_or(Health::NotReady))
     });
     let mut found = BTreeMap::new();
     for (key, answer) in answers.await {
@@ -403,18 +404,18 @@ mod tests {
             owner: planner::host::Owner::Nobody,
             keys: None,
             is_begun: true,
-            staged: BTreeSet::new(),
+            installed: BTreeSet::new(),
             parts: [part; 3],
             previous: None,
             certificates: planner::host::Certificates::Good,
-            bundle: planner::kubernetes::KeptBundle::Absent,
+            bundle: planner::kubernetes::StoredBundle::Absent,
             unmanaged: None,
         };
         round.judge("a", &mut facts);
         facts.part(component).unit
     }
 
-    /// systemd starts it again after each crash, and a look now and then finds another process.
+    /// systemd starts it again after each crash, and an observation now and then finds another process.
     #[tokio::test(start_paused = true)]
     async fn detects_server_that_never_serves() {
         let mut round = Round::default();

@@ -19,7 +19,7 @@ pub(super) struct HostState {
     pub(super) started: BTreeMap<String, Started>,
 }
 
-/// What lies among the files that were kept.
+/// What is among the files that were kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Previous {

@@ -53,7 +53,7 @@ impl Copies {
         Self { is_right }
     }
 
-    /// Whether what lies there is the CA of etcd.
+    /// Whether what is there is the CA of etcd.
     pub(super) fn is_of_etcd(raw: &Raw<'_>) -> bool {
         let own = Sha256::digest(&raw.run_config.etcd.authority);
         raw.digest(&raw.layout.pki("etcd/ca.crt")) == Some(&own[..])

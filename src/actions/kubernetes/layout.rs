@@ -53,10 +53,10 @@ pub struct HostLayout {
     pub host: HostName,
     /// Where its API server is to be.
     pub placement: Placement,
-    /// What stands before each path in what programs are told.
+    /// What stands before each path in what programs are given.
     pub root: String,
     control_plane: ClusterName,
-    /// As programs are told.
+    /// As programs are given.
     reported: Layout,
     /// As the agent is.
     own: Layout,
@@ -139,7 +139,7 @@ impl HostLayout {
         Self { reported, own, ..self }
     }
 
-    /// As programs are told.
+    /// As programs are given.
     pub(super) fn reported(&self) -> &Layout {
         &self.reported
     }
@@ -182,7 +182,7 @@ impl HostLayout {
         authority(&self.control_plane, which)
     }
 
-    /// What ran before lies here, under the names of its files.
+    /// What ran before is here, under the names of its files.
     pub(super) fn previous(&self) -> String {
         format!("{}/previous", self.dir())
     }
@@ -193,7 +193,7 @@ impl HostLayout {
         format!("{}/{file}", self.previous())
     }
 
-    /// A path as the agent is told it.
+    /// A path as the agent is given it.
     pub(super) fn strip<'a>(&self, reported: &'a str) -> &'a str {
         reported.strip_prefix(&self.root).unwrap_or(reported)
     }

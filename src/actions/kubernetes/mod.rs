@@ -5,7 +5,7 @@
 //! (`host_state`). What the etcd cluster has to say and to sign is asked of its hosts (`store`).
 
 mod access;
-mod certify;
+mod certificates;
 mod dry_run;
 mod encryption;
 #[cfg(test)]
@@ -199,6 +199,6 @@ pub fn drift(
     let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
     let mut found: Vec<_> =
         hosts.flat_map(|(layout, observation)| observation.drift(layout, run_config)).collect();
-    found.extend(certify::drift(run_config, layouts, observations));
+    found.extend(certificates::drift(run_config, layouts, observations));
     found
 }

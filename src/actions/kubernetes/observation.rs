@@ -1,4 +1,4 @@
-//! One host in one look: everything that is asked of its agent, and nothing of its components.
+//! One host in one observation: everything that is asked of its agent, and nothing of its components.
 #![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::host::{MachineId, Owner};
 use planner::kubernetes::{
-    Authority, Component, Desired, EncryptionKey, Facts, KeptBundle, Part, Settings,
+    Authority, Component, Desired, EncryptionKey, Facts, Part, Settings, StoredBundle,
     UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::pki::{Found, Pair, Seen};
@@ -27,7 +27,7 @@ use super::recovery::Sealed;
 use super::run_config::RunConfig;
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::installed;
-use crate::actions::{Marker, Owner as Recorded, SeenHost, record_name};
+use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// Every leaf of a node.
 pub(super) const LEAVES: [(&str, Authority); 6] = [
@@ -50,7 +50,7 @@ pub struct HostObservation {
     pub(super) key: Option<EncryptionKey>,
     /// Whether the key of service accounts is there.
     pub(super) has_accounts: bool,
-    /// The encryption configuration: its path, and what it holds or why that cannot be told.
+    /// The encryption configuration: its path, and what it holds or why that cannot be determined.
     pub(super) encryption: (String, Result<EncryptionFile, String>),
     pub(super) copies: Copies,
     pub(super) host_state: HostState,
@@ -139,11 +139,11 @@ impl HostObservation {
             && matches!(pair, Some(Pair { key: Found::Is(_), certificate: Found::Is(_) }))
     }
 
-    /// Whether what lies there is not as rendered, and yet nobody's but ours: an apply has not come to its end.
+    /// Whether what is there is not as rendered, and yet nobody's but ours: an apply has not come to its end.
     fn is_of_an_apply(&self, component: Component) -> bool {
-        let lies = self.on_disk.get(&component);
-        let is_what_runs = lies.is_some() && lies == self.host_state.started(component);
-        is_what_runs || lies.is_some() && self.host_state.previous().is_some()
+        let on_disk = self.on_disk.get(&component);
+        let is_what_runs = on_disk.is_some() && on_disk == self.host_state.started(component);
+        is_what_runs || on_disk.is_some() && self.host_state.previous().is_some()
     }
 
     /// What an apply would repair here, but for certificates.
@@ -179,9 +179,9 @@ impl HostObservation {
             found.push(format!("{name}: keys of the control plane are missing"));
         }
         let is_sealed = match self.facts.bundle {
-            KeptBundle::Absent => run_config.desired.recipients.is_empty(),
-            KeptBundle::Stale => false,
-            KeptBundle::Current(_) => true,
+            StoredBundle::Absent => run_config.desired.recipients.is_empty(),
+            StoredBundle::Stale => false,
+            StoredBundle::Current(_) => true,
         };
         // Of what is missing none is sealed.
         if !is_sealed && self.facts.keys.is_some() {
@@ -322,7 +322,7 @@ fn assemble(
         owner: run_config.own.owner(&recorded),
         keys,
         is_begun: raw.host_state.is_begun,
-        staged: installed(&raw.facts.projects, &binaries),
+        installed: installed(&raw.facts.projects, &binaries),
         parts: parts.try_into().unwrap_or([Part::ABSENT; 3]),
         previous: raw.host_state.previous(),
         certificates: raw.judge(&pki, copies),

@@ -26,11 +26,11 @@ impl ControlPlane<'_> {
             Step::CleanUp { hosts } => self.clean(&Self::keys(hosts), Keys::Wiped).await,
             Step::Reset { hosts } => self.clean(&Self::keys(hosts), Keys::Rest).await,
             Step::Recover { hosts } => self.recover(hosts).await,
-            Step::KeepBundle { from, hosts } => self.keep_bundle(from.as_ref(), hosts).await,
+            Step::StoreBundle { from, hosts } => self.store_bundle(from.as_ref(), hosts).await,
             Step::ForgetBundle { hosts } => self.forget_bundle(hosts).await,
-            Step::IssueCertificates { hosts } => self.certify(hosts).await,
+            Step::IssueCertificates { hosts } => self.issue_certificates(hosts).await,
             Step::InstallRelease { hosts, version } => {
-                self.stage(&Self::keys(hosts), *version).await
+                self.install_release(&Self::keys(hosts), *version).await
             }
             Step::Prepare { hosts, version } => {
                 let keys = Self::keys(hosts);
@@ -54,7 +54,7 @@ impl ControlPlane<'_> {
                 self.remove_credentials(&keys).await?;
                 self.forget(&keys).await
             }
-            Step::Rollback { host, .. } => self.put_back(host).await,
+            Step::Rollback { host, .. } => self.roll_back(host).await,
             Step::Decommission { host, .. } => {
                 self.clean(&BTreeSet::from([former_key(host)]), Keys::Wiped).await
             }
@@ -112,7 +112,11 @@ impl ControlPlane<'_> {
         most_severe(written.await).map(drop)
     }
 
-    async fn stage(&mut self, keys: &BTreeSet<String>, version: Version) -> Result<(), HostError> {
+    async fn install_release(
+        &mut self,
+        keys: &BTreeSet<String>,
+        version: Version,
+    ) -> Result<(), HostError> {
         let (observations, programs) = (&self.observations, &self.run_config.programs);
         let done = self.fleet.some(keys, async |key, host| {
             let failed = |reason: String| HostError::Failed {
@@ -141,8 +145,8 @@ impl ControlPlane<'_> {
             && self.run_config.recovery.is_none()
             && self.data == Data::Absent
         {
-            // Somebody else may have come meanwhile.
-            self.data = self.look_for_data().await;
+            // Another party may have come meanwhile.
+            self.data = self.find_data().await;
             if self.data == Data::Present {
                 return Err(HostError::Failed {
                     host: self.run_config.called.clone(),

@@ -33,20 +33,20 @@ pub(super) struct Raw<'a> {
     pub(super) host_state: HostState,
 }
 
-/// What lies on a host of a component.
+/// What is on a host of a component.
 pub(super) struct PartOnDisk {
     /// As the planner sees it.
     pub(super) part: Part,
     /// As it is noted when it is started.
     pub(super) started: Option<Started>,
-    /// Where it listens, if it was started as it lies there.
+    /// Where it listens, if it was started as it is there.
     pub(super) address: Option<IpAddr>,
     /// Its unit is as an earlier provider wrote it: it starts the same, and lacks what units have got since.
     pub(super) is_released: bool,
 }
 
 impl Raw<'_> {
-    /// What lies at a path, if anything.
+    /// What is at a path, if anything.
     pub(super) fn content(&self, path: &str) -> Option<&[u8]> {
         self.contents.get(path)?.as_deref()
     }
@@ -59,7 +59,7 @@ impl Raw<'_> {
     /// What the API server encrypts objects with.
     ///
     /// # Errors
-    /// Why that cannot be told.
+    /// Why that cannot be determined.
     pub(super) fn encryption(&self) -> Result<EncryptionFile, String> {
         let path = self.layout.encryption();
         let found = self.facts.files.iter().find(|it| *it.path == *path.as_bytes());
@@ -120,7 +120,7 @@ impl Raw<'_> {
         self.layout.wanted(&self.run_config.desired, component, version, key)
     }
 
-    /// What lies there of a component.
+    /// What is there of a component.
     pub(super) fn part(
         &self,
         component: Component,

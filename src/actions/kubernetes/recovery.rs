@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use formats::recovery::Bundle;
 use host::messages::{SealFilesRequest, SealedFile};
 use host::{File, HostError, Locked};
-use planner::kubernetes::{Authority, Component, Desired, Encryption, KeptBundle, KeysId};
+use planner::kubernetes::{Authority, Component, Desired, Encryption, KeysId, StoredBundle};
 use planner::name::Name;
 use rcgen::{KeyPair, PublicKeyData as _};
 use serde::{Deserialize, Serialize};
@@ -54,7 +54,7 @@ pub enum RecoveryError {
     WithSecrets,
 }
 
-/// Files of a bundle, below the folder of keys and certificates.
+/// Files of a bundle, below the directory of keys and certificates.
 fn files(encryption: Encryption) -> Vec<String> {
     let authority = |it: Authority| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));
     let mut files: Vec<_> = Authority::OWN.into_iter().flat_map(authority).collect();
@@ -142,16 +142,16 @@ impl Sealed {
         found: Option<Self>,
         desired: &Desired,
         keys: Option<&KeysId>,
-    ) -> KeptBundle {
-        let Some(found) = found else { return KeptBundle::Stale };
+    ) -> StoredBundle {
+        let Some(found) = found else { return StoredBundle::Stale };
         if found.text.is_empty() {
-            return KeptBundle::Absent;
+            return StoredBundle::Absent;
         }
         let specified = keys.map(|it| Self::new(desired, it, found.text.clone()));
         if specified.as_ref() == Some(&found) && !desired.recipients.is_empty() {
-            return KeptBundle::Current(found.text);
+            return StoredBundle::Current(found.text);
         }
-        KeptBundle::Stale
+        StoredBundle::Stale
     }
 }
 
@@ -159,7 +159,7 @@ impl HostObservation {
     /// The recovery bundle that the host keeps, where it is as specified.
     pub fn bundle(&self) -> Option<&str> {
         match &self.facts.bundle {
-            KeptBundle::Current(text) if self.is_ours() => Some(text),
+            StoredBundle::Current(text) if self.is_ours() => Some(text),
             _ => None,
         }
     }
@@ -174,7 +174,7 @@ impl ControlPlane<'_> {
     /// Puts the keys of the bundle to where they belong. They travel as a file does.
     pub(super) async fn recover(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = Self::keys(hosts);
-        self.make_folders(&keys).await?;
+        self.make_directories(&keys).await?;
         let (layouts, recovery) = (&self.layouts, self.run_config.recovery.as_ref());
         let text = |file: &str| {
             let found = recovery.and_then(|it| it.bundle.files.get(file));
@@ -201,7 +201,7 @@ impl ControlPlane<'_> {
     }
 
     /// The bundle of that node on these too; without one, a new one, which the first of them seals.
-    pub(super) async fn keep_bundle(
+    pub(super) async fn store_bundle(
         &mut self,
         from: Option<&Name>,
         hosts: &[Name],

@@ -56,7 +56,7 @@ impl ControlPlane<'_> {
         most_severe(tried.await).map(drop)
     }
 
-    /// Files, folders and units. Nothing restarts.
+    /// Files, directories and units. Nothing restarts.
     pub(super) async fn write(
         &mut self,
         keys: &BTreeSet<String>,
@@ -66,7 +66,7 @@ impl ControlPlane<'_> {
         let wanted = self.all_wanted(keys, components, version)?;
         let layouts = &self.layouts;
         let done = self.fleet.some(keys, async |key, host| {
-            make_folders(&host, &layouts[&key]).await?;
+            make_directories(&host, &layouts[&key]).await?;
             for file in wanted[&key].iter().flat_map(|(_, it)| it.all()) {
                 host.put(file.clone()).await?;
             }
@@ -92,7 +92,7 @@ impl ControlPlane<'_> {
     ) -> Result<(), HostError> {
         let (layouts, round, credentials) = (&self.layouts, &self.round, &self.credentials);
         let (observations, desired) = (&self.observations, &self.run_config.desired);
-        // By a look from before the files were written.
+        // By an observation from before the files were written.
         let server = |key: &str, component| {
             Server::new(desired, observations[key].socket(&layouts[key], desired, component))
         };
@@ -130,12 +130,12 @@ impl ControlPlane<'_> {
         // Also where the answer was lost: they have their time to become ready.
         self.round.started(keys, components);
         let refused = done?;
-        let lies = |key: &str, component: Component| {
+        let on_disk = |key: &str, component: Component| {
             self.observations.get(key).and_then(|it| it.on_disk.get(&component)).cloned()
         };
         let started: BTreeMap<_, Vec<_>> = keys
             .iter()
-            .map(|key| (key.clone(), components.iter().map(|it| lies(key, *it)).collect()))
+            .map(|key| (key.clone(), components.iter().map(|it| on_disk(key, *it)).collect()))
             .collect();
         let runs = |observation: &HostObservation, component: Component| {
             observation.facts.part(component).running.is_some()
@@ -184,7 +184,7 @@ impl ControlPlane<'_> {
         let Some(server) = observation.on_disk.get(&Component::ApiServer) else { return Ok(()) };
         let version = server.version.clone();
         let parts = observation.on_disk.iter();
-        let parts = parts.map(|(it, lies)| (it.program().to_owned(), lies.clone())).collect();
+        let parts = parts.map(|(it, on_disk)| (it.program().to_owned(), on_disk.clone())).collect();
         let previous = Previous { version, parts, is_over: false };
         let keys = BTreeSet::from([key]);
         let files = self.files(host)?;
@@ -247,7 +247,7 @@ impl ControlPlane<'_> {
         Ok(all.cloned().collect())
     }
 
-    pub(super) async fn put_back(&mut self, host: &Name) -> Result<(), HostError> {
+    pub(super) async fn roll_back(&mut self, host: &Name) -> Result<(), HostError> {
         let key = host.to_string();
         let previous = self.observations.get(&key).and_then(|it| it.host_state.previous.clone());
         let keys = BTreeSet::from([key.clone()]);
@@ -277,7 +277,7 @@ impl ControlPlane<'_> {
     }
 }
 
-async fn make_folders(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
+async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let server = super::layout::user(Component::ApiServer);
     host.make_directory(layout.log(), 0o700, (server, server), true).await?;
     host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await.map(drop)

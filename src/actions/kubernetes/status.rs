@@ -15,7 +15,7 @@ use super::layout::dir;
 use super::observation::LEAVES;
 use crate::engine::{Fleet, chain};
 
-/// Longer than any look.
+/// Longer than any observation.
 const LIFETIME: Duration = Duration::from_mins(10);
 
 /// How a control plane is.

@@ -16,20 +16,20 @@ use crate::actions::{record_name, write_record};
 use crate::engine::chain;
 use crate::engine::record::{Claim, Record};
 
-/// Longer than any look.
+/// Longer than any observation.
 const BRIEF: Duration = Duration::from_mins(10);
 
 impl ControlPlane<'_> {
-    /// Matters before the first start alone; what was said once is asked again right before it.
+    /// Matters before the first start alone; what was reported once is asked again right before it.
     pub(super) async fn ask_data(&mut self) {
         let is_begun = || self.observations.values().any(|it| it.is_ours() && it.facts.is_begun);
         if self.data == Data::Unknown && !self.run_config.is_known && !is_begun() {
-            self.data = self.look_for_data().await;
+            self.data = self.find_data().await;
         }
     }
 
     /// Asks until a member answers.
-    pub(super) async fn look_for_data(&self) -> Data {
+    pub(super) async fn find_data(&self) -> Data {
         let access = &self.run_config.etcd;
         let issued = match issue(self.etcd, access, "terraform-provider-ha", BRIEF).await {
             Ok(issued) => issued,
@@ -140,8 +140,8 @@ impl ControlPlane<'_> {
     fn as_consumer(&self, secret: Option<&EncryptionKey>) -> Consumer {
         let own = &self.run_config.own;
         let nodes = own.applied.get("nodes").and_then(|it| it.as_object());
-        let way = |(key, node): (&String, &Json)| (key.clone(), node["host"].clone());
-        let hosts = nodes.into_iter().flatten().map(way).collect();
+        let transport = |(key, node): (&String, &Json)| (key.clone(), node["host"].clone());
+        let hosts = nodes.into_iter().flatten().map(transport).collect();
         let encryption_key = secret.map(EncryptionKey::fingerprint);
         Consumer { name: own.claim.name.clone(), hosts, encryption_key }
     }

@@ -108,7 +108,7 @@ pub enum PreflightError {
         /// What the host said.
         reason: String,
     },
-    /// Somebody else is there.
+    /// Another party is there.
     #[error("something listens on port {port} of {address} already")]
     Port {
         /// Where it listens.
@@ -131,7 +131,7 @@ pub enum PreflightError {
         renew = RENEW_IDENTITY
     )]
     SameMachine(String),
-    /// It cannot be told from others.
+    /// It cannot be determined from others.
     #[error("it has no machine-id: run systemd-machine-id-setup there")]
     NoMachine,
 }
@@ -151,7 +151,7 @@ impl Fleet {
     /// not answer are for the planner to judge.
     ///
     /// # Errors
-    /// [`Stopped::Unfit`] names every host that is not fit; [`Stopped::StateUnknown`] one that cannot tell.
+    /// [`Stopped::PreflightFailed`] names every host that is not fit; [`Stopped::StateUnknown`] one that cannot tell.
     pub async fn preflight<F, A>(
         &mut self,
         keys: &BTreeSet<String>,
@@ -180,13 +180,13 @@ impl Fleet {
                 Err(_) => {}
             }
         }
-        let found = unfit(&seen);
-        if found.is_empty() { Ok(()) } else { Err(Stopped::Unfit(found)) }
+        let found = unsuitable(&seen);
+        if found.is_empty() { Ok(()) } else { Err(Stopped::PreflightFailed(found)) }
     }
 }
 
 /// Everything that is not as it must be, host by host. Hosts that were not seen are not judged.
-fn unfit(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, PreflightError)> {
+fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, PreflightError)> {
     let mut machines = BTreeMap::new();
     let mut found = Vec::new();
     for (key, (facts, needs)) in hosts {
@@ -288,12 +288,12 @@ mod tests {
             ("b".to_owned(), (facts, needs.clone())),
         ]);
         let found: Vec<_> =
-            unfit(&hosts).into_iter().map(|(key, it)| format!("{key}: {it}")).collect();
+            unsuitable(&hosts).into_iter().map(|(key, it)| format!("{key}: {it}")).collect();
         assert_eq!(found, expected);
     }
 
     #[test]
-    fn reports_unfit_host_early() {
+    fn reports_unsuitable_host_early() {
         let none = Needs::default();
         let fine = host("m1");
         check(&fine, 4_999_000_000, &none, &[]);

@@ -7,7 +7,7 @@ use host::messages::{CheckNetworkRequest, FactsRequest};
 use host::{Host, HostError, Locked};
 
 use super::differences::{Difference, differences};
-use super::ways::{ClosedWays, Firewall, closed};
+use super::routes::{ClosedWays, Firewall, closed};
 use crate::engine::{Answers, Fleet, chain};
 
 /// Milliseconds. The kernel repeats a first packet after 1 s and after 3 s, so two lost ones are no silence.
@@ -85,11 +85,11 @@ impl Fleet {
         // Nobody reaches a host that is down, and no firewall is to blame for that.
         let mut needs = needs.clone();
         needs.hosts.retain(|key, _| seen.contains_key(key));
-        let ways = needs.ways(new);
-        let keys = ways.keys().cloned().collect();
+        let routes = needs.routes(new);
+        let keys = routes.keys().cloned().collect();
         let dial = async |key: String, host: Locked| {
             let mut dialled = Vec::new();
-            for some in ways[&key].chunks(AT_ONCE) {
+            for some in routes[&key].chunks(AT_ONCE) {
                 let targets = some.iter().map(|it| it.at.to_string()).collect();
                 let request =
                     CheckNetworkRequest { targets, limit: LIMIT, ..CheckNetworkRequest::default() };
@@ -100,7 +100,7 @@ impl Fleet {
         let dialled = answered(self.some(&keys, dial).await);
         drop(ports);
 
-        let mut closed = closed(&needs, &ways, &seen, &dialled);
+        let mut closed = closed(&needs, &routes, &seen, &dialled);
         if let Some(closed) = &mut closed {
             let ask = async |_, host: Locked| firewall(&host).await;
             closed.firewalls = answered(self.some(&closed.targets(), ask).await);

@@ -17,7 +17,7 @@ model! {
     /// How people log in with accounts that they have elsewhere.
     pub(crate) struct AuthenticationModel {
         /// OpenID Connect (OIDC) issuers whose tokens API servers accept, in the terms of Kubernetes'
-        /// `AuthenticationConfiguration`. Nobody becomes a user or gets a group whose name begins with `system:` by a token.
+        /// `AuthenticationConfiguration`. A token never gives a user or group name that begins with `system:`.
         jwt: Value<Vec<JwtModel>> = optional().check(length(0, 64)),
     }
 }
@@ -144,7 +144,7 @@ pub(super) fn issuers(model: &Value<AuthenticationModel>, faults: &mut Diagnosti
     let mut found: Vec<Jwt> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
         let at = place(index);
-        // Otherwise something is told already.
+        // Otherwise something is reported already.
         let Some(jwt) = issuer(it, &at, faults) else { continue };
         if found.iter().any(|other| other.issuer == jwt.issuer) {
             let why = format!(
@@ -260,5 +260,5 @@ pub(super) fn check_expiry(expired: Option<(usize, OffsetDateTime)>) -> Result<(
         "Its certificates have expired, the last one on {}: no API server would trust the issuer. Nothing was changed. Set it to the present CA of the issuer.",
         since.date()
     );
-    Err(Unresolved::Fault(refused(WHAT, Some(at), why)))
+    Err(Unresolved::Invalid(refused(WHAT, Some(at), why)))
 }

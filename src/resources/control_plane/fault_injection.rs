@@ -1,5 +1,5 @@
 //! The operations of a control plane [with faults](Scenario): never are two API servers away by our own hand, no version is
-//! two minors from another, and no keys are made in addition to those that wrote what lies in etcd.
+//! two minors from another, and no keys are made in addition to those that wrote what is in etcd.
 
 mod foreign;
 mod network;
@@ -59,7 +59,7 @@ static BUNDLE: LazyLock<String> = LazyLock::new(|| {
 
 type Scenario = fake_engine::Scenario<Programs>;
 
-static CAST: Fixture<Programs> = Fixture {
+static FIXTURE: Fixture<Programs> = Fixture {
     engine: new_engine,
     machines: || Machines::with_etcd(&HOSTS),
     resource: "ha_control_plane",
@@ -125,7 +125,7 @@ pub(super) fn plain(nodes: &str) -> Json {
 }
 
 fn scenario(before: &[Json], last: Json) -> Scenario {
-    Scenario::new(&CAST, before, last)
+    Scenario::new(&FIXTURE, before, last)
 }
 
 /// Of three nodes, something of which changes.
@@ -269,9 +269,9 @@ async fn recovers_lost_keys_twice() {
         }
         engine.apply(&machines, Some(&spec)).await.unwrap();
         assert!(engine.is_content(&machines, Some(&spec)).await);
-        let lies = |it: &String| it.contains("/etc/kubernetes-prod.aside-");
+        let on_disk = |it: &String| it.contains("/etc/kubernetes-prod.aside-");
         let rests: BTreeSet<_> =
-            machines.host(HOSTS[0]).contents().into_iter().filter(lies).collect();
+            machines.host(HOSTS[0]).contents().into_iter().filter(on_disk).collect();
         let rests: BTreeSet<_> = rests.iter().filter_map(|it| it.split('/').nth(2)).collect();
         assert_eq!(rests.len(), times, "{rests:?}");
     }

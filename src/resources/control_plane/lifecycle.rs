@@ -11,8 +11,8 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::forecast::{self, is_alike};
 use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
+use super::step_plan::{self, is_alike};
 use super::{
     ControlPlane, Last, PrivateState, authentication, imported, options, other_authority, recovery,
     spec, webhooks,
@@ -23,13 +23,13 @@ use crate::actions::kubernetes::{
 };
 use crate::actions::{OwnedResource, former_key, is_former};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::certificates::terms;
+use crate::resources::certificates::certificate_spec;
 use crate::resources::etcd_access;
 use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
 use crate::resources::host_key_pins::Places;
 use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, is_only_way, join, known, lacks_hosts,
-    left_behind, too_short, unknown, with_recorded,
+    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, join, known,
+    lacks_hosts, left_behind, too_short, unknown, with_recorded,
 };
 use crate::resources::hosts::{HostConfig, check_connections};
 use crate::resources::network::check_network;
@@ -84,9 +84,13 @@ impl HostResource for ControlPlane {
         complete(model);
     }
 
-    fn is_only_way(one: &ControlPlaneModel, other: &ControlPlaneModel) -> bool {
+    fn differs_only_in_transport(one: &ControlPlaneModel, other: &ControlPlaneModel) -> bool {
         let (nodes, drift) = (one.nodes.clone(), one.drift.clone());
-        is_only_way::<Self>(one, other, ControlPlaneModel { nodes, drift, ..other.clone() })
+        differs_only_in_transport::<Self>(
+            one,
+            other,
+            ControlPlaneModel { nodes, drift, ..other.clone() },
+        )
     }
 
     fn with_secrets(planned: &ControlPlaneModel, config: &ControlPlaneModel) -> ControlPlaneModel {
@@ -116,7 +120,7 @@ impl HostResource for ControlPlane {
             None => {
                 change.private.lacks_steps = true;
                 change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
-                let early = forecast::early(prior, planned).map(Refusal::Version);
+                let early = step_plan::early(prior, planned).map(Refusal::Version);
                 found.extend(early.iter().map(spec::explain));
                 return found;
             }
@@ -127,21 +131,22 @@ impl HostResource for ControlPlane {
             Some(Ok(desired)) => desired,
         };
         if (prior.is_none() || is_lost)
-            && let Err(Unresolved::Fault(fault)) = recovery::keys(client, planned, prior, &desired)
+            && let Err(Unresolved::Invalid(fault)) =
+                recovery::keys(client, planned, prior, &desired)
         {
             found.push(fault);
         }
         let (unmanaged, begun) = (&change.private.unmanaged, change.private.begun.parts());
-        let forecast = forecast::forecast(prior, planned, &desired, is_lost, unmanaged, &begun);
+        let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, unmanaged, &begun);
         let is_protected = planned.deletion_protection.known() != Some(&false);
-        let refusal = forecast.refusal.iter();
+        let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
         found.extend(as_one(
             "Reduced fault tolerance of the control plane",
-            warnings(&desired, &forecast.observed),
+            warnings(&desired, &step_plan.observed),
         ));
-        change.private.approved = forecast.approved;
-        change.steps = forecast.steps.iter().map(ToString::to_string).collect();
+        change.private.approved = step_plan.approved;
+        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
         found
     }
 
@@ -200,10 +205,11 @@ impl HostResource for ControlPlane {
             |name| desired.nodes.contains_key(name),
             |resolved, address| {
                 let placement = spec::placement(resolved.key, resolved.host, address)?;
-                let (name, host) = (resolved.name.clone(), resolved.way.name.clone());
-                let layout = HostLayout::new(&desired, name, host, placement, resolved.way.root());
-                let layout = layout.map_err(|err| resolved.unfit(err))?;
-                Ok(layout.installed_in(&resolved.way.binaries()))
+                let (name, host) = (resolved.name.clone(), resolved.transport.name.clone());
+                let layout =
+                    HostLayout::new(&desired, name, host, placement, resolved.transport.root());
+                let layout = layout.map_err(|err| resolved.invalid_error(err))?;
+                Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
         // With other settings, no member that was seen before runs the spec.
@@ -224,7 +230,7 @@ impl HostResource for ControlPlane {
         let called = format!("kubernetes-{cluster}").parse();
         let run_config = RunConfig {
             called: called.map_err(|_| unknown::<Self>())?,
-            certificates: terms(&wanted.certificates).ok_or_else(unknown::<Self>)?,
+            certificates: certificate_spec(&wanted.certificates).ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             is_known: !is_new,
             last: last.collect(),
@@ -236,7 +242,7 @@ impl HostResource for ControlPlane {
         for (key, layout) in &layouts {
             run_config.check_certificates(layout.placement).map_err(|err| {
                 let fault = Diagnostic::error(format!("{key} cannot have certificates"), &err);
-                Unresolved::Fault(fault.at(Path::root("certificates")))
+                Unresolved::Invalid(fault.at(Path::root("certificates")))
             })?;
         }
         // What was valid when it was applied stands in the way of no repair.
@@ -280,7 +286,7 @@ impl HostResource for ControlPlane {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
-    fn tell(run_result: &RunResult, state: &mut ControlPlaneModel) {
+    fn update_state(run_result: &RunResult, state: &mut ControlPlaneModel) {
         let ours = run_result.observations.values().filter(|it| it.is_ours());
         if let Some(ca) = { ours }.find_map(HostObservation::authority) {
             state.ca_certificate = Value::Known(ca);
@@ -291,7 +297,7 @@ impl HostResource for ControlPlane {
         }
     }
 
-    fn kept(
+    fn private_state(
         run_result: &RunResult,
         mut private: PrivateState,
         states: &[&ControlPlaneModel],
@@ -371,7 +377,7 @@ pub(super) fn remember(
     places: &Places,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.meet(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
         if let Some(Settings { version, is_current }) = observation.running() {
             let last = Last { version: version.to_string(), is_current };
             private.last.insert(key.clone(), last);

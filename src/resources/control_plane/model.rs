@@ -89,7 +89,7 @@ model! {
         authentication: Value<AuthenticationModel> = optional().changes("API servers read it again within a minute; they restart for the first issuer and after the last one if `anonymous_paths` is empty"),
         /// Who decides what a user may do, in addition to Node and RBAC, which come first.
         authorization: Value<AuthorizationModel> = optional().restarts(API_SERVER),
-        /// What admission plugins are told.
+        /// Settings of admission plugins.
         admission: Value<AdmissionModel> = optional().restarts(API_SERVER),
         /// Lowest version of TLS that components accept: `1.2` or `1.3`.
         tls_min_version: Value<String> = optional().default("1.2").restarts(EVERYTHING).check(one_of(&["1.2", "1.3"])),
@@ -257,7 +257,7 @@ mod tests {
         let check = |host: Json, address: Json, more: Json, expected: bool| {
             let now = model(&host, &address, &more);
             assert_eq!(
-                ControlPlane::is_only_way(&now, &before),
+                ControlPlane::differs_only_in_transport(&now, &before),
                 expected,
                 "{host} {address} {more}"
             );
@@ -278,8 +278,8 @@ mod tests {
         let before = model(&host, &address, &json!({}));
         let mut now = before.clone();
         let etcd = now.etcd.known_mut().unwrap();
-        let way = HostModel { address: "f".into(), ..HostModel::default() };
-        etcd.hosts.known_mut().unwrap().get_mut("x").unwrap().host = Value::Known(way);
+        let transport = HostModel { address: "f".into(), ..HostModel::default() };
+        etcd.hosts.known_mut().unwrap().get_mut("x").unwrap().host = Value::Known(transport);
         let is_only_recorded = |now: &_| ControlPlane::with_recorded(now, before.clone()) == *now;
         assert!(now != before && is_only_recorded(&now));
         now.etcd.known_mut().unwrap().generation = Value::Known(1);

@@ -93,16 +93,16 @@ pub(super) fn keys(
 ) -> Result<Option<Recovery>, Unresolved> {
     let at = Path::root("recover_from");
     let fault = |why: String, hint: &str| {
-        Unresolved::Fault(Diagnostic::error(SUMMARY, why).at(at.clone()).hint(hint))
+        Unresolved::Invalid(Diagnostic::error(SUMMARY, why).at(at.clone()).hint(hint))
     };
     if planned.recover_from.is_null() {
         return Ok(None);
     }
     let Some(text) = planned.recover_from.known() else {
-        return Err(Unresolved::Unknown(crate::resources::provider::Unknown::Own(at)));
+        return Err(Unresolved::Unknown(crate::resources::provider::Unknown::Attribute(at)));
     };
-    let identity = client.recovery_identity().map_err(|gap| match gap {
-        Unresolved::Fault(fault) => Unresolved::Fault(fault.at(at.clone())),
+    let identity = client.recovery_identity().map_err(|unresolved| match unresolved {
+        Unresolved::Invalid(fault) => Unresolved::Invalid(fault.at(at.clone())),
         unknown @ Unresolved::Unknown(_) => unknown,
     })?;
     let opened = identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
@@ -117,7 +117,9 @@ pub(super) fn keys(
     let recovery = Recovery::new(bundle, desired).map_err(|why| match why {
         RecoveryError::WithSecrets | RecoveryError::WithoutSecrets => {
             let why = format!("The bundle does not fit: {why}");
-            Unresolved::Fault(Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest")))
+            Unresolved::Invalid(
+                Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest")),
+            )
         }
         why => fault(why.to_string(), "Use the bundle of this control plane."),
     })?;
@@ -181,7 +183,7 @@ mod tests {
             Ok(Some(found)) => format!("{} bytes", found.authority().len()),
             Ok(None) => "none".to_owned(),
             Err(Unresolved::Unknown(unknown)) => unknown.to_string(),
-            Err(Unresolved::Fault(fault)) => format!("{}: {}", fault.path(), fault.detail()),
+            Err(Unresolved::Invalid(fault)) => format!("{}: {}", fault.path(), fault.detail()),
         }
     }
 

@@ -15,8 +15,8 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::authentication;
-use super::filled::filled;
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
+use super::placeholders::with_placeholders;
 use super::webhooks;
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
@@ -31,8 +31,8 @@ const SUMMARY: &str = "The keys of the control plane need attention";
 
 /// The spec. None while a part of it is not known, and nothing is wrong with the others.
 pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
-    let (filled, is_whole) = filled(model);
-    let mut read = read(&filled)?;
+    let (with_placeholders, is_whole) = with_placeholders(model);
+    let mut read = read(&with_placeholders)?;
     let faults = certificates::faults(&model.certificates);
     if !faults.is_empty() {
         let mut all = read.err().unwrap_or_default();
@@ -52,7 +52,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
                 Some(name) => drop(places.insert(name, placement)),
                 None => faults.push(no_name(key)),
             },
-            Err(Unresolved::Fault(fault)) => faults.push(fault),
+            Err(Unresolved::Invalid(fault)) => faults.push(fault),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }
@@ -138,7 +138,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     Some(Desired::new(spec).map_err(|refusals| refusals.iter().map(explain).collect()))
 }
 
-/// What can be read of these texts; the others are told.
+/// What can be read of these texts; the others are reported.
 fn each<'a, T>(
     texts: impl IntoIterator<Item = &'a String>,
     at: impl Fn(usize) -> Path,

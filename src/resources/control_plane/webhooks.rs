@@ -1,4 +1,4 @@
-//! What API servers ask others about, and what admission plugins are told. Credentials for it are in no state.
+//! What API servers ask others about, and what admission plugins are configured with. Credentials for it are in no state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,7 +60,7 @@ model! {
 }
 
 model! {
-    /// What admission plugins are told.
+    /// What admission plugins are configured with.
     pub(crate) struct AdmissionModel {
         /// What namespaces without `pod-security.kubernetes.io` labels ask of pods.
         pod_security: Value<PodSecurityModel> = optional(),
@@ -126,7 +126,7 @@ pub(super) fn authorizers(
     let mut found: Vec<Authorizer> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
         let at = webhooks().index(index);
-        // Otherwise something is told already.
+        // Otherwise something is reported already.
         let Some(authorizer) = authorizer(it) else { continue };
         let is_own = OWN_AUTHORIZERS.iter().any(|(_, name)| *name == authorizer.name.as_str());
         if is_own || found.iter().any(|other| other.name == authorizer.name) {

@@ -19,7 +19,7 @@ pub(super) fn settings(dns: &Rfc2136) -> Result<Settings, Unresolved> {
         let fault = |attribute: &str, detail: String| {
             let path = at.attribute(attribute);
             let detail = format!("`{path}` of the provider block: {detail}");
-            Unresolved::Fault(Diagnostic::error("The key for updates cannot be used", detail))
+            Unresolved::Invalid(Diagnostic::error("The key for updates cannot be used", detail))
         };
         let algorithm = Algorithm::named(&it.algorithm)
             .ok_or_else(|| fault("key_algorithm", format!("{} is not known.", it.algorithm)))?;

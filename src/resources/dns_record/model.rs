@@ -57,7 +57,7 @@ model! {
     }
 }
 
-/// Times to live of addresses outside of these are told, in seconds: shorter ones load the servers, longer ones delay
+/// Times to live of addresses outside of these are reported, in seconds: shorter ones load the servers, longer ones delay
 /// every move.
 const USUAL_TTL: std::ops::RangeInclusive<i64> = 5..=300;
 

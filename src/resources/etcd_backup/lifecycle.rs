@@ -13,7 +13,8 @@ use tfplugin::value::Value;
 
 use super::model::{EtcdBackupModel, hosts, needs_snapshot};
 use super::{
-    EtcdBackup, PrivateState, drift, expiring, forecast, mortal, now, other_cluster, spec, there_is,
+    EtcdBackup, PrivateState, drift, expiring, mortal, now, other_cluster, spec, step_plan,
+    there_is,
 };
 use crate::actions::OwnedResource;
 use crate::actions::backup::{
@@ -95,7 +96,7 @@ impl HostResource for EtcdBackup {
         found.extend(mortal(prior, planned));
         let store = planned.store.known();
         let store = store.map(|it| client.object_store(it, &Path::root("store")));
-        if let Some(Err(Unresolved::Fault(fault))) = store {
+        if let Some(Err(Unresolved::Invalid(fault))) = store {
             found.push(fault);
             return found;
         }
@@ -110,10 +111,10 @@ impl HostResource for EtcdBackup {
             change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
             return found;
         }
-        let forecast = forecast::forecast(prior, planned);
-        found.extend(forecast.refusal.iter().map(spec::explain));
-        change.private.approved = forecast.approved;
-        change.steps = forecast.steps.iter().map(ToString::to_string).collect();
+        let step_plan = step_plan::step_plan(prior, planned);
+        found.extend(step_plan.refusal.iter().map(spec::explain));
+        change.private.approved = step_plan.approved;
+        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
         found
     }
 
@@ -165,16 +166,16 @@ impl HostResource for EtcdBackup {
                     let detail = "There must be one for each host, with its port.";
                     let fault =
                         Diagnostic::error("This is not the `access` of an etcd cluster", detail);
-                    Unresolved::Fault(fault.at(Path::root("cluster").attribute("endpoints")))
+                    Unresolved::Invalid(fault.at(Path::root("cluster").attribute("endpoints")))
                 })?;
                 let address = cluster_address(resolved.host, address, &resolved.at)?;
                 Ok(HostLayout {
                     key: resolved.name.clone(),
-                    host: resolved.way.name.clone(),
+                    host: resolved.transport.name.clone(),
                     endpoint: SocketAddr::new(address, port),
                     rank: u32::try_from(rank).unwrap_or(u32::MAX),
-                    root: resolved.way.root().to_owned(),
-                    binaries: resolved.way.binaries(),
+                    root: resolved.transport.root().to_owned(),
+                    binaries: resolved.transport.binaries(),
                 })
             },
         )?;
@@ -204,9 +205,9 @@ impl HostResource for EtcdBackup {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
-    fn tell(_: &RunResult, _: &mut EtcdBackupModel) {}
+    fn update_state(_: &RunResult, _: &mut EtcdBackupModel) {}
 
-    fn kept(
+    fn private_state(
         run_result: &RunResult,
         mut private: PrivateState,
         states: &[&EtcdBackupModel],
@@ -271,7 +272,7 @@ pub(super) fn remember(
     places: &Places,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.meet(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
     }
 }
 

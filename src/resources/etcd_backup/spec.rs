@@ -78,7 +78,7 @@ pub(super) fn run_config(
     let missing = |name: &str| {
         let detail = "It is not there, or cannot be used.";
         let fault = Diagnostic::error("The backup cannot be changed", detail);
-        Unresolved::Fault(fault.at(Path::root(name)))
+        Unresolved::Invalid(fault.at(Path::root(name)))
     };
     let text = |value: &Value<String>, name: &str| {
         known(value, &Path::default(), name)?.cloned().ok_or_else(|| missing(name))

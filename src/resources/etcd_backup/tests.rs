@@ -311,7 +311,7 @@ pub(in crate::resources) fn expiring_keys() -> Diagnostic {
     expiring(None, &planned, &store).unwrap()
 }
 
-/// What an apply tells of hosts that do not answer, one that stays and one that leaves, and of one that lacks a disk.
+/// What an apply reports hosts that do not answer, one that stays and one that leaves, and of one that lacks a disk.
 pub(in crate::resources) fn notices() -> Diagnostics {
     let unmounted = Facts {
         machine: MachineId("3".to_owned()),
@@ -323,8 +323,9 @@ pub(in crate::resources) fn notices() -> Diagnostics {
         has_member: true,
         missing_disk: Some(missing_disk()),
     };
-    let [silent, leaving, lacking] = ["etcd-1", "etcd-2", "etcd-3"].map(|it| it.parse().unwrap());
-    let hosts = BTreeMap::from([(silent, None), (lacking, Some(unmounted))]);
+    let [unreachable, leaving, lacking] =
+        ["etcd-1", "etcd-2", "etcd-3"].map(|it| it.parse().unwrap());
+    let hosts = BTreeMap::from([(unreachable, None), (lacking, Some(unmounted))]);
     let former = BTreeMap::from([(leaving, None)]);
     let observed = Observed { hosts, former, is_known: true, needs_snapshot: false };
     lifecycle::notices(&observed, &BTreeSet::new())

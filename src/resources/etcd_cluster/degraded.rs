@@ -1,4 +1,4 @@
-//! Members that have to be replaced though nobody edited anything: what the last look found, for plans to tell of.
+//! Members that have to be replaced though nobody edited anything: what the last observation found, for plans to report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ pub(super) fn corrupt(cluster: Option<&Cluster>) -> BTreeSet<MemberId> {
     corrupt.map(|(id, _)| *id).collect()
 }
 
-/// Whether an apply can replace them all, as far as a look can tell.
+/// Whether an apply can replace them all, as far as an observation can tell.
 pub(super) fn are_repairable(found: &Found, members: usize) -> bool {
     let blank = found.values().filter(|it| **it == DegradedMember::Blank).count();
     are_replaceable(blank, members) || found.is_empty()
@@ -83,13 +83,12 @@ mod tests {
 
     #[test]
     fn reports_only_repairable_drift() {
-        let check =
-            |degraded: &[(&str, DegradedMember)], members, drift: &[&str], concern: &str| {
-                let found = degraded.iter().map(|(key, it)| ((*key).to_owned(), *it)).collect();
-                let (reported, why) = reported(&found, members);
-                assert_eq!(reported, drift);
-                assert_eq!(why.map(|it| it.to_string()).unwrap_or_default(), concern);
-            };
+        let check = |degraded: &[(&str, DegradedMember)], members, drift: &[&str], issue: &str| {
+            let found = degraded.iter().map(|(key, it)| ((*key).to_owned(), *it)).collect();
+            let (reported, why) = reported(&found, members);
+            assert_eq!(reported, drift);
+            assert_eq!(why.map(|it| it.to_string()).unwrap_or_default(), issue);
+        };
         check(&[], 1, &[], "");
         let lost = "c: the data of the member is not there";
         check(&[("c", DegradedMember::Blank)], 3, &[lost], "");

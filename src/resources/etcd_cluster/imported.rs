@@ -83,10 +83,10 @@ mod tests {
         let planned = restored(&json!({"version": "3.6.16", "members": {"a": member}})).unwrap();
         let name = || "a".parse().unwrap();
         let foreign = Refusal::Foreign { name: name(), owner: "it".to_owned() };
-        let way =
+        let transport =
             alternative::<EtcdCluster>(&Stopped::Refused(Box::new(foreign)), &planned).unwrap();
         let command = "`terraform import ha_etcd_cluster.NAME prod@192.0.2.1:22`";
-        assert!(way.contains(command), "{way}");
+        assert!(transport.contains(command), "{transport}");
         let other = Refusal::ForeignData { name: name() };
         assert_eq!(alternative::<EtcdCluster>(&Stopped::Refused(Box::new(other)), &planned), None);
     }

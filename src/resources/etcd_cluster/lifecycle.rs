@@ -16,7 +16,7 @@ use super::model::{
     EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, keys, members, name,
 };
 use super::{
-    EtcdCluster, PrivateState, access, degraded, forecast, imported, remember, restore, spec,
+    EtcdCluster, PrivateState, access, degraded, imported, remember, restore, spec, step_plan,
 };
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
@@ -25,11 +25,11 @@ use crate::actions::etcd::{
 };
 use crate::actions::{OwnedResource, former_key, is_former};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::certificates::terms;
+use crate::resources::certificates::certificate_spec;
 use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
 use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, is_only_way, join, known, lacks_hosts,
-    left_behind, too_short, unknown, with_recorded,
+    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, join, known,
+    lacks_hosts, left_behind, too_short, unknown, with_recorded,
 };
 use crate::resources::hosts::{HostConfig, check_connections};
 use crate::resources::network::check_network;
@@ -85,9 +85,13 @@ impl HostResource for EtcdCluster {
         complete(model);
     }
 
-    fn is_only_way(one: &EtcdClusterModel, other: &EtcdClusterModel) -> bool {
+    fn differs_only_in_transport(one: &EtcdClusterModel, other: &EtcdClusterModel) -> bool {
         let (members, drift) = (one.members.clone(), one.drift.clone());
-        is_only_way::<Self>(one, other, EtcdClusterModel { members, drift, ..other.clone() })
+        differs_only_in_transport::<Self>(
+            one,
+            other,
+            EtcdClusterModel { members, drift, ..other.clone() },
+        )
     }
 
     fn check(config: &EtcdClusterModel) -> Diagnostics {
@@ -112,7 +116,7 @@ impl HostResource for EtcdCluster {
                 change.private.lacks_steps = true;
                 change.private.approved =
                     all_may_go::<Self>(&[Kind::Remove, Kind::MoveAside], before);
-                found.extend(forecast::early(before, planned).iter().map(spec::explain));
+                found.extend(step_plan::early(before, planned).iter().map(spec::explain));
                 return found;
             }
             Some(Err(faults)) => {
@@ -130,17 +134,17 @@ impl HostResource for EtcdCluster {
             change.steps = steps;
             return found;
         }
-        let forecast = forecast::forecast(prior, planned, &desired, &change.private);
+        let step_plan = step_plan::step_plan(prior, planned, &desired, &change.private);
         // Where nothing is to be done, nothing is refused.
         if prior != Some(&*planned) {
-            found.extend(forecast.refusal.iter().map(spec::explain));
+            found.extend(step_plan.refusal.iter().map(spec::explain));
         }
         found.extend(as_one(
             "Reduced fault tolerance of the etcd cluster",
-            warnings(&desired, &forecast.observed),
+            warnings(&desired, &step_plan.observed),
         ));
-        change.private.approved = forecast.approved;
-        change.steps = forecast.steps.iter().map(ToString::to_string).collect();
+        change.private.approved = step_plan.approved;
+        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
         found
     }
 
@@ -179,7 +183,7 @@ impl HostResource for EtcdCluster {
         let conflicts = private.listed.conflicts(&keys);
         state.drift = Value::Known(drifts);
         imported::learn(state, &observations);
-        // What is drift needs no warning beside it.
+        // What is drift needs no warning next to it.
         let has_corrupt = cluster.is_some_and(|it| it.has_alarm(Alarm::Corrupt));
         let is_reported =
             |it: &HealthIssue| *it == HealthIssue::Corrupt && has_corrupt && lost.is_none();
@@ -210,10 +214,11 @@ impl HostResource for EtcdCluster {
             |name| desired.members.contains_key(name),
             |resolved, address| {
                 let placement = spec::placement(resolved.key, resolved.host, address)?;
-                let (name, host) = (resolved.name.clone(), resolved.way.name.clone());
-                let layout = HostLayout::new(&desired, name, host, placement, resolved.way.root());
-                let layout = layout.map_err(|err| resolved.unfit(err))?;
-                Ok(layout.installed_in(&resolved.way.binaries()))
+                let (name, host) = (resolved.name.clone(), resolved.transport.name.clone());
+                let layout =
+                    HostLayout::new(&desired, name, host, placement, resolved.transport.root());
+                let layout = layout.map_err(|err| resolved.invalid_error(err))?;
+                Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
         let is_same = prior.is_none_or(|it| has_same_settings(it, wanted));
@@ -227,7 +232,7 @@ impl HostResource for EtcdCluster {
         let called = format!("etcd-{cluster}").parse();
         let run_config = RunConfig {
             called: called.map_err(|_| unknown::<Self>())?,
-            certificates: terms(&wanted.certificates).ok_or_else(unknown::<Self>)?,
+            certificates: certificate_spec(&wanted.certificates).ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             known: known_id.map(ClusterId),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
@@ -238,12 +243,13 @@ impl HostResource for EtcdCluster {
         for (key, layout) in &layouts {
             run_config.leaves(layout, None).map_err(|err| {
                 let fault = Diagnostic::error(format!("{key} cannot have certificates"), &err);
-                Unresolved::Fault(fault.at(Path::root("certificates")))
+                Unresolved::Invalid(fault.at(Path::root("certificates")))
             })?;
         }
-        // A look restores nothing, and needs no store.
+        // An observation restores nothing, and needs no store.
         let is_change = prior.is_some() || is_new;
-        let restores = is_change.then(|| restore::terms(prior, wanted, prior.map(|_| id), client));
+        let restores =
+            is_change.then(|| restore::request(prior, wanted, prior.map(|_| id), client));
         let more = restores.transpose()?.flatten();
         Ok(Ready { run_config, layouts, targets, places, more })
     }
@@ -281,9 +287,9 @@ impl HostResource for EtcdCluster {
         let desired = run_config.desired.clone();
         let mut world = World::new(fleet, run_config, layouts, leaves);
         let mut unreadable = None;
-        if let Some(terms) = restores {
+        if let Some(request) = restores {
             let reach = |it: &Consumer| restore::reach(it, client);
-            let mut restore = Restore::new(&mut world, terms, &reach);
+            let mut restore = Restore::new(&mut world, request, &reach);
             let stopped = converge(&mut restore, run).await.stopped;
             unreadable = as_one("Secrets of a snapshot cannot be decrypted", restore.unreadable());
             if let Some(stopped) = stopped {
@@ -303,7 +309,7 @@ impl HostResource for EtcdCluster {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
-    fn tell(run_result: &RunResult, state: &mut EtcdClusterModel) {
+    fn update_state(run_result: &RunResult, state: &mut EtcdClusterModel) {
         if let Some(ca) = run_result.observations.values().find_map(HostObservation::authority) {
             state.ca_certificate = Value::Known(ca);
         }
@@ -312,7 +318,7 @@ impl HostResource for EtcdCluster {
         }
     }
 
-    fn kept(
+    fn private_state(
         run_result: &RunResult,
         mut private: PrivateState,
         states: &[&EtcdClusterModel],
@@ -362,18 +368,12 @@ impl HostResource for EtcdCluster {
     }
 
     fn lacks_hosts(run_result: &RunResult, before: &EtcdClusterModel) -> bool {
-        let is_want = |it: &Refusal| {
-            matches!(
-                it,
-                Refusal::NobodyAnswers(_)
-                    | Refusal::FormerUnreachable(_)
-                    | Refusal::StateUnknown(_)
-                    | Refusal::Unreachable(_)
-                    | Refusal::QuorumLost { .. }
-                    | Refusal::DiskMissing { .. }
-            )
-        };
-        lacks_hosts::<Self, _>(run_result, before, is_want, HostObservation::is_blank)
+        lacks_hosts::<Self, _>(
+            run_result,
+            before,
+            super::is_about_missing_host,
+            HostObservation::is_blank,
+        )
     }
 
     fn found_on(stopped: &Stopped) -> Option<&str> {

@@ -1,4 +1,4 @@
-//! Who is in the cluster, where that is not who the state has: what an apply that was stopped has left, for plans to tell of.
+//! Who is in the cluster, where that is not who the state has: what an apply that was stopped has left, for plans to report.
 
 use std::collections::BTreeMap;
 
@@ -136,7 +136,7 @@ impl Listed {
     }
 }
 
-/// What lies on a host: the data of a member, or of one that was removed and belongs to nobody any more.
+/// What is on a host: the data of a member, or of one that was removed and belongs to nobody any more.
 fn hold(facts: &mut Facts, data: Option<Data>) {
     match (data, &mut facts.data) {
         (Some(data), held) => *held = Some(data),

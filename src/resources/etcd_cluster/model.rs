@@ -192,7 +192,7 @@ mod tests {
         let check = |host: Json, address: Json, more: Json, expected: bool| {
             let now = model(&host, &address, &more);
             assert_eq!(
-                EtcdCluster::is_only_way(&now, &before),
+                EtcdCluster::differs_only_in_transport(&now, &before),
                 expected,
                 "{host} {address} {more}"
             );
@@ -215,11 +215,11 @@ mod tests {
         check(local, at(), json!({}), false);
         let drift = Value::Known(vec!["a: etcd-prod.service does not run".to_owned()]);
         let drifted = EtcdClusterModel { drift, ..before.clone() };
-        assert!(EtcdCluster::is_only_way(&before, &drifted));
+        assert!(EtcdCluster::differs_only_in_transport(&before, &drifted));
         let mut two = before.clone();
         let members = two.members.known_mut().unwrap();
         members.insert("b".to_owned(), members["a"].clone());
-        assert!(!EtcdCluster::is_only_way(&two, &before));
-        assert!(!EtcdCluster::is_only_way(&before, &two));
+        assert!(!EtcdCluster::differs_only_in_transport(&two, &before));
+        assert!(!EtcdCluster::differs_only_in_transport(&before, &two));
     }
 }

@@ -15,7 +15,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, members};
-use super::{PrivateState, forecast};
+use super::{PrivateState, step_plan};
 use crate::actions::etcd::{Consumer, RestoreRequest, Source};
 use crate::actions::kubernetes;
 use crate::engine::{ApprovedChanges, Fleet, steps_of};
@@ -167,7 +167,7 @@ fn wanted(
 ///
 /// # Errors
 /// The provider has no such store, or it is not known yet.
-pub(super) fn terms(
+pub(super) fn request(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     id: Option<&str>,
@@ -239,12 +239,12 @@ impl fmt::Display for Written<'_> {
 fn missing_store(planned: &EtcdClusterModel, client: &Client) -> Option<Diagnostic> {
     let written = Written::of(planned.restore.known()?)?;
     match written.source(client) {
-        Err(Unresolved::Fault(fault)) => Some(fault),
+        Err(Unresolved::Invalid(fault)) => Some(fault),
         Err(Unresolved::Unknown(_)) | Ok(_) => None,
     }
 }
 
-/// What a plan tells of a restore: its steps, and what is wrong with it. None: nothing is to be restored, or not all is known.
+/// What a plan reports a restore: its steps, and what is wrong with it. None: nothing is to be restored, or not all is known.
 pub(super) fn plan(
     client: &Client,
     prior: Option<&EtcdClusterModel>,
@@ -256,23 +256,23 @@ pub(super) fn plan(
     let wanted = wanted(prior, planned, id.map(String::as_str))?;
     let is_begun = wanted.generation <= private.restored;
     let has_quorum = private.has_quorum && !is_begun;
-    let (steps, approved, refusal) = forecast(prior, planned, desired, &wanted, has_quorum);
+    let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
     private.approved = approved;
     let faults = missing_store(planned, client).into_iter().chain(refusal.as_ref().map(explain));
     Some((steps.iter().map(ToString::to_string).collect(), faults.collect()))
 }
 
 /// The steps of a restore, what of them is announced, and why there are none.
-fn forecast(
+fn step_plan(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     desired: &Desired,
     wanted: &Wanted,
     has_quorum: bool,
 ) -> (Vec<Step>, ApprovedChanges, Option<Refusal>) {
-    let mut etcd = forecast::observed(prior, planned, desired);
+    let mut etcd = step_plan::observed(prior, planned, desired);
     if wanted.is_of_survivor {
-        forecast::assume_same_machines(&mut etcd);
+        step_plan::assume_same_machines(&mut etcd);
     }
     if !has_quorum {
         etcd.cluster = None;
@@ -297,12 +297,12 @@ fn forecast(
 
 /// The hosts of a control plane, as those of the cluster remember them. None: the provider block leads to none of them.
 pub(super) fn reach(consumer: &Consumer, client: &Client) -> Option<Fleet> {
-    let way = |(key, way): (&String, &serde_json::Value)| {
-        let model = configured::<HostModel>(way).ok()?;
-        let way = target(&model, key, &Path::root("restore"), client, None).ok()?;
-        Some((key.clone(), way))
+    let transport = |(key, transport): (&String, &serde_json::Value)| {
+        let model = configured::<HostModel>(transport).ok()?;
+        let transport = target(&model, key, &Path::root("restore"), client, None).ok()?;
+        Some((key.clone(), transport))
     };
-    let targets = consumer.hosts.iter().map(way).collect::<Option<BTreeMap<_, _>>>()?;
+    let targets = consumer.hosts.iter().map(transport).collect::<Option<BTreeMap<_, _>>>()?;
     let lock = format!("{}-{}", kubernetes::KIND, consumer.name);
     Some(Fleet::new(std::sync::Arc::clone(&client.hosts), targets, &lock))
 }

@@ -10,8 +10,8 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::filled::filled;
 use super::model::{EtcdClusterModel, members, name};
+use super::placeholders::with_placeholders;
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
 use crate::resources::hosts::cluster_address;
@@ -21,8 +21,8 @@ use crate::resources::secrets::{WriteOnly, secrets};
 
 /// The spec. None while a part of it is not known, and nothing is wrong with the others.
 pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
-    let (filled, is_whole) = filled(model);
-    let mut read = read(&filled)?;
+    let (with_placeholders, is_whole) = with_placeholders(model);
+    let mut read = read(&with_placeholders)?;
     let faults = certificates::faults(&model.certificates);
     if !faults.is_empty() {
         let mut all = read.err().unwrap_or_default();
@@ -42,7 +42,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
                 Some(name) => drop(places.insert(name, placement)),
                 None => faults.push(no_name(key)),
             },
-            Err(Unresolved::Fault(fault)) => faults.push(fault),
+            Err(Unresolved::Invalid(fault)) => faults.push(fault),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }

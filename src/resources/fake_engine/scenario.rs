@@ -35,11 +35,11 @@ macro_rules! scenarios {
 }
 pub(in crate::resources) use scenarios;
 
-/// How many kills and failures are tried in a story.
+/// How many kills and failures are tried in a scenario.
 const KILLS: usize = 2;
 const FAILURES: usize = 1;
 
-/// Who is in a story.
+/// Who is in a scenario.
 pub(in crate::resources) struct Fixture<P> {
     /// With nothing in its state.
     pub(in crate::resources) engine: fn() -> Terraform,
@@ -59,7 +59,7 @@ pub(in crate::resources) struct Fixture<P> {
 
 /// What happens in the end, and to what.
 pub(in crate::resources) struct Scenario<P: 'static> {
-    pub(in crate::resources) cast: &'static Fixture<P>,
+    pub(in crate::resources) fixture: &'static Fixture<P>,
     /// Specs that were fulfilled before.
     pub(in crate::resources) before: Vec<Json>,
     /// What happened to the hosts since then, behind the back of the provider.
@@ -95,12 +95,12 @@ impl<P: SimulatedPrograms> SimulatedHosts for Machines<P> {
 
 impl<P: SimulatedPrograms> Scenario<P> {
     pub(in crate::resources) fn new(
-        cast: &'static Fixture<P>,
+        fixture: &'static Fixture<P>,
         before: &[Json],
         last: Json,
     ) -> Self {
         let (before, last) = (before.to_vec(), Some(last));
-        Self { cast, before, event: |_| (), is_imported: false, last }
+        Self { fixture, before, event: |_| (), is_imported: false, last }
     }
 
     async fn begin(&self, beginnings: &mut Beginnings<P>) -> (Checkpoint<P>, Terraform) {
@@ -116,14 +116,14 @@ impl<P: SimulatedPrograms> Scenario<P> {
         (self.event)(&machines);
         machines.forgive();
         if self.is_imported {
-            terraform = (self.cast.engine)();
-            terraform.import(&machines, self.cast.id).await.unwrap();
+            terraform = (self.fixture.engine)();
+            terraform.import(&machines, self.fixture.id).await.unwrap();
         }
         (machines.moments().remove(0), terraform)
     }
 
     async fn fulfil_before(&self) -> (Checkpoint<P>, Terraform) {
-        let (machines, mut terraform) = ((self.cast.machines)(), (self.cast.engine)());
+        let (machines, mut terraform) = ((self.fixture.machines)(), (self.fixture.engine)());
         for spec in &self.before {
             let done = terraform.apply(&machines, Some(spec)).await;
             done.unwrap_or_else(|why| panic!("before: {why}\n{}", history(&machines)));
@@ -153,7 +153,11 @@ impl<P: SimulatedPrograms> Scenario<P> {
             if let Some(failure) = failure(number) {
                 machines.fails_after(number % 3, failure.clone());
                 let done = engine
-                    .goes_on(&machines, self.last.as_ref(), (self.cast.resource, self.cast.id))
+                    .goes_on(
+                        &machines,
+                        self.last.as_ref(),
+                        (self.fixture.resource, self.fixture.id),
+                    )
                     .await;
                 reported =
                     format!("{reported}, then {failure:?} at change {}, then {done:?}", number % 3);
@@ -168,7 +172,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
             let (machines, mut engine) = (start.resume(), terraform.clone());
             machines.fails_after(*change, failure.clone());
             let done = engine
-                .goes_on(&machines, self.last.as_ref(), (self.cast.resource, self.cast.id))
+                .goes_on(&machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
                 .await;
             let what = machines.changes().get(*change).cloned();
             let reported = format!("{failure:?} at {what:?}, then {done:?}");
@@ -194,7 +198,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
 
     fn breaks_nothing(&self, reported: &str, machines: &Machines<P>) {
         let mut violations = machines.violations();
-        violations.retain(|it| self.last.is_some() || !(self.cast.may_end_so)(it));
+        violations.retain(|it| self.last.is_some() || !(self.fixture.may_end_so)(it));
         assert_eq!(violations, [""; 0], "{reported}\n{}", history(machines));
     }
 
@@ -206,8 +210,9 @@ impl<P: SimulatedPrograms> Scenario<P> {
         engine: &mut Terraform,
         expected: &[String],
     ) {
-        let done =
-            engine.goes_on(machines, self.last.as_ref(), (self.cast.resource, self.cast.id)).await;
+        let done = engine
+            .goes_on(machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
+            .await;
         done.unwrap_or_else(|why| panic!("{reported}, then {why}\n{}", history(machines)));
         let found = self.end(reported, machines, engine).await;
         same_end(reported, &found, expected, &history(machines));
@@ -223,7 +228,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
         self.breaks_nothing(reported, machines);
         let is_content = engine.is_content(machines, self.last.as_ref()).await;
         assert!(is_content, "{reported}: the plan is not empty\n{}", history(machines));
-        let plain = |it: &str| without_chance(&(self.cast.plain)(it));
+        let plain = |it: &str| without_chance(&(self.fixture.plain)(it));
         let on_hosts = machines.hosts.iter();
         let mut end: Vec<String> = on_hosts
             .flat_map(|(at, host)| {
@@ -232,7 +237,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
             .collect();
         end.sort();
         end.dedup();
-        end.extend((self.cast.beside)(machines));
+        end.extend((self.fixture.beside)(machines));
         end.extend(engine.in_words());
         end
     }

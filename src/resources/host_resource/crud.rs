@@ -51,7 +51,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
                 R::observe(&fleet, ready, &mut state, &mut private).await
             }
             Err(Unresolved::Unknown(unknown)) => unknown.warning().into(),
-            Err(Unresolved::Fault(fault)) => return Read::Failed(fault.into()),
+            Err(Unresolved::Invalid(fault)) => return Read::Failed(fault.into()),
         };
         Read::Present(Applied { state, private, diags })
     }
@@ -69,7 +69,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         };
         let run_result = match reach(client, None, &wanted, &id, context).await {
             Ok(run_result) => run_result,
-            Err(gap) => return Created::Nothing(gap.into_error().into()),
+            Err(unresolved) => return Created::Nothing(unresolved.into_error().into()),
         };
         if let Some(stopped) = &run_result.stopped {
             let saved = alternative::<R>(stopped, &wanted.planned).unwrap_or_else(|| {
@@ -83,12 +83,12 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let mut state = wanted.planned;
         // A creation that was begun before goes on under its own id.
         *R::id(&mut state) = Value::Known(run_result.id.clone());
-        R::tell(&run_result, &mut state);
+        R::update_state(&run_result, &mut state);
         R::complete(&mut state);
         if let Some(inventory) = &client.inventory {
             inventory.keep(R::NAME, &run_result.id, &state, &run_result.shown);
         }
-        let private = R::kept(&run_result, wanted.private, &[&state]);
+        let private = R::private_state(&run_result, wanted.private, &[&state]);
         Created::Made(Applied { state, private, diags: run_result.warnings })
     }
 
@@ -111,11 +111,13 @@ impl<R: HostResource> Resource for OnHosts<R> {
         }
         let run_result = match reach(client, Some(&before), &wanted, &id, context).await {
             Ok(run_result) => run_result,
-            Err(gap) => return Applied { state: before, private, diags: gap.into_error().into() },
+            Err(unresolved) => {
+                return Applied { state: before, private, diags: unresolved.into_error().into() };
+            }
         };
         let mut diags = run_result.warnings.clone();
         let is_recorded = run_result.stopped.is_some()
-            && R::is_only_way(&wanted.planned, &before)
+            && R::differs_only_in_transport(&wanted.planned, &before)
             && R::lacks_hosts(&run_result, &before);
         if let Some(stopped) = &run_result.stopped {
             // Where something had to be repaired as well, that was not done.
@@ -130,17 +132,17 @@ impl<R: HostResource> Resource for OnHosts<R> {
                 let mut state = R::with_recorded(&wanted.planned, before);
                 R::joined(&mut state, &wanted.planned, run_result.observed.as_ref());
                 R::complete(&mut state);
-                let private = R::kept(&run_result, private, &[&state, &wanted.planned]);
+                let private = R::private_state(&run_result, private, &[&state, &wanted.planned]);
                 return Applied { state, private, diags };
             }
         }
         let mut state = wanted.planned;
-        R::tell(&run_result, &mut state);
+        R::update_state(&run_result, &mut state);
         R::complete(&mut state);
         if let Some(inventory) = &client.inventory {
             inventory.keep(R::NAME, &id, &state, &run_result.shown);
         }
-        let private = R::kept(&run_result, wanted.private, &[&state]);
+        let private = R::private_state(&run_result, wanted.private, &[&state]);
         if is_recorded {
             record::<R>(client, &state, &private, &id).await;
         }
@@ -158,7 +160,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         let id = R::id(&mut state).or_default();
         let ready = match R::ready(client, &state, None, &private, &id) {
             Ok(ready) => ready,
-            Err(gap) => return remains(state, private, gap.into_error().into()),
+            Err(unresolved) => return remains(state, private, unresolved.into_error().into()),
         };
         let approved = all_may_go::<R>(&[R::LEAVING], Some(&state));
         let run = run(context, approved);
@@ -256,7 +258,7 @@ pub(in crate::resources) fn alternative<R: HostResource>(
 ) -> Option<String> {
     let found = R::found_on(stopped)?;
     let host = R::hosts(planned).find(|it| it.key == found)?.host;
-    let way = import_command(R::NAME, R::name(planned).known()?, host.known()?);
+    let command = import_command(R::NAME, R::name(planned).known()?, host.known()?);
     let what = R::WHAT;
-    Some(format!("If it is this {what} and the state has lost it, import it with {way}."))
+    Some(format!("If it is this {what} and the state has lost it, import it with {command}."))
 }

@@ -51,7 +51,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     const LOSS: Option<&'static str> = None;
     /// Configuration and state.
     type Model: Model + PartialEq;
-    /// Kept beside the state, never shown; no secret belongs here.
+    /// Kept next to the state, never shown; no secret belongs here.
     type Private: Serialize + DeserializeOwned + Clone + Default + Send + Sync;
     /// What a run works with.
     type RunConfig: Send + Sync;
@@ -79,7 +79,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     /// Sets everything computed that follows from what is configured and from what else is known.
     fn complete(_model: &mut Self::Model) {}
     /// Whether they differ at most in how hosts are reached, and in what is only recorded.
-    fn is_only_way(_one: &Self::Model, _other: &Self::Model) -> bool {
+    fn differs_only_in_transport(_one: &Self::Model, _other: &Self::Model) -> bool {
         false
     }
     /// Why nothing must be done that the plan could not know.
@@ -104,7 +104,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     fn check(config: &Self::Model) -> Diagnostics;
     /// [`Resource::plan`](tfplugin::api::Resource::plan).
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics;
-    /// Brings the state to what is seen on the hosts, and returns what the user is told.
+    /// Brings the state to what is seen on the hosts, and returns what the user is shown.
     fn observe(
         fleet: &Fleet,
         ready: Work<Self>,
@@ -125,7 +125,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     ) -> Result<Work<Self>, Unresolved>;
     /// Whose it is.
     fn own(run_config: &Self::RunConfig) -> &OwnedResource;
-    /// The kinds of steps that may be taken: those that the plan has told of, and what needs no telling.
+    /// The kinds of steps that may be taken: those that the plan has reported, and what needs no telling.
     fn approved(
         private: &Self::Private,
         prior: Option<&Self::Model>,
@@ -141,9 +141,9 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     ) -> impl Future<Output = Result<End<Self>, Stopped>> + Send;
 
     /// Puts into the state what only the hosts know.
-    fn tell(run_result: &End<Self>, state: &mut Self::Model);
+    fn update_state(run_result: &End<Self>, state: &mut Self::Model);
     /// What is known of the hosts of these states, the first of which is the present one, and of no others.
-    fn kept(
+    fn private_state(
         run_result: &End<Self>,
         private: Self::Private,
         states: &[&Self::Model],
@@ -172,7 +172,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     fn title(import_target: &ImportTarget) -> String {
         import_target.name().to_owned()
     }
-    /// The state that the record of a host tells of, but for what only a look can tell.
+    /// The state that the record of a host reports, but for what only an observation can tell.
     ///
     /// # Errors
     /// It makes none.
@@ -197,7 +197,7 @@ pub(super) fn with_recorded<M: Model>(from: &M, mut of: M) -> M {
 
 /// Whether two objects differ at most in what is only recorded and in how hosts are reached: their machines and the addresses
 /// that the object uses are meant to be the same. Drift is no edit. `moved` is the `other` with the hosts and the drift of `one`.
-pub(super) fn is_only_way<R: HostResource>(
+pub(super) fn differs_only_in_transport<R: HostResource>(
     one: &R::Model,
     other: &R::Model,
     mut moved: R::Model,
@@ -257,8 +257,8 @@ pub(super) fn all_may_go<R: HostResource>(
     ApprovedChanges::each(kinds, all.map(|it| it.key))
 }
 
-/// What a plan tells of an apply: its steps, what of them is announced, and why there are no more.
-pub(super) struct Forecast<Step, Refusal, Observed = ()> {
+/// What a plan reports an apply: its steps, what of them is announced, and why there are no more.
+pub(super) struct PlannedSteps<Step, Refusal, Observed = ()> {
     pub(super) steps: Vec<Step>,
     pub(super) approved: ApprovedChanges,
     pub(super) refusal: Option<Refusal>,
@@ -290,14 +290,15 @@ pub(super) fn known<R: HostResource, D>(
     desired: Option<Result<D, Diagnostics>>,
 ) -> Result<D, Unresolved> {
     let desired = desired.ok_or_else(unknown::<R>)?;
-    desired.map_err(|faults| faults.into_iter().next().map_or_else(unknown::<R>, Unresolved::Fault))
+    desired
+        .map_err(|faults| faults.into_iter().next().map_or_else(unknown::<R>, Unresolved::Invalid))
 }
 
 /// Something that a run needs is not known.
 pub(super) fn unknown<R: HostResource>() -> Unresolved {
     let detail = format!("A value of the {} is known only after apply.", R::WHAT);
     let fault = Diagnostic::error(format!("The {} cannot be changed yet", R::WHAT), detail);
-    Unresolved::Fault(fault.hint("Apply what it depends on first, with `-target`."))
+    Unresolved::Invalid(fault.hint("Apply what it depends on first, with `-target`."))
 }
 
 /// What a destroy could not clean, since its host is lost.

@@ -20,7 +20,7 @@ use crate::resources::fake_engine::{
 };
 use crate::resources::host_resource::OnHosts;
 
-/// So many changes of each story are tried at each run of the tests.
+/// So many changes of each scenario are tried at each run of the tests.
 const CHANGES: usize = 3;
 
 /// What keepalived asks whether the proxy next to it is alive.

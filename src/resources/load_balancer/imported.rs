@@ -6,7 +6,7 @@ use super::model::{LoadBalancerModel, complete, nodes};
 use crate::engine::record::Record;
 use crate::resources::recorded;
 
-/// The state that the record of a host tells of.
+/// The state that the record of a host reports.
 pub(super) fn restored(record: &Record) -> Result<LoadBalancerModel, Diagnostics> {
     let has_any = |it: &LoadBalancerModel| nodes(it).next().is_some();
     let mut state = recorded::restored(record, "balancer", "nodes", has_any)?;

@@ -11,7 +11,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
-use super::{LoadBalancer, PrivateState, forecast, imported, spec};
+use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
 use crate::actions::balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
@@ -87,10 +87,10 @@ impl HostResource for LoadBalancer {
             Some(Ok(desired)) => desired,
         };
         let begun = change.private.begun.parts();
-        let forecast = forecast::forecast(prior, planned, &desired, &begun);
-        found.extend(forecast.refusal.iter().map(spec::explain));
-        change.private.approved = forecast.approved;
-        change.steps = forecast.steps.iter().map(ToString::to_string).collect();
+        let step_plan = step_plan::step_plan(prior, planned, &desired, &begun);
+        found.extend(step_plan.refusal.iter().map(spec::explain));
+        change.private.approved = step_plan.approved;
+        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
         found
     }
 
@@ -130,10 +130,11 @@ impl HostResource for LoadBalancer {
             |name| desired.nodes.contains_key(name),
             |resolved, node| {
                 let placement = spec::placement(resolved.key, resolved.host, node)?;
-                let (name, host) = (resolved.name.clone(), resolved.way.name.clone());
-                let layout = HostLayout::new(&desired, name, host, placement, resolved.way.root());
-                let layout = layout.map_err(|err| resolved.unfit(err))?;
-                Ok(layout.installed_in(&resolved.way.binaries()))
+                let (name, host) = (resolved.name.clone(), resolved.transport.name.clone());
+                let layout =
+                    HostLayout::new(&desired, name, host, placement, resolved.transport.root());
+                let layout = layout.map_err(|err| resolved.invalid_error(err))?;
+                Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
         // With another spec, no node that was seen before runs it.
@@ -189,11 +190,11 @@ impl HostResource for LoadBalancer {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
-    fn tell(_: &RunResult, state: &mut LoadBalancerModel) {
+    fn update_state(_: &RunResult, state: &mut LoadBalancerModel) {
         complete(state);
     }
 
-    fn kept(
+    fn private_state(
         run_result: &RunResult,
         mut private: PrivateState,
         states: &[&LoadBalancerModel],
@@ -245,7 +246,7 @@ pub(super) fn remember(
     places: &Places,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.meet(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
         private.last.insert(key.clone(), observation.is_current());
     }
 }

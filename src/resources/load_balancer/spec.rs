@@ -14,11 +14,11 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::filled::filled;
 use super::model::{
     AdditionalVirtualIpModel, BalancerNodeModel, HealthCheckModel, LoadBalancerModel,
     ProxyTimeoutsModel, VirtualIpModel, nodes,
 };
+use super::placeholders::with_placeholders;
 use crate::resources::checks::ip;
 use crate::resources::host::HostModel;
 use crate::resources::hosts::cluster_address;
@@ -31,8 +31,8 @@ const SUMMARY: &str = "Invalid load balancer configuration";
 
 /// The spec. None while a part of it is not known, and nothing is wrong with the others.
 pub(super) fn desired(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
-    let (filled, is_whole) = filled(model);
-    let read = read(&filled)?;
+    let (with_placeholders, is_whole) = with_placeholders(model);
+    let read = read(&with_placeholders)?;
     (is_whole || read.is_err()).then_some(read)
 }
 
@@ -44,7 +44,7 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
     for (key, node) in nodes(model) {
         match placement(key, node.host.known()?, node) {
             Ok(placement) => drop(places.insert(key.parse().ok()?, placement)),
-            Err(Unresolved::Fault(fault)) => faults.push(fault),
+            Err(Unresolved::Invalid(fault)) => faults.push(fault),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }
@@ -128,7 +128,7 @@ pub(super) fn placement(
     })
 }
 
-/// What is wrong is told, and something stands in for it.
+/// What is wrong is reported, and something stands in for it.
 fn check(model: &HealthCheckModel, faults: &mut Diagnostics) -> Option<Check> {
     let at = |name: &str| Path::root("health_check").attribute(name);
     let mut time = |name: &str, value: &Value<Duration>| time(value, at(name), faults);

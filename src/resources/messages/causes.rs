@@ -200,7 +200,7 @@ fn texts() -> Vec<String> {
         W::AuditPolicy,
     ];
     let ranges = [C::Malformed(s("10.96")), C::Inside { text: s("10.96.0.1/12"), instead: range }];
-    let names = [T::Name, T::ClusterName, T::Folder];
+    let names = [T::Name, T::ClusterName, T::DirPath];
     [errors(names), errors(words), errors(ranges), errors(balancer)].concat()
 }
 

@@ -73,7 +73,8 @@ fn asked_for() -> Vec<Diagnostic> {
     }
     let host = Path::root("members").key("etcd-1").attribute("host");
     let (bare, at) = (client(json!({}), &USUAL[..1]), host.attribute("connection"));
-    let unknown = [Unknown::Provider(Path::root("ssh")), Unknown::Own(host.attribute("address"))];
+    let unknown =
+        [Unknown::Provider(Path::root("ssh")), Unknown::Attribute(host.attribute("address"))];
     let wrong_key = json!({"dns": {"rfc2136": {
         "servers": ["10.0.0.53"], "key_name": "a..b", "key_secret": "AAAA",
     }}});

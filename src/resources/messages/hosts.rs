@@ -82,13 +82,13 @@ pub(super) fn stops() -> Vec<String> {
     let all = [
         Stopped::Refused(refusal.into()),
         Stopped::Locked(unanswered()),
-        Stopped::Unfit(vec![(s("etcd-2"), PreflightError::NotRoot)]),
+        Stopped::PreflightFailed(vec![(s("etcd-2"), PreflightError::NotRoot)]),
         Stopped::Host { step: step(), source: unanswered() },
         Stopped::StateUnknown(unanswered()),
         Stopped::NoEffect { step: step(), times: 3 },
         Stopped::TimedOut { waiting_for: s("etcd-2 to become healthy") },
         Stopped::Cancelled { after: Some(step()) },
-        Stopped::NotAnnounced { step: s("remove etcd-2"), kind: Kind::Remove },
+        Stopped::NotApproved { step: s("remove etcd-2"), kind: Kind::Remove },
     ];
     let mut found: Vec<_> = all.iter().map(|it| explain("…", it, EtcdCluster::SAVED)).collect();
     found.push(recorded_only(&Stopped::StateUnknown(unanswered())));
@@ -251,10 +251,15 @@ pub(super) fn records() -> Vec<String> {
     found.extend(EtcdCluster::restored(&record, &import_target).err().unwrap());
     let at = Path::root("members").key("etcd-1");
     let host = HostModel { address: "10.0.0.11".into(), ..HostModel::default() };
-    let way = target(&host, "etcd-1", &at, &away(&[]), None).unwrap();
-    let resolved =
-        ResolvedHost { key: "etcd-1", name: "etcd-1".parse().unwrap(), host: &host, at, way: &way };
-    found.push(resolved.unfit(etcd::TextError::Folder).into_error());
+    let transport = target(&host, "etcd-1", &at, &away(&[]), None).unwrap();
+    let resolved = ResolvedHost {
+        key: "etcd-1",
+        name: "etcd-1".parse().unwrap(),
+        host: &host,
+        at,
+        transport: &transport,
+    };
+    found.push(resolved.invalid_error(etcd::TextError::DirPath).into_error());
     listed(found)
 }
 

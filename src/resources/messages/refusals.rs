@@ -82,7 +82,7 @@ pub(super) fn of_etcd() -> Vec<String> {
         R::NothingInCommon,
         R::QuorumLost { healthy: 1, voters: 3, needed: 2 },
         R::WouldLoseQuorum { without: s("etcd-1"), healthy: 1, voters: 3 },
-        R::Elsewhere(a()),
+        R::WrongMachine(a()),
         R::HalfRestored(2),
         R::Unhealthy(vec![a()]),
         R::Full { name: s("etcd-1"), size: 3 << 30, quota: 2 << 30 },

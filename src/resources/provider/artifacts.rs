@@ -8,8 +8,8 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::gap::{Unknown, Unresolved};
 use super::reading::{Environment, Reading};
+use super::unresolved::{Unknown, Unresolved};
 use crate::resources::checks;
 
 model! {
@@ -34,7 +34,7 @@ model! {
     }
 }
 
-/// Where binaries come from. Where nothing is said, from the releases of the projects.
+/// Where binaries come from. By default from the releases of the projects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Artifacts {
     /// Template of etcd's archives.

@@ -12,10 +12,10 @@ use tfplugin::value::{Secret, Value};
 use super::artifacts::Artifacts;
 use super::connections::Connections;
 use super::dns::Rfc2136;
-use super::gap::{Named, Unknown, Unresolved};
 use super::object_stores;
 use super::reading::{Environment, Reading};
 use super::settings::Settings;
+use super::unresolved::{Named, Unknown, Unresolved};
 use crate::resources::support::Inventory;
 
 /// What the provider block means. Each part may be known only after apply.
@@ -110,7 +110,7 @@ impl Client {
         self.dns.as_ref().map_err(Clone::clone)?.as_ref().ok_or_else(|| {
             let detail = "The provider block has no `dns`.";
             let fault = Diagnostic::error("No DNS server is known that takes updates", detail);
-            Unresolved::Fault(fault.hint("Add `dns = { rfc2136 = … }` to it."))
+            Unresolved::Invalid(fault.hint("Add `dns = { rfc2136 = … }` to it."))
         })
     }
 
@@ -122,7 +122,7 @@ impl Client {
         self.recovery_identity.as_ref().map_err(Clone::clone)?.as_ref().ok_or_else(|| {
             let detail = "Neither `recovery_identity` of the provider block nor HA_RECOVERY_IDENTITY is set.";
             let fault = Diagnostic::error("The recovery bundle cannot be opened", detail);
-            Unresolved::Fault(fault.hint("Set one of them while `recover_from` is used."))
+            Unresolved::Invalid(fault.hint("Set one of them while `recover_from` is used."))
         })
     }
 }

@@ -8,9 +8,9 @@ use host::ssh::{self, ConfigFile, Identities, Key, Keyword, Target};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
-use super::gap::Unresolved;
 use super::reading::Reading;
 use super::settings::ConnectionSettings;
+use super::unresolved::Unresolved;
 
 /// The file at `path`, for what the attributes and variables leave open.
 pub(super) fn config_file(
@@ -70,7 +70,7 @@ impl Located {
         }
         let found = ssh::locate(host, settled).map_err(|error| {
             let fault = Diagnostic::error(summary, &error).hint(error.hint());
-            Unresolved::Fault(fault.at(asked.clone()))
+            Unresolved::Invalid(fault.at(asked.clone()))
         })?;
         located.insert(key, found.clone());
         Ok(found)

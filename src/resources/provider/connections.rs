@@ -12,9 +12,9 @@ use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
 use super::config_file::{Located, config_file, identities};
-use super::gap::{Named, Unknown, Unresolved};
 use super::reading::{Environment, Reading, check_name};
 use super::settings::{BastionSettings, ConnectionSettings, Settings};
+use super::unresolved::{Named, Unknown, Unresolved};
 use crate::resources::checks::parse_host_key;
 
 /// All ways to log in.
@@ -72,9 +72,9 @@ impl Connections {
             Some(name) => self.named.get(name, asked),
             None => self.usual.clone(),
         };
-        found.map_err(|gap| match gap {
+        found.map_err(|unresolved| match unresolved {
             // Where it was found is in another block.
-            Unresolved::Fault(fault) => Unresolved::Fault(fault.at(asked.clone())),
+            Unresolved::Invalid(fault) => Unresolved::Invalid(fault.at(asked.clone())),
             unknown @ Unresolved::Unknown(_) => unknown,
         })
     }
@@ -280,8 +280,8 @@ fn key(
         let fault = Diagnostic::error("A passphrase is given for an agent", detail);
         return Err(reading.fault("passphrase", fault.hint("Remove it.")));
     }
-    if let Some(gap) = reading.gap() {
-        return Err(gap);
+    if let Some(unresolved) = reading.unresolved() {
+        return Err(unresolved);
     }
     if let Some(key) = text.map(|it| Key::Text(secret(&it))).or(file.map(Key::File)) {
         return Ok(key);

@@ -10,9 +10,9 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
-use super::gap::{Unknown, Unresolved};
 use super::reading::{Environment, Reading};
 use super::settings::not_zero;
+use super::unresolved::{Unknown, Unresolved};
 use crate::resources::checks;
 
 model! {
@@ -96,7 +96,7 @@ impl Rfc2136 {
                     .hint("Set `rfc2136`, or leave `dns` out.")
                     .at(at);
                 reported.push(fault.clone());
-                return Err(Unresolved::Fault(fault));
+                return Err(Unresolved::Invalid(fault));
             }
         };
         let mut reading = Reading::new(inside, environment);

@@ -8,7 +8,6 @@ mod client;
 mod config_file;
 mod connections;
 mod dns;
-mod gap;
 mod noted;
 mod object_stores;
 mod reading;
@@ -16,6 +15,7 @@ mod settings;
 #[cfg(test)]
 #[allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 pub(super) mod tests;
+mod unresolved;
 
 use std::sync::Arc;
 
@@ -30,10 +30,10 @@ pub use self::artifacts::{Artifacts, ArtifactsSettings, FetchFrom};
 pub use self::client::Client;
 pub(super) use self::dns::server;
 pub use self::dns::{DnsSettings, Rfc2136, Rfc2136Settings, Tsig};
-pub use self::gap::{Unknown, Unresolved};
 pub use self::object_stores::{ObjectStoreSettings, S3Settings};
 use self::reading::{Environment, environment};
 pub use self::settings::{BastionSettings, ConnectionSettings, Settings};
+pub use self::unresolved::{Unknown, Unresolved};
 use super::support::{Inventory, PROVIDER};
 
 /// The provider `ha`.

@@ -10,9 +10,9 @@ use tfplugin::path::Path;
 use tfplugin::schema::{Check, text};
 use tfplugin::value::{Secret, Value};
 
-use super::gap::{Named, Unknown, Unresolved};
 use super::reading::{Environment, Reading, check_name};
 use super::settings::Settings;
+use super::unresolved::{Named, Unknown, Unresolved};
 use crate::resources::checks;
 
 model! {
@@ -98,7 +98,7 @@ fn s3(
             let fault =
                 Diagnostic::error(summary, "Exactly one is needed.").hint("Set `s3`.").at(at);
             reported.push(fault.clone());
-            return Err(Unresolved::Fault(fault));
+            return Err(Unresolved::Invalid(fault));
         }
     };
     let mut reading = Reading::new(inside, environment);
@@ -148,8 +148,8 @@ fn keys(settings: &S3Settings, reading: &mut Reading<'_>) -> Result<Option<Keys>
         }
         token => reading.known("session_token", token),
     };
-    if let Some(gap) = reading.gap() {
-        return Err(gap);
+    if let Some(unresolved) = reading.unresolved() {
+        return Err(unresolved);
     }
     let missing = match (access_key, secret_key) {
         (Some(access_key), Some(secret_key)) => {

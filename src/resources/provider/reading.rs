@@ -6,7 +6,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
-use super::gap::{Unknown, Unresolved};
+use super::unresolved::{Unknown, Unresolved};
 use crate::resources::checks::is_label;
 
 /// Looks up a variable; an empty one is an absent one.
@@ -33,12 +33,12 @@ pub(super) struct Reading<'a> {
     at: Path,
     environment: Environment<'a>,
     faults: Diagnostics,
-    gap: Option<Unresolved>,
+    unresolved: Option<Unresolved>,
 }
 
 impl<'a> Reading<'a> {
     pub(super) fn new(at: Path, environment: Environment<'a>) -> Self {
-        Self { at, environment, faults: Diagnostics::new(), gap: None }
+        Self { at, environment, faults: Diagnostics::new(), unresolved: None }
     }
 
     /// Where the object is.
@@ -50,7 +50,7 @@ impl<'a> Reading<'a> {
     pub(super) fn known<T: Clone>(&mut self, name: &str, value: &Value<T>) -> Option<T> {
         if value.is_unknown() {
             let unknown = Unresolved::Unknown(Unknown::Provider(self.at.attribute(name)));
-            self.gap.get_or_insert(unknown);
+            self.unresolved.get_or_insert(unknown);
         }
         value.known().cloned()
     }
@@ -107,20 +107,20 @@ impl<'a> Reading<'a> {
     pub(super) fn fault_at(&mut self, path: Path, diagnostic: Diagnostic) -> Unresolved {
         let diagnostic = diagnostic.at(path);
         self.faults.push(diagnostic.clone());
-        Unresolved::Fault(diagnostic)
+        Unresolved::Invalid(diagnostic)
     }
 
     /// What was unknown so far.
-    pub(super) fn gap(&self) -> Option<Unresolved> {
-        self.gap.clone()
+    pub(super) fn unresolved(&self) -> Option<Unresolved> {
+        self.unresolved.clone()
     }
 
     /// What the object cannot do without, and was read elsewhere, where its faults were told.
     pub(super) fn needs<T>(&mut self, read: Result<T, Unresolved>) -> Option<T> {
         match read {
             Ok(value) => Some(value),
-            Err(gap) => {
-                self.gap = Some(gap);
+            Err(unresolved) => {
+                self.unresolved = Some(unresolved);
                 None
             }
         }
@@ -131,8 +131,8 @@ impl<'a> Reading<'a> {
     /// # Errors
     /// Something is wrong, which is told now, or not known yet.
     pub(super) fn end(self, reported: &mut Diagnostics) -> Result<(), Unresolved> {
-        let first = self.faults.iter().next().cloned().map(Unresolved::Fault);
+        let first = self.faults.iter().next().cloned().map(Unresolved::Invalid);
         reported.extend(self.faults);
-        first.or(self.gap).map_or(Ok(()), Err)
+        first.or(self.unresolved).map_or(Ok(()), Err)
     }
 }

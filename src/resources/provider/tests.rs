@@ -173,9 +173,9 @@ fn names_attribute_of_invalid_value() {
     ] {
         check(json!({ "ssh": ssh }), USUAL, &[&wrong(path)]);
     }
-    let unfit = |path: &str| format!("{path}: `{path}` has a value that does not fit");
-    check(json!({"ssh": {"port": 65536}}), USUAL, &[&unfit("ssh.port")]);
-    check(json!({"ssh": {"boot_wait": "5"}}), USUAL, &[&unfit("ssh.boot_wait")]);
+    let invalid_error = |path: &str| format!("{path}: `{path}` has a value that does not fit");
+    check(json!({"ssh": {"port": 65536}}), USUAL, &[&invalid_error("ssh.port")]);
+    check(json!({"ssh": {"boot_wait": "5"}}), USUAL, &[&invalid_error("ssh.boot_wait")]);
     check(
         json!({"connections": {"../a": {}}}),
         USUAL,
@@ -228,7 +228,7 @@ fn refuses_bastion_loop() {
 fn requires_referenced_settings() {
     let asked = Path::root("members").key("a").attribute("host").attribute("connection");
     let check = |config: Json, name: Option<&str>, summary: &str, detail: &str| {
-        let Err(Unresolved::Fault(fault)) = client(config, &[]).connection(name, &asked) else {
+        let Err(Unresolved::Invalid(fault)) = client(config, &[]).connection(name, &asked) else {
             panic!("there is a connection")
         };
         assert_eq!((fault.summary(), fault.path()), (summary, &asked));
@@ -251,9 +251,9 @@ fn requires_referenced_settings() {
         "HA_SSH_PRIVATE_KEY",
     );
     let lookup = client(json!({}), &[]);
-    assert!(matches!(lookup.dns(), Err(Unresolved::Fault(_))));
-    assert!(matches!(lookup.recovery_identity(), Err(Unresolved::Fault(_))));
-    assert!(matches!(lookup.object_store("a", &asked), Err(Unresolved::Fault(_))));
+    assert!(matches!(lookup.dns(), Err(Unresolved::Invalid(_))));
+    assert!(matches!(lookup.recovery_identity(), Err(Unresolved::Invalid(_))));
+    assert!(matches!(lookup.object_store("a", &asked), Err(Unresolved::Invalid(_))));
 }
 
 #[test]

@@ -59,8 +59,10 @@ impl Inventory {
         let Some(access @ Datum::Map(_)) = state.get("access") else { return };
         let mut access = value_of(access, None);
         for (key, host) in access["hosts"].as_object_mut().into_iter().flatten() {
-            if let (Some(way), Some(shown)) = (host["host"].as_object_mut(), host_keys.get(key)) {
-                let pin = way.entry("host_key").or_insert(Json::Null);
+            if let (Some(transport), Some(shown)) =
+                (host["host"].as_object_mut(), host_keys.get(key))
+            {
+                let pin = transport.entry("host_key").or_insert(Json::Null);
                 if pin.is_null() {
                     *pin = shown.clone().into();
                 }

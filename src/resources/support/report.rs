@@ -33,8 +33,8 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
     };
     let (units, projects) = services(&known.resource, known.name());
     let asked = fleet.observe(async |_, host| {
-        let told = timeout(LIMIT, host_report(&host, &units, &projects)).await;
-        told.unwrap_or_else(|_| {
+        let reported = timeout(LIMIT, host_report(&host, &units, &projects)).await;
+        reported.unwrap_or_else(|_| {
             let source = "it did not answer in time".into();
             Err(HostError::Unreachable { host: host.name().clone(), source })
         })
@@ -55,7 +55,7 @@ pub(super) fn explained(faults: &Diagnostics) -> String {
 /// As the data source for its type tells it.
 async fn status(known: &Known, client: &Client) -> Result<(String, Fleet), Diagnostics> {
     let (at, by) = (Path::root("access"), Instant::now() + LIMIT);
-    let wrong = |gap: Unresolved| Diagnostics::from(gap.into_error());
+    let wrong = |unresolved: Unresolved| Diagnostics::from(unresolved.into_error());
     match known.resource.as_str() {
         "ha_etcd_cluster" => {
             let (access, fleet) =

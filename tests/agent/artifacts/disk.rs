@@ -1,4 +1,4 @@
-//! What lies on the disk: spoiled, left over, without space, in use.
+//! What is on the disk: spoiled, left over, without space, in use.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};

@@ -1,4 +1,4 @@
-//! By download: from where it is told, and only what was expected.
+//! By download: from the given source, and only what was expected.
 
 use std::ffi::OsString;
 use std::fs;

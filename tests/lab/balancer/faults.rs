@@ -17,7 +17,7 @@ pub(crate) const FOUND: Duration = Duration::from_millis(2500);
 pub(crate) const TAKEN_OVER: Duration = Duration::from_secs(4);
 
 /// On a machine with the first version of control groups, systemd is not told that all processes of a service have ended,
-/// and waits as long as they may take, twice. With the second one it is told at once.
+/// and waits as long as they may take, twice. With the second one it is notified at once.
 const RESTARTED: Duration = Duration::from_secs(5);
 
 /// The holder says so every 5 s. Clients may have gone to another one.

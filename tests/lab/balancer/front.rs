@@ -96,7 +96,7 @@ impl Front {
         ));
     }
 
-    /// Applies, and the plan is empty then; how long the apply took is told.
+    /// Applies, and the plan is empty then; how long the apply took is reported.
     #[track_caller]
     pub(crate) fn apply_until_clean(&self, what: &str) -> Run {
         let began = Instant::now();

@@ -34,8 +34,8 @@ fn address_one(on: &Front, host: usize) {
 
 fn spec(on: &Front) {
     let node = |(key, host): (&str, usize)| {
-        let (way, own) = (on.lab.address(host), address(host));
-        format!("    {key} = {{ host = {{ address = \"{way}\" }}, address = \"{own}\" }}\n")
+        let (route, own) = (on.lab.address(host), address(host));
+        format!("    {key} = {{ host = {{ address = \"{route}\" }}, address = \"{own}\" }}\n")
     };
     let nodes: String = LBS.map(node).concat();
     let server = on.servers.address(&on.lab, 0);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::backend::{Caller, Client};
 
 /// Whoever waits longer has found the fault on its own: no check did.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// Clients with a connection that stays. One more has a new one for each request.
 const STAYING: usize = 4;
@@ -49,7 +49,7 @@ pub(crate) struct Lap {
 impl Lap {
     /// Whether a client had to give up on its own.
     pub(crate) fn has_waited(&self) -> bool {
-        PATIENCE <= self.slowest
+        WAIT_LIMIT <= self.slowest
     }
 }
 
@@ -114,7 +114,7 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
     loop {
         let began = Instant::now();
         kept = kept.filter(|it| !(caller.reconnects && it.is_over()));
-        let mut client = kept.take().or_else(|| Client::connect_within(PATIENCE, to, caller));
+        let mut client = kept.take().or_else(|| Client::connect_within(WAIT_LIMIT, to, caller));
         let answer = client.as_mut().and_then(Client::ask);
         let now = Instant::now();
         {

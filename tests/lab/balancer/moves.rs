@@ -11,7 +11,7 @@ pub(crate) struct Moves<'a> {
     address: String,
 }
 
-/// What a kernel has told.
+/// What a kernel has reported.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Event {
     /// Seconds of the day.
@@ -67,7 +67,7 @@ fn judge(mut events: Vec<Event>, first: usize) -> (Duration, usize) {
     let (mut longest, mut gained) = (0.0_f64, 0);
     for event in events {
         if event.has {
-            // An address that is refreshed is told of, too.
+            // An address that is refreshed is reported, too.
             gained += usize::from(holders.insert(event.host));
         } else {
             holders.remove(&event.host);

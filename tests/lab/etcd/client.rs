@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::cluster::Cluster;
 
 /// Without an answer for so long, another member is asked.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(1);
 /// Between two writes of one client.
 const PAUSE: Duration = Duration::from_millis(10);
 const CLIENTS: usize = 3;
@@ -44,7 +44,7 @@ struct Shared {
     unanswered: usize,
 }
 
-/// Since the last lap. What of it is not asserted is told.
+/// Since the last lap. What of it is not asserted is reported.
 #[derive(Debug)]
 #[expect(dead_code, reason = "the rest is told by its debug output")]
 pub(crate) struct Lap {
@@ -165,7 +165,7 @@ impl Worker {
                 client.put(key.as_str(), key.as_str(), None).await.ok()?;
                 Some(client)
             };
-            let Some(mut client) = timeout(PATIENCE, attempt).await.ok().flatten() else {
+            let Some(mut client) = timeout(WAIT_LIMIT, attempt).await.ok().flatten() else {
                 self.shared.lock().unwrap().unanswered += 1;
                 member += 1;
                 tokio::time::sleep(PAUSE).await;
@@ -173,7 +173,7 @@ impl Worker {
             };
             self.note(&key);
             // What was acknowledged is seen by the next read.
-            let read = timeout(PATIENCE, client.get(key.as_str(), None)).await;
+            let read = timeout(WAIT_LIMIT, client.get(key.as_str(), None)).await;
             if let Ok(Ok(read)) = read
                 && !read.kvs().iter().any(|it| it.value() == key.as_bytes())
             {
@@ -209,7 +209,7 @@ async fn all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<String
                     .collect();
             }
         }
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(WAIT_LIMIT).await;
     }
     panic!("nobody tells what was written");
 }

@@ -46,7 +46,7 @@ impl Reader {
         let mut text = block.replace(NAME, &self.snapshot.0);
         text = text.replace("/safe/place", self.on.at.path("safe").to_str().unwrap());
         if language == "shell" {
-            // What is said of the first host is meant of the one that has the snapshot.
+            // What is reported of the first host is meant of the one that has the snapshot.
             text = text.replace("10.0.0.11", self.on.lab.address(self.snapshot.1));
         }
         for host in ALL {

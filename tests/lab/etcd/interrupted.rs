@@ -21,17 +21,17 @@ const ALL: [usize; 3] = [0, 1, 2];
 #[test]
 fn continues_interrupted_run() {
     let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    keeps_unfit_hosts_unchanged(&on);
+    keeps_unsuitable_hosts_unchanged(&on);
     // A creation leaves no state: one with a fault in it would be replaced, and that would end the cluster.
     let ways: [(&str, Interruption); 3] = [
         ("take ownership", interrupt),
         ("install etcd", interrupt_twice),
         ("start the first", kill_engine),
     ];
-    for (words, way) in ways {
+    for (words, transport) in ways {
         on.spec(VERSION, &ABC, &quota(0));
         let running = during(&on.at, words);
-        way(&running);
+        transport(&running);
         assert!(!running.end_within(LIMIT).status.success(), "{words}");
         assert!(!is_in_state(&on), "{words}");
     }
@@ -45,9 +45,9 @@ fn continues_interrupted_run() {
         ("an engine killed", kill_engine),
         ("a provider killed", kill_provider),
     ];
-    for (number, (what, way)) in ways.into_iter().enumerate() {
+    for (number, (what, transport)) in ways.into_iter().enumerate() {
         let running = during_a_roll(&on, number + 1);
-        way(&running);
+        transport(&running);
         let ended = Run::new(what, &running.end_within(LIMIT));
         assert!(!ended.has("tainted"), "{what}: {}", ended.text);
         if what == "interrupted" {
@@ -63,8 +63,8 @@ fn continues_interrupted_run() {
     on.at.destroy();
 }
 
-/// Each is told before anything is changed anywhere.
-fn keeps_unfit_hosts_unchanged(on: &Cluster) {
+/// Each is reported before anything is changed anywhere.
+fn keeps_unsuitable_hosts_unchanged(on: &Cluster) {
     on.spec(VERSION, &ABC, &quota(0));
     on.lab.ssh(1, "systemd-run --quiet --unit=taken systemd-socket-activate -l 2380 true");
     on.lab.small_disk(2, "/var/lib/etcd", 64);
@@ -114,7 +114,7 @@ fn survives_lost_connections() {
     converges(&on.at, running);
     eprintln!("a connection closed: {:?}", client.lap());
 
-    // A host stalls, and meanwhile somebody else applies.
+    // A host stalls, and meanwhile another party applies.
     let running = during_a_roll(&on, 3);
     on.lab.freeze(2);
     let began = Instant::now();

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
 use super::certificates::{Wrong, spoil, yesterday};
-use super::client::{Client, PATIENCE};
+use super::client::{Client, WAIT_LIMIT};
 use super::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
 use crate::engine::Engine;
 
@@ -20,7 +20,7 @@ pub(crate) fn planned(on: &Cluster, client: &Client, hosts: &[usize], what: &str
 /// The same where members leave. One that has been removed continues listening for a second and answers nothing (etcd
 /// v3.6, server/etcdserver/server.go, `stopWithDelay`): a client that is connected to it waits as long as it is willing to.
 fn planned_leave(on: &Cluster, client: &Client, hosts: &[usize], what: &str) {
-    within(PATIENCE + PLANNED_GAP, on, client, hosts, what);
+    within(WAIT_LIMIT + PLANNED_GAP, on, client, hosts, what);
 }
 
 fn within(bound: Duration, on: &Cluster, client: &Client, hosts: &[usize], what: &str) {

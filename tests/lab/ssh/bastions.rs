@@ -17,7 +17,7 @@ use crate::program::within;
 fn verifies_bastions_and_detects_stalls() {
     let Some(lab) = Lab::with_plain_hosts(3) else { return };
     let ops = || as_user(&lab, "ops");
-    let way = |bastions| target(&lab, 2, Connection { bastions, ..connection(&lab) });
+    let transport = |bastions| target(&lab, 2, Connection { bastions, ..connection(&lab) });
     // Only the second bastion can reach the target.
     lab.block(End::Here, End::Host(2));
     lab.block(End::Host(0), End::Host(2));
@@ -25,7 +25,7 @@ fn verifies_bastions_and_detects_stalls() {
     let began = Instant::now();
     now(async {
         let opened =
-            try_open(&way(both.clone())).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
+            try_open(&transport(both.clone())).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
         assert_eq!(opened.bastion_host_keys.len(), 2);
         assert!(!opened.bastion_host_keys.contains(&opened.host_key));
         hello(opened.stream).await;
@@ -41,19 +41,19 @@ fn verifies_bastions_and_detects_stalls() {
     fs::write(&wrong, swapped).unwrap();
     let distrusts = || Connection { known_hosts_files: vec![wrong.clone()], ..ops() };
     let printed = fails(
-        &way(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, distrusts())]),
+        &transport(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, distrusts())]),
         false,
         "the host key has changed",
     );
     assert!(printed.starts_with(&format!("bastion ops@{of_1}: ")), "{printed}");
     let printed =
-        fails(&way(vec![bastion(&lab, 0, distrusts())]), false, "the host key has changed");
+        fails(&transport(vec![bastion(&lab, 0, distrusts())]), false, "the host key has changed");
     assert!(printed.starts_with(&format!("bastion ops@{of_0}: ")), "{printed}");
 
     configure(&lab, 1, "AllowTcpForwarding no");
-    fails(&way(both.clone()), false, "forwards nothing");
+    fails(&transport(both.clone()), false, "forwards nothing");
     lab.ssh(1, "sed -i /AllowTcpForwarding/d /etc/ssh/sshd_config && systemctl restart ssh");
-    let closed = Target { port: 2222, ..way(both.clone()) };
+    let closed = Target { port: 2222, ..transport(both.clone()) };
     fails(&closed, true, "cannot reach it");
     lab.heal();
 
@@ -74,17 +74,17 @@ fn verifies_bastions_and_detects_stalls() {
             assert!(ended.contains("the SSH session was lost"), "{ended}");
         });
     };
-    stalls(&way(Vec::new()), 0, &|| lab.isolate(2));
+    stalls(&transport(Vec::new()), 0, &|| lab.isolate(2));
     let began = Instant::now();
-    fails(&way(Vec::new()), true, "");
+    fails(&transport(Vec::new()), true, "");
     assert!(began.elapsed() < Duration::from_secs(12));
     lab.heal();
-    stalls(&way(Vec::new()), 16 << 20, &|| lab.isolate(2));
+    stalls(&transport(Vec::new()), 16 << 20, &|| lab.isolate(2));
     lab.heal();
-    stalls(&way(both), 0, &|| lab.isolate(0));
+    stalls(&transport(both), 0, &|| lab.isolate(0));
     lab.heal();
-    stalls(&way(Vec::new()), 16 << 20, &|| lab.freeze(2));
-    fails(&way(Vec::new()), true, "no login within 10s");
+    stalls(&transport(Vec::new()), 16 << 20, &|| lab.freeze(2));
+    fails(&transport(Vec::new()), true, "no login within 10s");
     lab.thaw(2);
 }
 

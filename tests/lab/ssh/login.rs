@@ -187,7 +187,7 @@ fn logs_in_with_certificate() {
     for (it, kind) in [(&authority, "ed25519"), (&key, "ed25519"), (&rsa, "rsa")] {
         keygen(&["-t", kind, "-N", "", "-f", &show(it)]);
     }
-    // An ssh-agent takes a certificate along that lies next to its key, as it does not next to this copy.
+    // An ssh-agent takes a certificate along that is next to its key, as it does not next to this copy.
     let bare = lab.directory().join("bare");
     fs::copy(&key, &bare).unwrap();
     for it in [&key, &rsa] {

@@ -83,7 +83,7 @@ fn works(target: &Target) -> String {
     })
 }
 
-/// Opens in vain; what is said about it, in which no secret may be.
+/// Opens in vain; what is reported about it, in which no secret may be.
 fn fails(target: &Target, is_transient: bool, expected: &str) -> String {
     let began = Instant::now();
     let error = now(async { try_open(target).await.err().expect("there should be no connection") });
@@ -128,7 +128,7 @@ fn public(key: &Path) -> String {
     fs::read_to_string(format!("{}.pub", key.display())).unwrap().trim().to_owned()
 }
 
-/// Adds a line to what sshd is told.
+/// Adds a line to the configuration of sshd.
 fn configure(lab: &Lab, host: usize, line: &str) {
     lab.ssh(host, &format!("echo {line} >>/etc/ssh/sshd_config && systemctl restart ssh"));
 }

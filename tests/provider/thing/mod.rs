@@ -267,7 +267,7 @@ fn write(store: &Store, event: &str, wanted: Wanted<Thing>, serial: i64) -> io::
 /// The state that was last applied, as the file has it.
 fn recorded(record: &Record) -> Result<ThingModel, Diagnostics> {
     if record.state.is_empty() {
-        // Somebody else made the file: what it does not tell is what the defaults say.
+        // Another party made the file: what it does not tell is what the defaults say.
         let mut state = ThingModel {
             name: record.name.clone().into(),
             note: record.note.clone().into(),
@@ -309,7 +309,7 @@ fn complete(mut planned: ThingModel, serial: i64) -> ThingModel {
     planned
 }
 
-/// What a look at the file tells. Configured values are never changed by a look: what an apply
+/// What an observation at the file tells. Configured values are never changed by an observation: what an apply
 /// would repair is drift.
 fn see(state: &mut ThingModel, record: &Record) {
     let size = record.size;

@@ -78,8 +78,8 @@ impl<'a> Client<'a> {
                 if failed.faults.iter().any(has_refused) {
                     continue;
                 }
-                let Some(way) = self.way(by) else { return Err(failed) };
-                let asked = exchange(server, question.message(false), way).await;
+                let Some(route) = self.route(by) else { return Err(failed) };
+                let asked = exchange(server, question.message(false), route).await;
                 match asked.map(|it| Answer::read(&it, question)) {
                     Ok(answer) if answer.is_authoritative => {
                         self.order.retain(|it| *it != index);
@@ -101,13 +101,13 @@ impl<'a> Client<'a> {
     /// Sends an update to one server after the other until one answers, or may have done it.
     ///
     /// # Errors
-    /// None has answered. When [it may have happened](Failed::may_have_run), only a look can tell.
+    /// None has answered. When [it may have happened](Failed::may_have_run), only an observation can tell.
     pub async fn update(&mut self, update: &Update, by: Instant) -> Result<Updated, Failed> {
         let mut failed = Failed::default();
         for index in self.order.clone() {
             let server = &self.settings.servers[index];
-            let Some(way) = self.way(by) else { return Err(failed) };
-            match exchange(server, update.message(), way).await {
+            let Some(route) = self.route(by) else { return Err(failed) };
+            match exchange(server, update.message(), route).await {
                 Ok(answer) => {
                     self.order.retain(|it| *it != index);
                     self.order.insert(0, index);
@@ -129,12 +129,12 @@ impl<'a> Client<'a> {
     }
 
     /// None when the time is up.
-    fn way(&self, by: Instant) -> Option<SendOptions<'a>> {
+    fn route(&self, by: Instant) -> Option<SendOptions<'a>> {
         let left = by.saturating_duration_since(Instant::now());
         let Settings { key, transport, timeout, .. } = self.settings;
-        let way =
+        let route =
             SendOptions { key: key.as_ref(), transport: *transport, timeout: left.min(*timeout) };
-        (!left.is_zero()).then_some(way)
+        (!left.is_zero()).then_some(route)
     }
 }
 

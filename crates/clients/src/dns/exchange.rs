@@ -31,22 +31,22 @@ pub(super) struct SendOptions<'a> {
 pub(super) async fn exchange(
     server: &Server,
     mut message: Message,
-    way: SendOptions<'_>,
+    route: SendOptions<'_>,
 ) -> Result<Message, DnsError> {
-    let limit = Limit { until: Instant::now() + way.timeout, of: way.timeout };
+    let limit = Limit { until: Instant::now() + route.timeout, of: route.timeout };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_secs());
-    let (bytes, mac) = match way.key {
+    let (bytes, mac) = match route.key {
         Some(key) => tsig::sign(&mut message, key, now).map_err(DnsError::Unsendable)?,
         None => (message.to_vec().map_err(DnsError::Unsendable)?, Vec::new()),
     };
-    let asked = Asked { message: &message, key: way.key, mac: &mac, now };
+    let asked = Asked { message: &message, key: route.key, mac: &mac, now };
     debug!(%server, id = message.id, op = ?message.op_code, bytes = bytes.len(), "asks");
     let found = lookup_host((server.address.as_str(), server.port));
     let addresses = limit.within(found, DnsError::Unresolved).await?;
     let mut result = Err(DnsError::Unresolved(io::Error::other("it has no address")));
     for address in addresses {
         let fits = bytes.len() <= usize::from(MOST_BY_UDP);
-        result = match way.transport {
+        result = match route.transport {
             Transport::Udp if fits => by_udp(address, &bytes, &asked, limit).await,
             _ => by_tcp(address, &bytes, &asked, limit).await,
         };

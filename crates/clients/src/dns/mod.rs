@@ -3,8 +3,8 @@
 //! [`Client`] asks several servers in turn; [`ask`] asks one. What a message means is up to the caller.
 
 mod client;
+mod error;
 mod exchange;
-mod fault;
 mod key;
 mod message;
 #[cfg(any(test, feature = "testing"))]
@@ -19,7 +19,7 @@ use std::time::Duration;
 pub use hickory_proto::rr::{Name, RData, RecordType, rdata};
 
 pub use self::client::{Client, Looked, Updated, ask};
-pub use self::fault::{Code, DnsError, Failed};
+pub use self::error::{Code, DnsError, Failed};
 pub use self::key::{Algorithm, Key};
 pub use self::message::{Answer, Change, Prerequisite, Question, Update};
 

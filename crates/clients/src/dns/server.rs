@@ -43,7 +43,7 @@ pub enum Quirk {
     UnsignedCode(ResponseCode),
     /// The answer is changed on the way.
     Forged,
-    /// Somebody else answers first.
+    /// Another party answers first.
     Disturbed,
     /// By UDP only a part of the answer fits.
     Truncated,
@@ -53,7 +53,7 @@ pub enum Quirk {
     Tsig(TsigError),
     /// The answer is no message.
     Garbage,
-    /// It passes on what others have told it.
+    /// It passes on what others have reported it.
     NotAuthoritative,
 }
 
@@ -133,7 +133,7 @@ impl FakeServer {
         self.inside.lock().unwrap().quirks.extend(quirks);
     }
 
-    /// A record set, as somebody else makes it: `api A 30 10.0.0.1 10.0.0.2`. Without records it is removed.
+    /// A record set, as another party makes it: `api A 30 10.0.0.1 10.0.0.2`. Without records it is removed.
     pub fn has(&self, text: &str) {
         let words: Vec<_> = text.split(' ').collect();
         let [name, ty, ttl, data @ ..] = words.as_slice() else { panic!("{text}") };

@@ -151,7 +151,7 @@ impl Channel {
         let builder = http2::Builder::new(TokioExecutor::new());
         let (sender, connection) =
             builder.handshake(TokioIo::new(stream)).await.map_err(OpenError::Http)?;
-        // It ends with the last sender; what broke it is told to whoever has asked something.
+        // It ends with the last sender; what broke it is asked to whoever has asked something.
         tokio::spawn(connection);
         Ok(Self(sender))
     }

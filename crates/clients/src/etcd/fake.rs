@@ -61,7 +61,7 @@ pub enum Question {
     Count,
 }
 
-/// What it says. A change is done, and no more is said.
+/// What it says. A change is done, and no more is reported.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// To [`Question::Status`].
@@ -88,7 +88,7 @@ pub trait Player: Clone + Send + Sync + 'static {
 
 /// What a member shows, and whom it believes, all in PEM. None: they are no pair, or cannot be read.
 ///
-/// The same texts are read once: a look at a fleet opens a connection to each of its processes.
+/// The same texts are read once: an observation at a fleet opens a connection to each of its processes.
 pub fn identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
     static KNOWN: Mutex<BTreeMap<[Vec<u8>; 3], Arc<ServerConfig>>> = Mutex::new(BTreeMap::new());
     let texts = [authority, chain, key].map(<[u8]>::to_vec);

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::plain::get;
 
-/// A member without a quorum gives up automatically after 7 s; a look does not wait for that.
+/// A member without a quorum gives up automatically after 7 s; an observation does not wait for that.
 const LIMIT: Duration = Duration::from_secs(3);
 /// It says far less.
 const MOST: usize = 64 << 10;

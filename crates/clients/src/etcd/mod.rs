@@ -272,7 +272,7 @@ impl Api {
         ask("pass an entry", self.0.kv_client().delete(NO_KEY, None)).await.map(drop)
     }
 
-    /// Whether any key lies below this path, by a linearizable read.
+    /// Whether any key is below this path, by a linearizable read.
     ///
     /// # Errors
     /// As every call; also without a quorum.
@@ -319,7 +319,7 @@ async fn ask_within<T>(
 fn failed(call: &'static str, error: etcd_client::Error) -> CallError {
     let status = match error {
         etcd_client::Error::GRpcStatus(status) => status,
-        // The others are of what is not used here. Whether anything has happened is for the next look.
+        // The others are of what is not used here. Whether anything has happened is for the next observation.
         other => Status::unknown(other.to_string()),
     };
     CallError::Status { call, status: Box::new(status) }

@@ -32,7 +32,7 @@ const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// Of an answer: an object without its long parts.
 const MOST: usize = 1 << 20;
 /// Of what is told of one that was refused.
-const TOLD: usize = 500;
+const MOST_QUOTED: usize = 500;
 
 /// A connection to one API server.
 #[derive(Clone, Debug)]
@@ -215,7 +215,7 @@ pub async fn is_healthy(
 impl Answer {
     fn refused(self, call: String) -> CallError {
         let text = String::from_utf8_lossy(&self.text);
-        let reported = text.chars().take(TOLD).collect();
+        let reported = text.chars().take(MOST_QUOTED).collect();
         CallError::Status { call, status: self.status, reported }
     }
 }

@@ -53,7 +53,7 @@ pub struct ObjectStore {
     pub keys: Option<Keys>,
 }
 
-/// Why a text says nothing of a bucket. What it holds is not told: it may be a key.
+/// Why a text says nothing of a bucket. What it holds is not reported: it may be a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
     /// Not in this form.

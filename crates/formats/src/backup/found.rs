@@ -1,4 +1,4 @@
-//! What lies in a directory or a bucket, put together to snapshots by the names of files.
+//! What is in a directory or a bucket, put together to snapshots by the names of files.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub struct Found {
     pub files: BTreeMap<String, u64>,
     /// Id of its cluster in Terraform. None: no manifest says it.
     pub resource: Option<String>,
-    /// Why it does not count is said in words.
+    /// Why it does not count is reported in words.
     pub manifest: Result<Manifest, String>,
 }
 
@@ -34,7 +34,7 @@ pub struct Selection<'a> {
     pub backup: &'a str,
 }
 
-/// The snapshots that these files are of, by name: only names are compared. A file of somebody else is of none.
+/// The snapshots that these files are of, by name: only names are compared. A file of another party is of none.
 pub fn together(
     files: impl IntoIterator<Item = (String, u64)>,
     of: Selection<'_>,
@@ -121,7 +121,7 @@ pub fn surplus<'a>(
 ) -> impl Iterator<Item = &'a Found> {
     let kept = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
-        // When it was taken is told by what is next to it alone; its name says so, too.
+        // When it was taken follows from what is next to it alone; its name says so, too.
         Err(_) => StoredSnapshot { at: moment(&it.name), is_verified: false },
     };
     let kept: Vec<_> = all.iter().map(kept).collect();

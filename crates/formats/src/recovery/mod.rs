@@ -1,6 +1,6 @@
 //! What brings the keys of a control plane back once no host has them: a bundle, encrypted to people.
 //!
-//! [`Bundle`] is what lies in it. It is [sealed](seal) on a host, so that no key leaves that unencrypted, and [opened](open)
+//! [`Bundle`] is what is in it. It is [sealed](seal) on a host, so that no key leaves that unencrypted, and [opened](open)
 //! where its owner's identity is. In between it is a file of age (<https://age-encryption.org/v1>), in its armour: any tool
 //! that reads age can open it (ADR 0018).
 

@@ -118,7 +118,7 @@ pub enum Start {
 pub enum Hardening {
     /// Become more than it is, by set-user-ID programs.
     Privileges,
-    /// Write anywhere but where it is told, `/dev`, `/proc` and `/sys`.
+    /// Write anywhere but in `writable`, `/dev`, `/proc` and `/sys`.
     System,
     /// See the home directories.
     Home,

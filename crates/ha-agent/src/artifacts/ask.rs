@@ -12,7 +12,7 @@ use bytes::Bytes;
 use rustix::fs::{Gid, Uid};
 use tokio::runtime::Handle;
 
-use crate::fault::{AgentError, chain};
+use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::program::{self, Call, Confined};
 

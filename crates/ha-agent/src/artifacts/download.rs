@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{Answer, Answers, Size};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// How often the client hears how far it is.
 const PROGRESS: Duration = Duration::from_millis(300);
@@ -104,9 +104,9 @@ mod tests {
             let url = format!("http://me:secret@{address}/x?token=secret");
             let source =
                 Source::parse(&url, String::new(), "", Duration::from_millis(200)).unwrap();
-            let (size, _announced) = Size::channel();
+            let (size, _approved) = Size::channel();
             let (chunks, mut received) = mpsc::channel(8);
-            let (answers, _told) = mpsc::channel(8);
+            let (answers, _reported) = mpsc::channel(8);
             let fault = source.download(chunks, size, &answers).await.unwrap_err();
             let text = tonic::Status::from(fault).message().to_owned();
             assert!(text.starts_with(&format!("cannot fetch http://{address}/x: ")), "{text}");

@@ -15,8 +15,8 @@ use super::project::{EXECUTABLE, Locked, Project};
 use super::unpack::unpack;
 use super::version;
 use super::wanted::{Members, Wanted};
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 
 /// What becomes a version. Only whoever has locked the project uses the name.
 const STAGING: &str = ".ha-agent-staging";

@@ -33,7 +33,7 @@ use tonic::{Status, Streaming};
 use self::download::Source;
 use self::wanted::Wanted;
 use super::change::{Host, JournaledChange};
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::program::ended;
 
 pub(super) use self::observation::observe;

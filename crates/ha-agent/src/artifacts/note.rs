@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use sha256::{Sha256, hex};
 
 use super::project::{EXECUTABLE, Project};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::line;
 
 /// No program can be called so.
@@ -29,7 +29,7 @@ pub(super) struct Row {
 /// The rows of a version. None when there is no such version.
 ///
 /// # Errors
-/// The directory has no note that can be read: somebody else made it, or changed it.
+/// The directory has no note that can be read: another party made it, or changed it.
 pub(super) fn read(project: &Project, version: &str) -> Result<Option<Vec<Row>>, AgentError> {
     let Some(directory) = project.version(version)? else { return Ok(None) };
     let foreign = || {

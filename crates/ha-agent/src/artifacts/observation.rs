@@ -7,8 +7,8 @@ use agent_api::{InstalledFile, InstalledVersion, Project as Seen};
 use super::note;
 use super::project::Project;
 use super::version::Noted;
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 
 /// Everything about a project. A fault becomes an error in the answer, which is not "there is none".
 pub(crate) fn observe(root: &Root, project: &str) -> Seen {

@@ -12,8 +12,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::project::Project;
 use super::wanted::Wanted;
-use crate::fault::AgentError;
-use crate::place::{OWN, Root};
+use crate::error::AgentError;
+use crate::path_handle::{OWN, Root};
 
 /// The largest artifact, and the most that is unpacked of one.
 pub(super) const MOST_BYTES: u64 = 2 << 30;

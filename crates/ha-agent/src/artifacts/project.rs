@@ -9,12 +9,12 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use super::wanted::{self, CURRENT};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
 use crate::files::owner::Owner;
 use crate::files::remove::remove_tree;
 use crate::name;
-use crate::place::{HostPath, OWN, Root};
+use crate::path_handle::{HostPath, OWN, Root};
 
 /// Of directories and programs.
 pub(super) const EXECUTABLE: Mode = Mode::from_bits_retain(0o755);
@@ -48,7 +48,7 @@ impl Project {
         }
         let path = path(root, project)?;
         make_above(root, &path)?;
-        make(&root.place(&path)?, EXECUTABLE, Owner::of_agent())?;
+        make(&root.handle(&path)?, EXECUTABLE, Owner::of_agent())?;
         let directory =
             root.directory(&path).map_err(AgentError::failed(format!("open {path}")))?;
         Ok(Self { path, directory })

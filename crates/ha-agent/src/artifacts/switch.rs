@@ -8,8 +8,8 @@ use rustix::io::Errno;
 use super::note;
 use super::project::Project;
 use super::wanted::{self, CURRENT};
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 
 const NEW_LINK: &str = ".ha-agent-current";
 const REMOVED: &str = ".ha-agent-removed";

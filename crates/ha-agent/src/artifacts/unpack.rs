@@ -13,7 +13,7 @@ use tar::{Archive, EntryType};
 use super::install::seal;
 use super::note::Row;
 use super::part::{Hashing, MOST_BYTES, full};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 const MOST_ENTRIES: usize = 100_000;
 

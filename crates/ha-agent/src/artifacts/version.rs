@@ -10,7 +10,7 @@ use sha256::hex;
 use super::ask::{self, Answer};
 use super::note::{self, Row};
 use super::wanted::Wanted;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::line;
 
 /// Beside the digests, which agents read that know nothing of versions. No binary can be called so.

@@ -5,7 +5,7 @@ use std::fmt;
 use agent_api::{Artifact, Member};
 
 use super::note::Row;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::name;
 
 /// The name of the link to the version in use.

@@ -15,9 +15,9 @@ use super::snapshot_dir::SnapshotDir;
 use super::take::{Outcome, ask, blocking, log_line, take};
 use super::upload::upload;
 use crate::clock;
-use crate::fault::{AgentError, chain};
+use crate::error::{AgentError, chain};
 use crate::options::BackupDaemon;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 
 /// The clock may be set, or the machine sleep: it is checked so often.
 const LONGEST: Duration = Duration::from_secs(20);
@@ -35,7 +35,7 @@ struct BackupLoop<'a> {
     covered: Option<UnixSeconds>,
     /// When the store is tried again, and how long after it the next time.
     again: Option<(UnixSeconds, Duration)>,
-    /// What was told last: the same is told once.
+    /// What was told last: the same is reported once.
     printed: String,
 }
 
@@ -137,13 +137,13 @@ impl BackupLoop<'_> {
         drop(voter);
         if !self.has_waiting(slot).await? {
             match take(self.root, self.settings, self.schedule, Some(slot), None).await? {
-                Outcome::Kept(it) => {
+                Outcome::Stored(it) => {
                     log_line(&format!(
                         "kept {}: {} bytes, revision {}",
                         it.name, it.size, it.revision
                     ));
                 }
-                Outcome::Elsewhere => log_line("another host has the snapshot of this slot"),
+                Outcome::OnOtherHost => log_line("another host has the snapshot of this slot"),
             }
         }
         // Whatever the cluster says of it.
@@ -160,8 +160,8 @@ impl BackupLoop<'_> {
             (Arc::clone(self.root), HostPath::parse(self.settings.directory.as_bytes())?);
         let settings = self.settings.clone();
         blocking(move || {
-            let Some(lies) = SnapshotDir::open(&root, &path)? else { return Ok(false) };
-            let all = lies.list(&root, settings.selection())?;
+            let Some(on_disk) = SnapshotDir::open(&root, &path)? else { return Ok(false) };
+            let all = on_disk.list(&root, settings.selection())?;
             Ok(all.iter().any(|it| it.manifest.as_ref().is_ok_and(|it| it.slot == Some(of))))
         })
         .await

@@ -13,9 +13,9 @@ use super::store::Store;
 use super::take::{Outcome, take};
 use super::upload::upload;
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::observe;
-use crate::place::HostPath;
+use crate::path_handle::HostPath;
 use crate::program::ended;
 
 const MOST_SETTINGS: u64 = 1 << 20;
@@ -32,13 +32,13 @@ pub(crate) async fn back_up(
     let work = async move {
         let from = path.clone();
         let read = move |it: &Host| {
-            let text = observe::read(&it.root.place(&from)?, MOST_SETTINGS)?.1;
+            let text = observe::read(&it.root.handle(&from)?, MOST_SETTINGS)?.1;
             Settings::parse(&text).map_err(|it| AgentError::Refused(format!("{from}: {it}")))
         };
         let (settings, schedule) = at.blocking(read).await?;
         let taken = take(&at.root, &settings, &schedule, None, Some(at.life.ending())).await?;
         let elsewhere = || AgentError::Refused("another host has a later one".to_owned());
-        let Outcome::Kept(manifest) = taken else { return Err(elsewhere()) };
+        let Outcome::Stored(manifest) = taken else { return Err(elsewhere()) };
         if settings.store.is_some() {
             let there = tokio::select! {
                 there = upload(&at.root, &settings, &schedule) => there?,
@@ -57,7 +57,7 @@ pub(crate) async fn back_up(
     host.change(claim, journaled, work).await
 }
 
-/// What lies in a directory of a backup, or in a store.
+/// What is in a directory of a backup, or in a store.
 pub(crate) async fn list(
     host: &Arc<Host>,
     request: ListBackupsRequest,

@@ -12,9 +12,9 @@ use super::calls::open;
 use super::snapshot_dir::SnapshotDir;
 use super::store::Store;
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::part::Part;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::snapshot::WAITING;
 
 /// Brings it, proven by its manifest.

@@ -14,7 +14,7 @@ use object_store::{
 use rustls::crypto::ring;
 
 use super::s3_error::describe;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// A part has so long to come through.
 const STALL: Duration = Duration::from_mins(1);
@@ -115,7 +115,7 @@ impl Objects {
         let mut page_token = None;
         loop {
             let options = PaginatedListOptions {
-                // A key of somebody else that is no path, such as `x//y`, fails its whole page. None of ours continues with
+                // A key of another party that is no path, such as `x//y`, fails its whole page. None of ours continues with
                 // `/`, nor begins with a sign, and these are all before `0`.
                 delimiter: Some("/".into()),
                 offset: begin.is_empty().then(|| format!("{prefix}0")),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn finds_what_lies_behind_a_slash() {
+    async fn finds_keys_behind_slash() {
         let (at, objects, _) = serve_bucket().await;
         // Its URL has a `/` at the end, as that of a bucket by name had.
         let former = open(Bucket { name: String::new(), ..bucket(&format!("{at}/b")) }).current;

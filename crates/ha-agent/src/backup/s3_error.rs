@@ -1,13 +1,13 @@
 //! What a service of S3 has said, without what may be secret. Pure.
 //!
-//! Its answers may name the access key, and what was signed with the other one: of them the status and the code are told.
+//! Its answers may name the access key, and what was signed with the other one: of them the status and the code are reported.
 //! The client hands them on as texts alone (object_store 0.14, `client/retry.rs`).
 
 use std::error::Error;
 
 use object_store::client::HttpError;
 
-use crate::fault::chain;
+use crate::error::chain;
 
 /// Before the status of an answer, and its body.
 const STATUS: &str = "status code: ";

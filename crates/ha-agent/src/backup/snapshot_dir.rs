@@ -13,16 +13,16 @@ use formats::disk::Disk;
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, fsync, openat, statat, unlinkat};
 use rustix::io::Errno;
 
+use crate::error::AgentError;
 use crate::facts::disk;
-use crate::fault::AgentError;
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put};
 use crate::files::{directory, observe};
 use crate::part::{Part, names};
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::record::{get_records, put_record};
 
-/// Says why a store did not take what lies here.
+/// Says why a store did not take what is here.
 const WAITS: &str = "waits.txt";
 const OWNER_ONLY: Mode = Mode::RUSR.union(Mode::WUSR);
 
@@ -79,12 +79,12 @@ impl SnapshotDir {
             return Ok(found);
         }
         directory::make_above(root, path)?;
-        directory::make(&root.place(path)?, Mode::RWXU, Owner::of_agent())?;
+        directory::make(&root.handle(path)?, Mode::RWXU, Owner::of_agent())?;
         let found = Self::open(root, path)?;
         found.ok_or_else(|| AgentError::Refused(format!("{path} was removed")))
     }
 
-    /// What lies there of those that are meant, by name.
+    /// What is there of those that are meant, by name.
     pub(super) fn list(&self, root: &Root, of: Selection<'_>) -> Result<Vec<Found>, AgentError> {
         let mut files = Vec::new();
         let all = names(&self.directory).map_err(self.failed("look into"))?;
@@ -116,11 +116,11 @@ impl SnapshotDir {
     }
 
     fn read(&self, root: &Root, file: &str) -> Result<Vec<u8>, AgentError> {
-        let place = root.place(&self.path.join(OsStr::new(file)))?;
-        Ok(observe::read(&place, MOST_MANIFEST)?.1)
+        let handle = root.handle(&self.path.join(OsStr::new(file)))?;
+        Ok(observe::read(&handle, MOST_MANIFEST)?.1)
     }
 
-    /// The data of a snapshot that lies there. None: it has just gone.
+    /// The data of a snapshot that is there. None: it has just gone.
     pub(super) fn data(&self, manifest: &Manifest) -> Result<Option<File>, AgentError> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(&self.directory, manifest.file(), flags, Mode::empty()) {
@@ -155,7 +155,7 @@ impl SnapshotDir {
     }
 
     fn write(&self, root: &Root, name: &str, text: &str) -> Result<(), AgentError> {
-        let at = root.place(&self.path.join(OsStr::new(name)))?;
+        let at = root.handle(&self.path.join(OsStr::new(name)))?;
         let (content, mode) = (text.as_bytes(), OWNER_ONLY);
         put(&at, Wanted { content, mode, owner: Owner::of_agent() }).map(drop)
     }
@@ -175,7 +175,7 @@ impl SnapshotDir {
         }
     }
 
-    /// Notes for those who ask why a store did not take what lies here; None: nothing is in the way.
+    /// Notes for those who ask why a store did not take what is here; None: nothing is in the way.
     pub(super) fn note(&self, root: &Root, why: Option<&str>) -> Result<(), AgentError> {
         why.map_or_else(|| self.remove(WAITS), |why| self.write(root, WAITS, why))
     }

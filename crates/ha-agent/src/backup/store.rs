@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use super::objects::{Objects, failed};
 use super::s3_error::{is_absent, is_not_implemented};
 use super::take::blocking;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// What is sent at once, and the most of a snapshot that is in memory: the least that S3 takes for all parts but the last
 /// (Amazon S3 multipart upload limits). Ten thousand of them are more than etcd can hold.
@@ -38,9 +38,9 @@ pub(super) struct Store {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Brought {
     /// It is there.
-    Kept,
+    Stored,
     /// Another host of the cluster has brought one of the same moment, which stays.
-    Elsewhere,
+    OnOtherHost,
 }
 
 impl Store {
@@ -49,7 +49,7 @@ impl Store {
         Ok(Self { objects: Objects::open(bucket, keys, AmazonS3Builder::new())? })
     }
 
-    /// What lies there of those that are meant, by name.
+    /// What is there of those that are meant, by name.
     pub(super) async fn list(&self, of: Selection<'_>) -> Result<Vec<Found>, AgentError> {
         // What all names begin with, as far as that is known.
         let begin = match (of.cluster, of.backup) {
@@ -249,10 +249,10 @@ impl Store {
 /// What became of one whose name is that of another. None: they are of two clusters, or of two moments.
 fn brought(found: &Manifest, own: &Manifest) -> Option<Brought> {
     if found == own {
-        return Some(Brought::Kept);
+        return Some(Brought::Stored);
     }
     let is_same = found.cluster_resource == own.cluster_resource && found.covers() == own.covers();
-    is_same.then_some(Brought::Elsewhere)
+    is_same.then_some(Brought::OnOtherHost)
 }
 
 fn is_same(digest: Sha256, manifest: &Manifest) -> Result<(), AgentError> {
@@ -310,11 +310,11 @@ mod tests {
             let (file, manifest) = snapshot(resource, data);
             store.bring(file, &manifest).await.unwrap()
         };
-        assert_eq!(bring("1", "one").await, Brought::Kept);
-        assert_eq!(bring("2", "two").await, Brought::Kept);
+        assert_eq!(bring("1", "one").await, Brought::Stored);
+        assert_eq!(bring("2", "two").await, Brought::Stored);
         // Again, as after an answer that was lost; and from another host.
-        assert_eq!(bring("2", "two").await, Brought::Kept);
-        assert_eq!(bring("2", "too").await, Brought::Elsewhere);
+        assert_eq!(bring("2", "two").await, Brought::Stored);
+        assert_eq!(bring("2", "too").await, Brought::OnOtherHost);
         assert_eq!(objects.lock().unwrap().len(), 4);
         let names = async |resource: &str| {
             let of = Selection { cluster: "p", resource, backup: "n" };

@@ -1,4 +1,4 @@
-//! One snapshot: from the member on this host to the disk, proven on the way and once more as it lies there.
+//! One snapshot: from the member on this host to the disk, proven on the way and once more as it is there.
 //!
 //! Where snapshots go to a store it stays on the disk until the store has it; `upload` brings it there.
 
@@ -18,10 +18,10 @@ use tokio::task::spawn_blocking;
 
 use super::snapshot_dir::{SnapshotDir, note_disk};
 use crate::clock;
-use crate::fault::{AgentError, chain};
+use crate::error::{AgentError, chain};
 use crate::forward;
 use crate::part::Part;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::record::get_records;
 use crate::snapshot::{WAITING, credentials, receive, send, unasked};
 
@@ -33,9 +33,9 @@ const LEVEL: i32 = 3;
 /// What became of a snapshot.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    Kept(Box<Manifest>),
+    Stored(Box<Manifest>),
     /// Another host has one of this slot.
-    Elsewhere,
+    OnOtherHost,
 }
 
 /// A member, as it says itself.
@@ -142,10 +142,10 @@ fn clean_up(
     if is_elsewhere {
         all.retain(|it| it.name == manifest.name);
         all.iter().try_for_each(|it| snapshot_dir.forget(it))?;
-        return Ok(Outcome::Elsewhere);
+        return Ok(Outcome::OnOtherHost);
     }
     surplus(&settings.retention, schedule, &all).try_for_each(|it| snapshot_dir.forget(it))?;
-    Ok(Outcome::Kept(Box::new(manifest)))
+    Ok(Outcome::Stored(Box::new(manifest)))
 }
 
 /// As this host remembers who uses the cluster. What it does not know or cannot read it does not tell.
@@ -210,7 +210,7 @@ fn store(
         }
     };
     let mut stored = Hashing::new(part.rewound().map_err(failed("read"))?);
-    // As it lies there now.
+    // As it is there now.
     prove(&mut stored, manifest.compression).map_err(failed("read back"))?;
     let (sha256, size) = stored.finish().map_err(failed("read back"))?;
     let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
@@ -318,7 +318,7 @@ mod tests {
         let (settings, schedule) = settings();
         let manifest = Manifest { name: "p.n.2".to_owned(), ..Manifest::empty() };
         let done = clean_up(&at.root, &at.snapshot_dir, (&settings, &schedule), manifest, true);
-        assert!(matches!(done, Ok(Outcome::Elsewhere)), "{done:?}");
+        assert!(matches!(done, Ok(Outcome::OnOtherHost)), "{done:?}");
         assert_eq!(at.listed(), ["p.n.1", "p.n.3"]);
     }
 

@@ -7,9 +7,9 @@ use formats::backup::{Found, Keys, Schedule, Selection, Settings, surplus};
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
 use super::take::{blocking, log_line, note};
-use crate::fault::{AgentError, chain};
+use crate::error::{AgentError, chain};
 use crate::files::observe;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 
 const MOST_KEYS: u64 = 64 << 10;
 
@@ -61,14 +61,14 @@ async fn bring(
         // Who was asked for a snapshot may have brought it meanwhile, and the service what was asked for.
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
         match store.bring(data, &manifest).await {
-            Ok(Brought::Kept) => {
+            Ok(Brought::Stored) => {
                 log_line(&format!("the store has {}", manifest.name));
                 // One of an earlier cluster covers nothing of this one.
                 if manifest.cluster_resource == settings.cluster.resource {
                     note(root, settings, &manifest).await;
                 }
             }
-            Ok(Brought::Elsewhere) => {
+            Ok(Brought::OnOtherHost) => {
                 log_line(&format!("the store has {} from another host", manifest.name));
                 elsewhere.push(manifest.name);
             }
@@ -112,7 +112,7 @@ async fn open(root: &Arc<Root>, settings: &Settings) -> Result<Store, AgentError
 
 fn read(root: &Root, path: &str) -> Result<Keys, AgentError> {
     let at = HostPath::parse(path.as_bytes())?;
-    let text = observe::read(&root.place(&at)?, MOST_KEYS)?.1;
+    let text = observe::read(&root.handle(&at)?, MOST_KEYS)?.1;
     Keys::parse(&text).map_err(|it| AgentError::Refused(format!("{path}: {it}")))
 }
 

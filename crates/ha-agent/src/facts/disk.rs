@@ -9,13 +9,13 @@ use rustix::fs::{StatVfsMountFlags, fstatvfs};
 use rustix::io::Errno;
 
 use super::system;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::mount::is_mount_point;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 
 /// The file system that the path is on, or would be: it is asked before anything is made.
 pub(crate) fn observe(root: &Root, path: &[u8]) -> Disk {
-    let disk = HostPath::parse(path).and_then(|it| look(root, &it));
+    let disk = HostPath::parse(path).and_then(|it| observe_disk(root, &it));
     let path = path.to_vec().into();
     match disk {
         Ok(disk) => Disk { path, ..disk },
@@ -26,21 +26,21 @@ pub(crate) fn observe(root: &Root, path: &[u8]) -> Disk {
     }
 }
 
-fn look(root: &Root, path: &HostPath) -> Result<Disk, AgentError> {
+fn observe_disk(root: &Root, path: &HostPath) -> Result<Disk, AgentError> {
     let failed = || format!("measure the file system of {path}");
     let directory = nearest(root, path).map_err(AgentError::failed(failed()))?;
     let space = fstatvfs(&directory).map_err(AgentError::failed(failed()))?;
     let about = system::read(&format!("/proc/self/fdinfo/{}", directory.as_raw_fd()))?;
     let (mount, device) = mounted(&about, &system::read("/proc/self/mountinfo")?);
     let is_root = path.split().is_none();
-    let place = if is_root { None } else { root.find(path)? };
+    let handle = if is_root { None } else { root.find(path)? };
     Ok(Disk {
         total: space.f_blocks.saturating_mul(space.f_frsize),
         available: space.f_bavail.saturating_mul(space.f_frsize),
         mount: inside(root.prefix(), &mount).into(),
         device,
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY),
-        is_mount_point: place.map(|it| is_mount_point(&it)).transpose()?.unwrap_or_default(),
+        is_mount_point: handle.map(|it| is_mount_point(&it)).transpose()?.unwrap_or_default(),
         ..Disk::default()
     })
 }

@@ -1,8 +1,8 @@
 //! What the system grants to services.
 
 use super::system;
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 use crate::services;
 
 /// `CAP_SYS_RESOURCE`: who has it may raise limits (`capabilities(7)`).

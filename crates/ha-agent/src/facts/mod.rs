@@ -11,9 +11,9 @@ use std::sync::Arc;
 use agent_api::{FactsReply, FactsRequest, Unit};
 use tokio::task::spawn_blocking;
 
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::{directory, observe};
-use super::place::Root;
+use super::path_handle::Root;
 use super::{artifacts, clock, machine, packages, pki, services};
 
 /// More in one message would hold up the heartbeat of the client.

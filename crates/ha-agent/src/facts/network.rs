@@ -8,7 +8,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 
 use super::system;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// The states of `/proc/net` in which a socket waits for others.
 const TCP_LISTENS: &str = "0A";

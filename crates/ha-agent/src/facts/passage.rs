@@ -11,9 +11,9 @@ use agent_api::{Obstacle, Passage};
 use rustix::fs::getxattr;
 use rustix::io::Errno;
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::accounts::{Database, account, memberships};
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::services;
 
 /// Whom the kernel sees.

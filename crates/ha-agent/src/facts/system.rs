@@ -10,7 +10,7 @@ use std::thread::available_parallelism;
 use agent_api::{FactsReply, Memory, OperatingSystem};
 use rustix::system::uname;
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// The part of the facts that has no subject.
 pub(super) fn observe() -> Result<FactsReply, AgentError> {

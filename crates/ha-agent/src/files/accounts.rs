@@ -9,8 +9,8 @@ use std::thread;
 use std::time::Duration;
 
 use super::observe;
-use crate::fault::AgentError;
-use crate::place::{HostPath, Root};
+use crate::error::AgentError;
+use crate::path_handle::{HostPath, Root};
 use crate::program;
 
 /// More than any account file has.
@@ -59,8 +59,8 @@ pub(crate) fn account(
     name: &str,
 ) -> Result<Option<Account>, AgentError> {
     let path = HostPath::parse(format!("/etc/{}", database.name()).as_bytes())?;
-    if let Some(place) = root.find(&path)?
-        && let Some(content) = observe::follow(&place, MOST_BYTES)?
+    if let Some(handle) = root.find(&path)?
+        && let Some(content) = observe::follow(&handle, MOST_BYTES)?
         && let Some(found) = find(&String::from_utf8_lossy(&content), name)
     {
         return Ok(Some(found));
@@ -76,8 +76,8 @@ pub(crate) fn account(
 
 /// The numbers of the groups whose entry in `/etc/group` lists this user.
 pub(crate) fn memberships(root: &Root, user: &str) -> Result<Vec<u32>, AgentError> {
-    let Some(place) = root.find(&HostPath::parse(b"/etc/group")?)? else { return Ok(Vec::new()) };
-    let content = observe::follow(&place, MOST_BYTES)?.unwrap_or_default();
+    let Some(handle) = root.find(&HostPath::parse(b"/etc/group")?)? else { return Ok(Vec::new()) };
+    let content = observe::follow(&handle, MOST_BYTES)?.unwrap_or_default();
     Ok(listing(&String::from_utf8_lossy(&content), user))
 }
 

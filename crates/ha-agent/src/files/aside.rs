@@ -7,9 +7,9 @@ use rustix::fs::{AtFlags, Mode, RenameFlags, fsync, mkdirat, renameat_with, stat
 use rustix::io::Errno;
 
 use super::mount::{self, ASIDE, is_mount_point, with_end};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::name;
-use crate::place::{HostPath, PathHandle};
+use crate::path_handle::{HostPath, PathHandle};
 
 /// Renames to the name with `.aside-` and the label. Tells whether it did, and where it lies, if anything does.
 ///
@@ -18,44 +18,50 @@ use crate::place::{HostPath, PathHandle};
 /// # Errors
 /// Both are there: something new stands at the path since the move with this label.
 pub(crate) fn move_aside(
-    place: &PathHandle,
+    handle: &PathHandle,
     label: &str,
 ) -> Result<(bool, Option<HostPath>), AgentError> {
-    if is_mount_point(place)? {
-        return move_content(place, label);
+    if is_mount_point(handle)? {
+        return move_content(handle, label);
     }
-    let to = name_of(place, label)?;
-    let path = place.path().split().map(|(above, _)| above.join(&to));
-    match renameat_with(place.parent(), place.name(), place.parent(), &to, RenameFlags::NOREPLACE) {
+    let to = name_of(handle, label)?;
+    let path = handle.path().split().map(|(above, _)| above.join(&to));
+    match renameat_with(
+        handle.parent(),
+        handle.name(),
+        handle.parent(),
+        &to,
+        RenameFlags::NOREPLACE,
+    ) {
         Ok(()) => {
-            fsync(place.parent()).map_err(place.failed("make durable the move of"))?;
+            fsync(handle.parent()).map_err(handle.failed("make durable the move of"))?;
             Ok((true, path))
         }
-        Err(Errno::NOENT) => match statat(place.parent(), &to, AtFlags::SYMLINK_NOFOLLOW) {
+        Err(Errno::NOENT) => match statat(handle.parent(), &to, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(_) => Ok((false, path)),
             Err(Errno::NOENT) => Ok((false, None)),
-            Err(error) => Err(place.failed("look beside")(error)),
+            Err(error) => Err(handle.failed("look beside")(error)),
         },
-        Err(Errno::EXIST) => Err(is_back(place, label)),
-        Err(error) => Err(place.failed("move aside")(error)),
+        Err(Errno::EXIST) => Err(is_back(handle, label)),
+        Err(error) => Err(handle.failed("move aside")(error)),
     }
 }
 
-fn name_of(place: &PathHandle, label: &str) -> Result<OsString, AgentError> {
+fn name_of(handle: &PathHandle, label: &str) -> Result<OsString, AgentError> {
     name::file("label", label)?;
-    Ok(with_end(place.name(), &format!("{ASIDE}{label}")))
+    Ok(with_end(handle.name(), &format!("{ASIDE}{label}")))
 }
 
 /// The same for what is in a mount point. A call that was cut off is gone on with by the next one.
 pub(crate) fn move_content(
-    place: &PathHandle,
+    handle: &PathHandle,
     label: &str,
 ) -> Result<(bool, Option<HostPath>), AgentError> {
-    let to = name_of(place, label)?;
-    let failed = || place.failed("move aside what is in");
-    let from = mount::open(place.parent(), place.name()).map_err(failed())?;
-    let path = Some(place.path().join(&to));
-    let content = mount::content(&from, place.name()).map_err(failed())?;
+    let to = name_of(handle, label)?;
+    let failed = || handle.failed("move aside what is in");
+    let from = mount::open(handle.parent(), handle.name()).map_err(failed())?;
+    let path = Some(handle.path().join(&to));
+    let content = mount::content(&from, handle.name()).map_err(failed())?;
     if content.is_empty() {
         return match statat(&from, &to, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(_) => Ok((false, path)),
@@ -71,16 +77,16 @@ pub(crate) fn move_content(
     for entry in &content {
         match renameat_with(&from, entry, &aside, entry, RenameFlags::NOREPLACE) {
             Ok(()) => {}
-            Err(Errno::EXIST) => return Err(is_back(place, label)),
+            Err(Errno::EXIST) => return Err(is_back(handle, label)),
             Err(error) => return Err(failed()(error)),
         }
     }
-    fsync(&aside).and_then(|()| fsync(&from)).map_err(place.failed("make durable the move of"))?;
+    fsync(&aside).and_then(|()| fsync(&from)).map_err(handle.failed("make durable the move of"))?;
     Ok((true, path))
 }
 
-fn is_back(place: &PathHandle, label: &str) -> AgentError {
-    let path = place.path();
+fn is_back(handle: &PathHandle, label: &str) -> AgentError {
+    let path = handle.path();
     AgentError::Refused(format!("{path} was renamed to `*.aside-{label}` before, and exists again"))
 }
 
@@ -90,24 +96,24 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::place::Root;
+    use crate::path_handle::Root;
 
     #[test]
     fn repeats_move_safely() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let root = Root::open(Some(dir.path())).unwrap();
-        let place = root.place(&HostPath::parse(b"/data").unwrap()).unwrap();
-        assert_eq!(move_aside(&place, "7").unwrap(), (false, None));
+        let handle = root.handle(&HostPath::parse(b"/data").unwrap()).unwrap();
+        assert_eq!(move_aside(&handle, "7").unwrap(), (false, None));
         fs::create_dir(&data).unwrap();
         fs::write(data.join("x"), "x").unwrap();
         let there = Some(HostPath::parse(b"/data.aside-7").unwrap());
-        assert_eq!(move_aside(&place, "7").unwrap(), (true, there.clone()));
-        assert_eq!(move_aside(&place, "7").unwrap(), (false, there));
+        assert_eq!(move_aside(&handle, "7").unwrap(), (true, there.clone()));
+        assert_eq!(move_aside(&handle, "7").unwrap(), (false, there));
         fs::create_dir(&data).unwrap();
-        move_aside(&place, "7").unwrap_err();
+        move_aside(&handle, "7").unwrap_err();
         assert_eq!(fs::read(dir.path().join("data.aside-7/x")).unwrap(), b"x");
-        move_aside(&place, "../x").unwrap_err();
+        move_aside(&handle, "../x").unwrap_err();
     }
 
     /// As if another file system were mounted there.
@@ -115,9 +121,9 @@ mod tests {
     fn empties_mount_point() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        let place = Root::open(Some(dir.path())).unwrap();
-        let place = place.place(&HostPath::parse(b"/data").unwrap()).unwrap();
-        let move_content = |label| move_content(&place, label);
+        let handle = Root::open(Some(dir.path())).unwrap();
+        let handle = handle.handle(&HostPath::parse(b"/data").unwrap()).unwrap();
+        let move_content = |label| move_content(&handle, label);
         let names = || {
             let all = fs::read_dir(&data).unwrap();
             let mut all: Vec<_> =

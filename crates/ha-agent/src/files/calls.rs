@@ -12,8 +12,8 @@ use super::owner::Owner;
 use super::put::Wanted;
 use super::{aside, directory, observe, put as files_put, remove as files_remove};
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
-use crate::place::{HostPath, Root};
+use crate::error::AgentError;
+use crate::path_handle::{HostPath, Root};
 
 /// What one message may hold.
 const LARGEST: u64 = 16 << 20;
@@ -31,7 +31,7 @@ pub(crate) async fn put(host: &Arc<Host>, mut request: PutRequest) -> Result<Put
     let journaled = JournaledChange::new(format!("put {path}"), &request);
     let work = move |root: &Root| {
         let owner = Owner::named(root, &request.user, &request.group)?;
-        files_put::put(&root.place(&path)?, Wanted { content: &request.content, mode, owner })
+        files_put::put(&root.handle(&path)?, Wanted { content: &request.content, mode, owner })
     };
     Ok(PutReply { changed: host.change_files(claim, journaled, work).await? })
 }
@@ -42,7 +42,7 @@ pub(crate) async fn read(host: &Arc<Host>, request: ReadRequest) -> Result<ReadR
     let parsed = HostPath::parse(&path)?;
     let limit = if limit == 0 { LARGEST } else { limit.min(LARGEST) };
     let work = move |host: &Host| match host.root.find(&parsed)? {
-        Some(place) => observe::read(&place, limit),
+        Some(handle) => observe::read(&handle, limit),
         None => Ok((observe::describe(&host.root, &path), Vec::new())),
     };
     let (file, content) = host.blocking(work).await?;
@@ -56,7 +56,7 @@ pub(crate) async fn remove(
     let (claim, path) = (request.claim.take(), HostPath::parse(&request.path)?);
     let journaled = JournaledChange::new(format!("remove {path}"), &request);
     let work = move |root: &Root| match root.find(&path)? {
-        Some(place) => files_remove::remove(&place, request.tree),
+        Some(handle) => files_remove::remove(&handle, request.tree),
         None => Ok(false),
     };
     Ok(RemoveReply { changed: host.change_files(claim, journaled, work).await? })
@@ -70,7 +70,7 @@ pub(crate) async fn move_aside(
     let journaled =
         JournaledChange::new(format!("move {path} aside as {}", request.label), &request);
     let work = move |root: &Root| match root.find(&path)? {
-        Some(place) => aside::move_aside(&place, &request.label),
+        Some(handle) => aside::move_aside(&handle, &request.label),
         None => Ok((false, None)),
     };
     let (changed, path) = host.change_files(claim, journaled, work).await?;
@@ -90,7 +90,7 @@ pub(crate) async fn make_directory(
         if request.parents {
             directory::make_above(root, &path)?;
         }
-        directory::make(&root.place(&path)?, mode, owner)
+        directory::make(&root.handle(&path)?, mode, owner)
     };
     Ok(MakeDirectoryReply { changed: host.change_files(claim, journaled, work).await? })
 }

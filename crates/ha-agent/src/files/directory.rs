@@ -5,40 +5,40 @@ use rustix::fs::{Mode, OFlags, fchmod, fchown, fstat, fsync, mkdirat, openat};
 use rustix::io::Errno;
 
 use super::owner::Owner;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::part::names;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// True when it was not there or not as wanted. Asked for again after being cut off, it finishes.
 ///
 /// # Errors
 /// A symlink in the way is refused, even one to a directory.
-pub(crate) fn make(place: &PathHandle, mode: Mode, owner: Owner) -> Result<bool, AgentError> {
-    let is_new = match mkdirat(place.parent(), place.name(), Mode::RWXU) {
+pub(crate) fn make(handle: &PathHandle, mode: Mode, owner: Owner) -> Result<bool, AgentError> {
+    let is_new = match mkdirat(handle.parent(), handle.name(), Mode::RWXU) {
         Ok(()) => true,
         Err(Errno::EXIST) => false,
-        Err(error) => return Err(place.failed("make the directory")(error)),
+        Err(error) => return Err(handle.failed("make the directory")(error)),
     };
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let opened = match openat(place.parent(), place.name(), flags, Mode::empty()) {
+    let opened = match openat(handle.parent(), handle.name(), flags, Mode::empty()) {
         Err(Errno::NOTDIR | Errno::LOOP) => {
             return Err(AgentError::Refused(format!(
                 "{} is there, and is not a directory",
-                place.path()
+                handle.path()
             )));
         }
-        opened => opened.map_err(place.failed("open"))?,
+        opened => opened.map_err(handle.failed("open"))?,
     };
-    let stat = fstat(&opened).map_err(place.failed("inspect"))?;
+    let stat = fstat(&opened).map_err(handle.failed("inspect"))?;
     let is_so = stat.st_mode & 0o7777 == mode.as_raw_mode()
         && (stat.st_uid, stat.st_gid) == (owner.user.as_raw(), owner.group.as_raw());
     if !is_so {
         let (user, group) = (owner.user, owner.group);
-        fchown(&opened, Some(user), Some(group)).map_err(place.failed("give an owner to"))?;
-        fchmod(&opened, mode).map_err(place.failed("give a mode to"))?;
+        fchown(&opened, Some(user), Some(group)).map_err(handle.failed("give an owner to"))?;
+        fchmod(&opened, mode).map_err(handle.failed("give a mode to"))?;
     }
     if is_new {
-        fsync(place.parent()).map_err(place.failed("make the directory durable above"))?;
+        fsync(handle.parent()).map_err(handle.failed("make the directory durable above"))?;
     }
     Ok(is_new || !is_so)
 }
@@ -53,7 +53,7 @@ pub(crate) fn make_above(root: &Root, path: &HostPath) -> Result<(), AgentError>
     }
     make_above(root, &above)?;
     let mode = Mode::RWXU | Mode::RGRP | Mode::XGRP | Mode::ROTH | Mode::XOTH;
-    make(&root.place(&above)?, mode, Owner::of_agent()).map(drop)
+    make(&root.handle(&above)?, mode, Owner::of_agent()).map(drop)
 }
 
 /// The names of all that is in a directory; none where there is no directory.
@@ -94,7 +94,7 @@ mod tests {
         let path = HostPath::parse(b"/a/b/c").unwrap();
         make_above(&root, &path).unwrap();
         let ask =
-            |mode| make(&root.place(&path).unwrap(), Mode::from_raw_mode(mode), Owner::of_agent());
+            |mode| make(&root.handle(&path).unwrap(), Mode::from_raw_mode(mode), Owner::of_agent());
         assert!(ask(0o700).unwrap());
         assert!(!ask(0o700).unwrap());
         assert!(ask(0o1777).unwrap());
@@ -110,8 +110,8 @@ mod tests {
         fs::write(dir.path().join("file"), "").unwrap();
         symlink("/tmp", dir.path().join("link")).unwrap();
         for path in [b"/file".as_slice(), b"/link"] {
-            let place = root.place(&HostPath::parse(path).unwrap()).unwrap();
-            make(&place, Mode::RWXU, Owner::of_agent()).unwrap_err();
+            let handle = root.handle(&HostPath::parse(path).unwrap()).unwrap();
+            make(&handle, Mode::RWXU, Owner::of_agent()).unwrap_err();
         }
     }
 }

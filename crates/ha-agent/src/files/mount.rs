@@ -10,19 +10,19 @@ use rustix::fs::{
 use rustix::io::Errno;
 use rustix::path::Arg;
 
-use crate::fault::AgentError;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::error::AgentError;
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// Behind the name of what was put aside, before the label.
 pub(super) const ASIDE: &str = ".aside-";
 /// Behind the name of what is to be replaced.
 pub(crate) const PREPARED: &str = ".restore";
-/// What fsck puts back lies there. Each ext4 has it.
+/// What fsck puts back is there. Each ext4 has it.
 const FOUND: &[u8] = b"lost+found";
 
 /// Whether a file system is mounted at this very place.
-pub(crate) fn is_mount_point(place: &PathHandle) -> Result<bool, AgentError> {
-    is_mounted(place.parent(), place.name()).map_err(place.failed("inspect"))
+pub(crate) fn is_mount_point(handle: &PathHandle) -> Result<bool, AgentError> {
+    is_mounted(handle.parent(), handle.name()).map_err(handle.failed("inspect"))
 }
 
 fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Result<bool> {
@@ -39,7 +39,7 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
     Ok(statat(parent, name, here)?.st_dev != fstat(parent)?.st_dev)
 }
 
-/// The name with this end, on the same file system: beside the path, or in it where it is a mount point.
+/// The name with this end, on the same file system: next to the path, or in it where it is a mount point.
 pub(crate) fn beside(root: &Root, path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
     let Some((above, name)) = path.split() else {
         return Err(AgentError::Invalid("nothing is next to the root".to_owned()));
@@ -70,7 +70,7 @@ pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
     Ok(all)
 }
 
-/// What is in a mount point of this name, but for what belongs to the file system, what lies there instead of [`beside`] it,
+/// What is in a mount point of this name, but for what belongs to the file system, what is there instead of [`next to`] it,
 /// and other mount points.
 pub(crate) fn content(directory: &OwnedFd, name: &OsStr) -> rustix::io::Result<Vec<CString>> {
     let is_beside = |it: &[u8]| {
@@ -96,7 +96,7 @@ mod tests {
         let root = Root::open(None).unwrap();
         let check = |path: &str, is_one: bool, beside_it: &str| {
             let path = HostPath::parse(path.as_bytes()).unwrap();
-            assert_eq!(is_mount_point(&root.place(&path).unwrap()).unwrap(), is_one, "{path}");
+            assert_eq!(is_mount_point(&root.handle(&path).unwrap()).unwrap(), is_one, "{path}");
             let found = beside(&root, &path, ".restore").unwrap();
             assert_eq!(found.to_string(), beside_it);
         };

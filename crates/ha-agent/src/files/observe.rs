@@ -9,8 +9,8 @@ use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fstat, openat, readlinka
 use rustix::io::Errno;
 use sha256::Sha256;
 
-use crate::fault::AgentError;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::error::AgentError;
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// A step of reading.
 const CHUNK: usize = 256 << 10;
@@ -18,8 +18,8 @@ const CHUNK: usize = 256 << 10;
 /// Everything about a path but the content. A fault becomes "unobserved", which is not "absent".
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Seen {
     let described = HostPath::parse(path).and_then(|parsed| {
-        let Some(place) = root.find(&parsed)? else { return Ok(absent(path)) };
-        observe(&place)
+        let Some(handle) = root.find(&parsed)? else { return Ok(absent(path)) };
+        observe(&handle)
     });
     described.unwrap_or_else(|fault| Seen {
         path: path.to_vec().into(),
@@ -33,23 +33,25 @@ fn absent(path: &[u8]) -> Seen {
     Seen { path: path.to_vec().into(), kind: Kind::Absent.into(), ..Seen::default() }
 }
 
-fn observe(place: &PathHandle) -> Result<Seen, AgentError> {
-    let stat = match statat(place.parent(), place.name(), AtFlags::SYMLINK_NOFOLLOW) {
-        Err(Errno::NOENT) => return Ok(absent(place.path().bytes())),
-        stat => stat.map_err(place.failed("inspect"))?,
+fn observe(handle: &PathHandle) -> Result<Seen, AgentError> {
+    let stat = match statat(handle.parent(), handle.name(), AtFlags::SYMLINK_NOFOLLOW) {
+        Err(Errno::NOENT) => return Ok(absent(handle.path().bytes())),
+        stat => stat.map_err(handle.failed("inspect"))?,
     };
-    let mut seen = seen(place, &stat);
+    let mut seen = seen(handle, &stat);
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {
             // It may have gone or changed its kind since.
-            let Some((file, stat)) = open(place)? else { return Ok(absent(place.path().bytes())) };
-            seen = self::seen(place, &stat);
+            let Some((file, stat)) = open(handle)? else {
+                return Ok(absent(handle.path().bytes()));
+            };
+            seen = self::seen(handle, &stat);
             seen.digest =
-                digest(file).map_err(AgentError::failed(format!("read {}", place.path())))?;
+                digest(file).map_err(AgentError::failed(format!("read {}", handle.path())))?;
         }
         FileType::Symlink => {
-            let to = readlinkat(place.parent(), place.name(), Vec::new());
-            seen.points_to = to.map_err(place.failed("read the symlink"))?.into_bytes().into();
+            let to = readlinkat(handle.parent(), handle.name(), Vec::new());
+            seen.points_to = to.map_err(handle.failed("read the symlink"))?.into_bytes().into();
         }
         _ => {}
     }
@@ -57,49 +59,49 @@ fn observe(place: &PathHandle) -> Result<Seen, AgentError> {
 }
 
 /// Opens a regular file without following a symlink. None when nothing is there.
-pub(crate) fn open(place: &PathHandle) -> Result<Option<(File, Stat)>, AgentError> {
+pub(crate) fn open(handle: &PathHandle) -> Result<Option<(File, Stat)>, AgentError> {
     // Without waiting, as opening a FIFO would.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let file = match openat(place.parent(), place.name(), flags, Mode::empty()) {
+    let file = match openat(handle.parent(), handle.name(), flags, Mode::empty()) {
         Err(Errno::NOENT) => return Ok(None),
         Err(Errno::LOOP) => {
-            return Err(AgentError::Refused(format!("{} is a symlink", place.path())));
+            return Err(AgentError::Refused(format!("{} is a symlink", handle.path())));
         }
-        file => file.map_err(place.failed("open"))?,
+        file => file.map_err(handle.failed("open"))?,
     };
-    let stat = fstat(&file).map_err(place.failed("inspect"))?;
+    let stat = fstat(&file).map_err(handle.failed("inspect"))?;
     if FileType::from_raw_mode(stat.st_mode) != FileType::RegularFile {
-        return Err(AgentError::Refused(format!("{} is not a regular file", place.path())));
+        return Err(AgentError::Refused(format!("{} is not a regular file", handle.path())));
     }
     Ok(Some((file.into(), stat)))
 }
 
 /// The content of a regular file, and what it is. A larger file than `limit` is refused.
-pub(crate) fn read(place: &PathHandle, limit: u64) -> Result<(Seen, Vec<u8>), AgentError> {
-    let Some((file, stat)) = open(place)? else {
-        return Ok((absent(place.path().bytes()), Vec::new()));
+pub(crate) fn read(handle: &PathHandle, limit: u64) -> Result<(Seen, Vec<u8>), AgentError> {
+    let Some((file, stat)) = open(handle)? else {
+        return Ok((absent(handle.path().bytes()), Vec::new()));
     };
-    let content = content(place, file, limit)?;
-    let mut seen = seen(place, &stat);
+    let content = content(handle, file, limit)?;
+    let mut seen = seen(handle, &stat);
     seen.digest = Sha256::digest(&content).to_vec().into();
     Ok((seen, content))
 }
 
 /// The same for files of the system that a distribution may have made a symlink.
-pub(crate) fn follow(place: &PathHandle, limit: u64) -> Result<Option<Vec<u8>>, AgentError> {
+pub(crate) fn follow(handle: &PathHandle, limit: u64) -> Result<Option<Vec<u8>>, AgentError> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-    match openat(place.parent(), place.name(), flags, Mode::empty()) {
+    match openat(handle.parent(), handle.name(), flags, Mode::empty()) {
         Err(Errno::NOENT) => Ok(None),
-        file => content(place, file.map_err(place.failed("open"))?.into(), limit).map(Some),
+        file => content(handle, file.map_err(handle.failed("open"))?.into(), limit).map(Some),
     }
 }
 
-fn content(place: &PathHandle, file: File, limit: u64) -> Result<Vec<u8>, AgentError> {
+fn content(handle: &PathHandle, file: File, limit: u64) -> Result<Vec<u8>, AgentError> {
     let mut content = Vec::new();
     let read = file.take(limit.saturating_add(1)).read_to_end(&mut content);
-    read.map_err(AgentError::failed(format!("read {}", place.path())))?;
+    read.map_err(AgentError::failed(format!("read {}", handle.path())))?;
     if content.len() as u64 > limit {
-        return Err(AgentError::Refused(format!("{} is larger than {limit} bytes", place.path())));
+        return Err(AgentError::Refused(format!("{} is larger than {limit} bytes", handle.path())));
     }
     Ok(content)
 }
@@ -116,7 +118,7 @@ pub(crate) fn digest(mut file: File) -> std::io::Result<bytes::Bytes> {
     }
 }
 
-fn seen(place: &PathHandle, stat: &Stat) -> Seen {
+fn seen(handle: &PathHandle, stat: &Stat) -> Seen {
     let kind = match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => Kind::Regular,
         FileType::Directory => Kind::Directory,
@@ -124,7 +126,7 @@ fn seen(place: &PathHandle, stat: &Stat) -> Seen {
         _ => Kind::Other,
     };
     Seen {
-        path: place.path().bytes().to_vec().into(),
+        path: handle.path().bytes().to_vec().into(),
         kind: kind.into(),
         size: u64::try_from(stat.st_size).unwrap_or_default(),
         mode: stat.st_mode & 0o7777,

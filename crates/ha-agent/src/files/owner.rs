@@ -4,8 +4,8 @@ use rustix::fs::{Gid, Uid};
 use rustix::process::{getegid, geteuid};
 
 use super::accounts::{Database, account};
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 
 /// The owner of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use sha256::{Sha256, hex};
 
 use super::observe;
 use super::owner::Owner;
-use crate::fault::AgentError;
-use crate::place::{OWN, PathHandle};
+use crate::error::AgentError;
+use crate::path_handle::{OWN, PathHandle};
 
 /// How a file is to be.
 #[derive(Clone, Copy, Debug)]
@@ -31,28 +31,28 @@ pub(crate) struct Wanted<'a> {
 /// as wanted is not written. A symlink in the way is replaced, not followed; a directory in the way is refused.
 ///
 /// # Caveats
-/// Something cut off leaves one file beside, which the next put to the same path sweeps away.
-pub(crate) fn put(place: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
-    if is_as_wanted(place, wanted)? {
+/// Something cut off leaves one file next to, which the next put to the same path sweeps away.
+pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
+    if is_as_wanted(handle, wanted)? {
         return Ok(false);
     }
-    let (temporary, name) = temporary(place)?;
-    let written = write(place, temporary, wanted).and_then(|()| {
-        renameat(place.parent(), &name, place.parent(), place.name())
-            .map_err(place.failed("put in its place"))
+    let (temporary, name) = temporary(handle)?;
+    let written = write(handle, temporary, wanted).and_then(|()| {
+        renameat(handle.parent(), &name, handle.parent(), handle.name())
+            .map_err(handle.failed("put in its place"))
     });
     if let Err(fault) = written {
         // It would do no harm there; the first fault is the one to tell.
-        let _ = unlinkat(place.parent(), &name, AtFlags::empty());
+        let _ = unlinkat(handle.parent(), &name, AtFlags::empty());
         return Err(fault);
     }
-    fsync(place.parent()).map_err(place.failed("make the directory durable of"))?;
+    fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))?;
     Ok(true)
 }
 
 /// Only a regular file can be. What cannot be read is not as wanted.
-fn is_as_wanted(place: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
-    let (file, stat) = match observe::open(place) {
+fn is_as_wanted(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
+    let (file, stat) = match observe::open(handle) {
         Ok(Some(opened)) => opened,
         Ok(None) | Err(AgentError::Refused(_)) => return Ok(false),
         Err(fault) => return Err(fault),
@@ -65,53 +65,53 @@ fn is_as_wanted(place: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentErr
     }
     let mut content = Vec::with_capacity(wanted.content.len());
     let read = file.take(wanted.content.len() as u64 + 1).read_to_end(&mut content);
-    read.map_err(AgentError::failed(format!("read {}", place.path())))?;
+    read.map_err(AgentError::failed(format!("read {}", handle.path())))?;
     Ok(content == wanted.content)
 }
 
-fn write(place: &PathHandle, mut file: File, wanted: Wanted<'_>) -> Result<(), AgentError> {
+fn write(handle: &PathHandle, mut file: File, wanted: Wanted<'_>) -> Result<(), AgentError> {
     let (user, group) = (wanted.owner.user, wanted.owner.group);
     // The owner first: the kernel takes some bits of the mode away with a change of owner.
-    fchown(&file, Some(user), Some(group)).map_err(place.failed("give an owner to"))?;
-    fchmod(&file, wanted.mode).map_err(place.failed("give a mode to"))?;
+    fchown(&file, Some(user), Some(group)).map_err(handle.failed("give an owner to"))?;
+    fchmod(&file, wanted.mode).map_err(handle.failed("give a mode to"))?;
     file.write_all(wanted.content)
-        .map_err(AgentError::failed(format!("write {}", place.path())))?;
-    fsync(&file).map_err(place.failed("make durable"))
+        .map_err(AgentError::failed(format!("write {}", handle.path())))?;
+    fsync(&file).map_err(handle.failed("make durable"))
 }
 
-/// A new file beside, named after the target, and locked while it is written. An unlocked one with this name was left
+/// A new file next to, named after the target, and locked while it is written. An unlocked one with this name was left
 /// by an agent that was killed.
-fn temporary(place: &PathHandle) -> Result<(File, OsString), AgentError> {
-    let name = temporary_name(place);
+fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
+    let name = temporary_name(handle);
     let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let owner_only = Mode::RUSR | Mode::WUSR;
     for _ in 0..3 {
         let new = flags | OFlags::CREATE | OFlags::EXCL;
-        match openat(place.parent(), &name, new, owner_only) {
+        match openat(handle.parent(), &name, new, owner_only) {
             Ok(file) => {
                 flock(&file, FlockOperation::NonBlockingLockExclusive)
-                    .map_err(place.failed("lock the new file for"))?;
+                    .map_err(handle.failed("lock the new file for"))?;
                 return Ok((file.into(), name));
             }
             Err(Errno::EXIST) => {}
-            Err(error) => return Err(place.failed("write beside")(error)),
+            Err(error) => return Err(handle.failed("write beside")(error)),
         }
-        if let Ok(left) = openat(place.parent(), &name, flags, Mode::empty())
+        if let Ok(left) = openat(handle.parent(), &name, flags, Mode::empty())
             && flock(&left, FlockOperation::NonBlockingLockExclusive).is_err()
         {
             break;
         }
-        match unlinkat(place.parent(), &name, AtFlags::empty()) {
+        match unlinkat(handle.parent(), &name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => {}
-            Err(error) => return Err(place.failed("sweep what was left beside")(error)),
+            Err(error) => return Err(handle.failed("sweep what was left beside")(error)),
         }
     }
-    Err(AgentError::Refused(format!("{} is being written by another process", place.path())))
+    Err(AgentError::Refused(format!("{} is being written by another process", handle.path())))
 }
 
 /// What becomes of this place is made under this name first. Short whatever the length of the name.
-pub(crate) fn temporary_name(place: &PathHandle) -> OsString {
-    format!("{OWN}{}", hex(&Sha256::digest(place.name().as_bytes())[..8])).into()
+pub(crate) fn temporary_name(handle: &PathHandle) -> OsString {
+    format!("{OWN}{}", hex(&Sha256::digest(handle.name().as_bytes())[..8])).into()
 }
 
 #[cfg(test)]
@@ -125,16 +125,16 @@ mod tests {
     use tempfile::{TempDir, tempdir};
 
     use super::*;
-    use crate::place::{HostPath, Root};
+    use crate::path_handle::{HostPath, Root};
 
-    fn place(dir: &TempDir, name: &[u8]) -> Result<PathHandle, AgentError> {
+    fn handle(dir: &TempDir, name: &[u8]) -> Result<PathHandle, AgentError> {
         let root = Root::open(Some(dir.path()))?;
-        root.place(&HostPath::parse(&[b"/", name].concat())?)
+        root.handle(&HostPath::parse(&[b"/", name].concat())?)
     }
 
     fn put_as(dir: &TempDir, name: &[u8], content: &[u8], mode: u32) -> Result<bool, AgentError> {
         let mode = Mode::from_raw_mode(mode);
-        put(&place(dir, name)?, Wanted { content, mode, owner: Owner::of_agent() })
+        put(&handle(dir, name)?, Wanted { content, mode, owner: Owner::of_agent() })
     }
 
     fn names(dir: &Path) -> Vec<OsString> {
@@ -162,7 +162,7 @@ mod tests {
         let owner =
             Owner { user: rustix::fs::Uid::from_raw(12), group: rustix::fs::Gid::from_raw(13) };
         let wanted = Wanted { content: b"x", mode: Mode::from_raw_mode(0o4755), owner };
-        let done = put(&place(&dir, b"a").unwrap(), wanted);
+        let done = put(&handle(&dir, b"a").unwrap(), wanted);
         if rustix::process::geteuid().is_root() {
             assert!(done.unwrap());
             let seen = fs::metadata(dir.path().join("a")).unwrap();
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn removes_leftovers_of_killed_agent() {
         let dir = tempdir().unwrap();
-        let target = place(&dir, b"a").unwrap();
+        let target = handle(&dir, b"a").unwrap();
         let beside = dir.path().join(temporary_name(&target));
         fs::write(&beside, "half").unwrap();
         assert!(put_as(&dir, b"a", b"x", 0o600).unwrap());
@@ -224,7 +224,7 @@ mod tests {
                 let found = names(dir.path());
                 prop_assert_eq!(found.len(), 1);
                 prop_assert_eq!(found[0].as_bytes(), &name[..]);
-                let (_, read) = observe::read(&place(&dir, &name).unwrap(), 2000).unwrap();
+                let (_, read) = observe::read(&handle(&dir, &name).unwrap(), 2000).unwrap();
                 prop_assert_eq!(read, content);
             } else {
                 prop_assert!(names(dir.path()).is_empty());

@@ -7,46 +7,46 @@ use rustix::io::Errno;
 use rustix::path::Arg;
 
 use super::mount;
-use crate::fault::AgentError;
-use crate::place::PathHandle;
+use crate::error::AgentError;
+use crate::path_handle::PathHandle;
 
 /// True when there was something. A symlink goes itself. A mount point stays, and what is in it goes, but for what was put aside
 /// there.
 ///
 /// # Errors
 /// A directory that is not empty, unless `tree`; anything below on another file system.
-pub(crate) fn remove(place: &PathHandle, tree: bool) -> Result<bool, AgentError> {
-    let stat = match statat(place.parent(), place.name(), AtFlags::SYMLINK_NOFOLLOW) {
+pub(crate) fn remove(handle: &PathHandle, tree: bool) -> Result<bool, AgentError> {
+    let stat = match statat(handle.parent(), handle.name(), AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => return Ok(false),
-        stat => stat.map_err(place.failed("inspect"))?,
+        stat => stat.map_err(handle.failed("inspect"))?,
     };
-    let removed = match (mount::is_mount_point(place)?, tree) {
+    let removed = match (mount::is_mount_point(handle)?, tree) {
         (true, false) => {
-            return Err(AgentError::Refused(format!("{} is a mount point", place.path())));
+            return Err(AgentError::Refused(format!("{} is a mount point", handle.path())));
         }
-        (true, true) => empty(place, stat.st_dev),
-        (false, true) => remove_tree(place.parent(), place.name(), stat.st_dev).map(|()| true),
+        (true, true) => empty(handle, stat.st_dev),
+        (false, true) => remove_tree(handle.parent(), handle.name(), stat.st_dev).map(|()| true),
         (false, false) => {
-            remove_one(place.parent(), place.name(), is_directory(stat.st_mode)).map(|()| true)
+            remove_one(handle.parent(), handle.name(), is_directory(stat.st_mode)).map(|()| true)
         }
     };
     let removed = match removed {
         Err(Errno::XDEV) => {
-            let path = place.path();
+            let path = handle.path();
             return Err(AgentError::Refused(format!(
                 "another file system is mounted below {path}"
             )));
         }
-        removed => removed.map_err(place.failed("remove"))?,
+        removed => removed.map_err(handle.failed("remove"))?,
     };
-    fsync(place.parent()).map_err(place.failed("make durable the removal of"))?;
+    fsync(handle.parent()).map_err(handle.failed("make durable the removal of"))?;
     Ok(removed)
 }
 
 /// Whether there was something.
-fn empty(place: &PathHandle, device: u64) -> rustix::io::Result<bool> {
-    let directory = mount::open(place.parent(), place.name())?;
-    let content = mount::content(&directory, place.name())?;
+fn empty(handle: &PathHandle, device: u64) -> rustix::io::Result<bool> {
+    let directory = mount::open(handle.parent(), handle.name())?;
+    let content = mount::content(&directory, handle.name())?;
     for entry in &content {
         remove_tree(directory.as_fd(), entry.as_c_str(), device)?;
     }
@@ -96,24 +96,24 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::place::{HostPath, Root};
+    use crate::path_handle::{HostPath, Root};
 
     #[test]
     fn removes_tree_but_not_symlink_targets() {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
-        let place = root.place(&HostPath::parse(b"/tree").unwrap()).unwrap();
+        let handle = root.handle(&HostPath::parse(b"/tree").unwrap()).unwrap();
         let tree = dir.path().join("tree");
         fs::create_dir_all(tree.join("a/b")).unwrap();
         fs::create_dir(dir.path().join("kept")).unwrap();
         fs::write(dir.path().join("kept/x"), "x").unwrap();
         symlink("../kept", tree.join("link")).unwrap();
         fs::write(tree.join("a/b/y"), "y").unwrap();
-        remove(&place, false).unwrap_err();
-        assert!(remove(&place, true).unwrap());
+        remove(&handle, false).unwrap_err();
+        assert!(remove(&handle, true).unwrap());
         assert!(!tree.exists());
         assert!(dir.path().join("kept/x").exists());
-        assert!(!remove(&place, true).unwrap());
+        assert!(!remove(&handle, true).unwrap());
     }
 
     /// As if another file system were mounted there.
@@ -121,13 +121,13 @@ mod tests {
     fn empties_mount_point() {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
-        let place = root.place(&HostPath::parse(b"/disk").unwrap()).unwrap();
+        let handle = root.handle(&HostPath::parse(b"/disk").unwrap()).unwrap();
         for name in ["lost+found", "member/snap", "disk.aside-1/member"] {
             fs::create_dir_all(dir.path().join("disk").join(name)).unwrap();
         }
-        let device = statat(place.parent(), place.name(), AtFlags::empty()).unwrap().st_dev;
-        assert!(empty(&place, device).unwrap());
-        assert!(!empty(&place, device).unwrap());
+        let device = statat(handle.parent(), handle.name(), AtFlags::empty()).unwrap().st_dev;
+        assert!(empty(&handle, device).unwrap());
+        assert!(!empty(&handle, device).unwrap());
         let disk = dir.path().join("disk");
         assert!(disk.join("lost+found").exists() && disk.join("disk.aside-1/member").exists());
         assert!(!disk.join("member").exists());

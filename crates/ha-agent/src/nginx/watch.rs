@@ -29,7 +29,7 @@ struct Watch {
     run: PathBuf,
     health: Health,
     /// Whether Nginx has read its file since it was written.
-    is_told: bool,
+    is_reported: bool,
 }
 
 /// Stays until somebody ends the process.
@@ -57,7 +57,7 @@ impl Watch {
     fn new(source: String, checks: Checks, run: PathBuf) -> Self {
         let before = fs::read_to_string(running(&run)).unwrap_or_default();
         let health = Health::new(checks, backends(&source), &marked(&before), Instant::now());
-        Self { source, run, health, is_told: false }
+        Self { source, run, health, is_reported: false }
     }
 
     async fn live(&mut self, checker: &Checker) {
@@ -98,13 +98,13 @@ impl Watch {
                 log(&format!("cannot write {}: {error}", path.display()));
                 return;
             }
-            self.is_told = false;
+            self.is_reported = false;
         }
-        self.is_told = self.is_told || self.tell().is_some();
+        self.is_reported = self.is_reported || self.report().is_some();
     }
 
     /// None: it has not started yet.
-    fn tell(&self) -> Option<()> {
+    fn report(&self) -> Option<()> {
         let number = fs::read_to_string(self.run.join("pid")).ok()?;
         let process = Pid::from_raw(number.trim().parse().ok()?)?;
         // The number may be that of another process by now.
@@ -145,6 +145,6 @@ mod tests {
         next.apply();
         assert_eq!(out(), BTreeSet::from([a]));
         assert!(fs::read_to_string(running(&run)).unwrap().starts_with("# new\n"));
-        assert!(!next.is_told, "no process has this file");
+        assert!(!next.is_reported, "no process has this file");
     }
 }

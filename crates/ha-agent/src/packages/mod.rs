@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep};
 
 use self::manager::Manager;
 use super::change::{Host, JournaledChange};
+use super::error::AgentError;
 use super::facts::system;
-use super::fault::AgentError;
-use super::place::Root;
+use super::path_handle::Root;
 use super::program::{self, Call, Ended};
 use super::{mutex, name};
 
 /// An installation over a slow line. What runs then is killed, and the package manager has to be repaired.
 const LIMIT: Duration = Duration::from_mins(30);
-const LOOK_LIMIT: Duration = Duration::from_mins(1);
+const OBSERVATION_LIMIT: Duration = Duration::from_mins(1);
 /// How long another process may hold a lock of the package manager, as in the options of [`Manager`].
 const LOCK_LIMIT: Duration = Duration::from_mins(5);
 /// Nobody is told when it is free.
@@ -102,7 +102,7 @@ async fn query(manager: Manager, names: &[String]) -> Result<Vec<Package>, Agent
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let ended = call(&[manager.query(), &words(names)].concat(), LOOK_LIMIT).await?;
+    let ended = call(&[manager.query(), &words(names)].concat(), OBSERVATION_LIMIT).await?;
     if !manager.is_answer(ended.status.code(), &ended.stderr) {
         ended.success("ask which packages are installed")?;
         return Err(AgentError::Refused("the package manager could not be asked".to_owned()));

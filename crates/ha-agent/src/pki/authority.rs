@@ -11,11 +11,11 @@ use time::Duration;
 use x509_parser::pem::Pem;
 
 use super::{failed, key, subject};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put, temporary_name};
 use crate::files::{directory, observe, remove};
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 const KEY: &str = "ca.key";
 const CERTIFICATE: &str = "ca.crt";
@@ -37,8 +37,8 @@ impl Authority {
     /// # Errors
     /// Half of a CA; a certificate that belongs to another key or may not sign.
     pub(super) fn find(root: &Root, directory: &HostPath) -> Result<Option<Self>, AgentError> {
-        let place = |name: &str| root.find(&directory.join(name.as_ref()));
-        let (Some(at_key), Some(at_certificate)) = (place(KEY)?, place(CERTIFICATE)?) else {
+        let handle = |name: &str| root.find(&directory.join(name.as_ref()));
+        let (Some(at_key), Some(at_certificate)) = (handle(KEY)?, handle(CERTIFICATE)?) else {
             return Ok(None);
         };
         let (seen, content) = observe::read(&at_certificate, MOST_BYTES)?;
@@ -81,18 +81,18 @@ impl Authority {
     ///
     /// # Errors
     /// A directory in the way that holds anything.
-    pub(super) fn put(&self, place: &PathHandle) -> Result<(), AgentError> {
-        let beside = place.beside(&temporary_name(place))?;
+    pub(super) fn put(&self, handle: &PathHandle) -> Result<(), AgentError> {
+        let beside = handle.beside(&temporary_name(handle))?;
         // What a killed agent left. Nobody has seen it, so nothing was signed with it.
         remove::remove(&beside, true)?;
         let written = self.write(&beside).and_then(|()| {
-            renameat(beside.parent(), beside.name(), place.parent(), place.name()).map_err(|it| {
+            renameat(beside.parent(), beside.name(), handle.parent(), handle.name()).map_err(|it| {
                 match it {
                     Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR => AgentError::Refused(format!(
                         "{} holds something that is not a CA",
-                        place.path()
+                        handle.path()
                     )),
-                    error => place.failed("put in its place")(error),
+                    error => handle.failed("put in its place")(error),
                 }
             })
         });
@@ -101,7 +101,7 @@ impl Authority {
             let _ = remove::remove(&beside, true);
             return Err(fault);
         }
-        fsync(place.parent()).map_err(place.failed("make the directory durable of"))
+        fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))
     }
 
     fn write(&self, beside: &PathHandle) -> Result<(), AgentError> {
@@ -141,21 +141,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
         let path = HostPath::parse(b"/ca").unwrap();
-        let place = root.place(&path).unwrap();
-        let left = dir.path().join(temporary_name(&place));
+        let handle = root.handle(&path).unwrap();
+        let left = dir.path().join(temporary_name(&handle));
         fs::create_dir(&left).unwrap();
         fs::write(left.join(KEY), "half").unwrap();
         assert!(Authority::find(&root, &path).unwrap().is_none());
 
         let made = Authority::generate("etcd-prod", 3652, NOW).unwrap();
-        made.put(&place).unwrap();
+        made.put(&handle).unwrap();
         let found = Authority::find(&root, &path).unwrap().unwrap();
         assert!(found.der == made.der && found.certificate == made.certificate);
         let names = fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["ca"]);
         // One that is there is not overwritten, whoever asks.
         let another = Authority::generate("etcd-prod", 3652, NOW).unwrap();
-        another.put(&place).unwrap_err();
+        another.put(&handle).unwrap_err();
         assert!(Authority::find(&root, &path).unwrap().unwrap().der == made.der);
     }
 

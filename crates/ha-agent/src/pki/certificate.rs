@@ -13,7 +13,7 @@ use x509_parser::prelude::FromDer as _;
 
 use super::authority::Authority;
 use super::{failed, subject};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// A certificate as the request says, for the public key of its CSR. `now`: nanoseconds since 1970.
 ///

@@ -6,11 +6,11 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustix::fs::Mode;
 
 use super::{failed, public_digest};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::observe;
 use crate::files::owner::Owner;
 use crate::files::put::{self, Wanted};
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// A key has some 250 bytes.
 const MOST_BYTES: u64 = 64 << 10;
@@ -20,8 +20,8 @@ pub(super) fn generate() -> Result<KeyPair, AgentError> {
 }
 
 /// The key at a place. None when nothing is there.
-pub(super) fn find(place: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
-    let (seen, content) = observe::read(place, MOST_BYTES)?;
+pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
+    let (seen, content) = observe::read(handle, MOST_BYTES)?;
     if seen.kind() == agent_api::file::Kind::Absent {
         return Ok(None);
     }
@@ -30,16 +30,16 @@ pub(super) fn find(place: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     let key =
         text.and_then(|it| KeyPair::from_pkcs8_pem_and_sign_algo(it, &PKCS_ECDSA_P256_SHA256).ok());
     key.map(Some).ok_or_else(|| {
-        let path = place.path();
+        let path = handle.path();
         AgentError::Refused(format!("{path} is not a private key, ECDSA P-256 in PKCS#8 PEM"))
     })
 }
 
 /// True when it was not there, or had another mode or owner.
-pub(super) fn put(place: &PathHandle, key: &KeyPair, owner: Owner) -> Result<bool, AgentError> {
+pub(super) fn put(handle: &PathHandle, key: &KeyPair, owner: Owner) -> Result<bool, AgentError> {
     let content = key.serialize_pem();
     let mode = Mode::RUSR | Mode::WUSR;
-    put::put(place, Wanted { content: content.as_bytes(), mode, owner })
+    put::put(handle, Wanted { content: content.as_bytes(), mode, owner })
 }
 
 /// What is seen from outside. A fault becomes "unobserved", which is not "absent".

@@ -16,9 +16,9 @@ use rcgen::PublicKeyData as _;
 use sha256::Sha256;
 
 use self::authority::Authority;
-use super::fault::AgentError;
+use super::error::AgentError;
 use super::files::owner::Owner;
-use super::place::{HostPath, Root};
+use super::path_handle::{HostPath, Root};
 
 pub(super) use self::key::describe;
 
@@ -29,12 +29,12 @@ pub(super) fn make_key(
     request: &MakeKeyRequest,
 ) -> Result<MakeKeyReply, AgentError> {
     let owner = Owner::named(root, &request.user, &request.group)?;
-    let place = root.place(path)?;
-    let key = match key::find(&place)? {
+    let handle = root.handle(path)?;
+    let key = match key::find(&handle)? {
         Some(key) => key,
         None => key::generate()?,
     };
-    let changed = key::put(&place, &key, owner)?;
+    let changed = key::put(&handle, &key, owner)?;
     Ok(MakeKeyReply { changed, public_key: public_digest(&key) })
 }
 
@@ -42,8 +42,8 @@ pub(super) fn make_key(
 pub(super) fn make_csr(root: &Root, request: &MakeCsrRequest) -> Result<MakeCsrReply, AgentError> {
     let path = HostPath::parse(&request.path)?;
     let params = subject::params(request.subject.as_ref())?;
-    let place = root.find(&path)?;
-    let found = place.as_ref().map(key::find).transpose()?.flatten();
+    let handle = root.find(&path)?;
+    let found = handle.as_ref().map(key::find).transpose()?.flatten();
     let Some(key) = found else {
         return Err(AgentError::Refused(format!("there is no key {path}")));
     };
@@ -62,16 +62,16 @@ pub(super) fn make_authority(
         return Ok(MakeAuthorityReply { changed: false, certificate: found.certificate });
     }
     let made = Authority::generate(&request.common_name, request.days, now)?;
-    made.put(&root.place(directory)?)?;
+    made.put(&root.handle(directory)?)?;
     Ok(MakeAuthorityReply { changed: true, certificate: made.certificate })
 }
 
 /// In seconds, of a certificate that needs no lock.
-const MOMENT: u32 = 24 * 3600;
+const SHORT_TIME: u32 = 24 * 3600;
 
 /// Whether a certificate is for one run of a client alone. To sign it changes nothing here, and leaves nothing to renew.
-pub(super) fn is_for_a_moment(request: &SignRequest) -> bool {
-    request.client && !request.server && request.lifetime <= MOMENT
+pub(super) fn is_short_lived(request: &SignRequest) -> bool {
+    request.client && !request.server && request.lifetime <= SHORT_TIME
 }
 
 /// Those who may do everything in a cluster of Kubernetes, and from whom nothing can be taken.

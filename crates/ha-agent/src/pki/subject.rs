@@ -7,7 +7,7 @@ use rcgen::{CertificateParams, DistinguishedName, DnType, SanType, SerialNumber}
 use rustix::rand::{GetRandomFlags, getrandom};
 use time::{Duration, OffsetDateTime};
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// Of a common name and of an organization: `ub-common-name` and `ub-organization-name` of RFC 5280.
 const LONGEST_NAME: usize = 64;

@@ -15,9 +15,9 @@ use tonic::{Status, Streaming};
 
 use super::draft::{Draft, has_digest};
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::observe;
-use crate::place::HostPath;
+use crate::path_handle::HostPath;
 
 /// What one message holds.
 const CHUNK: usize = 256 << 10;
@@ -36,7 +36,7 @@ pub(crate) async fn read(
 ) -> Result<(), AgentError> {
     let path = HostPath::parse(&request.path)?;
     let at = path.clone();
-    let opened = host.blocking(move |it| observe::open(&it.root.place(&at)?)).await?;
+    let opened = host.blocking(move |it| observe::open(&it.root.handle(&at)?)).await?;
     let Some((file, _)) = opened else {
         return Err(AgentError::Refused(format!("{path} is not there")));
     };
@@ -111,13 +111,13 @@ async fn receive(
             Err(status) => return Err(broken_off(status.message())),
         };
         if parts.send(data).await.is_err() {
-            // Why, is told by who does not take them any more.
+            // Why, is reported by who does not take them any more.
             return Ok(());
         }
     }
 }
 
-/// Writes what comes until there is no more, and keeps it if it is what was said. Blocks.
+/// Writes what comes until there is no more, and keeps it if it is what was announced. Blocks.
 fn fill(
     draft: Draft,
     pieces: mpsc::Receiver<Bytes>,
@@ -148,7 +148,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::place::Root;
+    use crate::path_handle::Root;
 
     #[test]
     fn rejects_checksum_mismatch() {

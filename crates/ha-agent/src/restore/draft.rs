@@ -4,11 +4,11 @@ use std::ffi::OsString;
 
 use rustix::fs::{Mode, RenameFlags};
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::owner::Owner;
 use crate::files::{directory, observe};
 use crate::part::Part;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 
 /// A part that knows what it is to be.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl Draft {
         let (above, name) = path.split().ok_or_else(whole)?;
         if root.find(path)?.is_none() {
             directory::make_above(root, &above)?;
-            directory::make(&root.place(&above)?, Mode::RWXU, Owner::of_agent())?;
+            directory::make(&root.handle(&above)?, Mode::RWXU, Owner::of_agent())?;
         }
         let at = root.directory(&above).map_err(AgentError::failed(format!("open {above}")))?;
         let part = Part::begin(&at, &above, &name.to_string_lossy(), size)?;
@@ -40,8 +40,8 @@ impl Draft {
 
 /// Whether a file has this SHA-256.
 pub(super) fn has_digest(root: &Root, path: &HostPath, digest: &[u8]) -> Result<bool, AgentError> {
-    let Some(place) = root.find(path)? else { return Ok(false) };
-    let Some((file, _)) = observe::open(&place)? else { return Ok(false) };
+    let Some(handle) = root.find(path)? else { return Ok(false) };
+    let Some((file, _)) = observe::open(&handle)? else { return Ok(false) };
     let found = observe::digest(file).map_err(AgentError::failed(format!("read {path}")))?;
     Ok(found == digest)
 }

@@ -14,13 +14,13 @@ use rustix::path::Arg;
 use super::draft::has_digest;
 use crate::artifacts::{available, full};
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::mount::{PREPARED, beside};
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put};
 use crate::files::{directory, observe, remove};
 use crate::part::SPARE;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::run;
 
 /// Inside `member`, where etcd does not wonder about it.
@@ -58,7 +58,7 @@ pub(crate) async fn prepare(
     host.change(claim, journaled, work).await
 }
 
-/// What is to be replaced: the log first, for the mark lies with the data. A log that lies there too goes with it.
+/// What is to be replaced: the log first, for the mark lies with the data. A log that is there too goes with it.
 pub(super) fn directories(data: &Bytes, log: &Bytes) -> Result<Vec<HostPath>, AgentError> {
     let all = [log, data].into_iter().filter(|it| !it.is_empty());
     let apart = all.filter(|it| below(data, it).is_none());
@@ -75,10 +75,10 @@ fn with_end(path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
 }
 
 pub(super) fn has_mark(root: &Root, directory: &HostPath, mark: &str) -> Result<bool, AgentError> {
-    let Some(place) = root.find(&with_end(directory, &format!("/{MARK}"))?)? else {
+    let Some(handle) = root.find(&with_end(directory, &format!("/{MARK}"))?)? else {
         return Ok(false);
     };
-    Ok(observe::read(&place, MOST_MARK)?.1 == mark.as_bytes())
+    Ok(observe::read(&handle, MOST_MARK)?.1 == mark.as_bytes())
 }
 
 /// Sweeps what was left. False: it is there.
@@ -90,21 +90,21 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
     for path in directories(&request.data_dir, &request.wal_dir)? {
         let prepared = beside(root, &path, PREPARED)?;
         directory::make_above(root, &prepared)?;
-        remove::remove(&root.place(&prepared)?, true)?;
+        remove::remove(&root.handle(&prepared)?, true)?;
     }
     let snapshot = HostPath::parse(&request.snapshot)?;
     if !has_digest(root, &snapshot, &request.digest)? {
         return Err(AgentError::Refused(format!("{snapshot} has another digest, or is not there")));
     }
-    let size = observe::open(&root.place(&snapshot)?)?.map_or(0, |it| it.1.st_size);
+    let size = observe::open(&root.handle(&snapshot)?)?.map_or(0, |it| it.1.st_size);
     let size = u64::try_from(size).unwrap_or_default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
         let prepared = beside(root, &path, PREPARED)?;
         let needed = if prepared == data { size.saturating_add(SPARE) } else { SPARE };
-        let place = root.place(&prepared)?;
-        if available(place.parent()) < needed {
+        let handle = root.handle(&prepared)?;
+        if available(handle.parent()) < needed {
             let remedy = "delete what is not needed any more of `*.aside-*` there";
-            return Err(full(place.parent(), &format!("{prepared} ({remedy})"), needed));
+            return Err(full(handle.parent(), &format!("{prepared} ({remedy})"), needed));
         }
     }
     Ok(true)
@@ -152,12 +152,13 @@ fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, Ag
 fn finish(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError> {
     let owner = Owner::named(root, &request.user, &request.group)?;
     for path in directories(&request.data_dir, &request.wal_dir)? {
-        let place = root.place(&beside(root, &path, PREPARED)?)?;
-        hand_over(place.parent(), place.name(), owner).map_err(place.failed("give an owner to"))?;
-        directory::make(&place, Mode::RWXU, owner)?;
+        let handle = root.handle(&beside(root, &path, PREPARED)?)?;
+        hand_over(handle.parent(), handle.name(), owner)
+            .map_err(handle.failed("give an owner to"))?;
+        directory::make(&handle, Mode::RWXU, owner)?;
     }
     let data = beside(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
-    let mark = root.place(&with_end(&data, &format!("/{MARK}"))?)?;
+    let mark = root.handle(&with_end(&data, &format!("/{MARK}"))?)?;
     let mode = Mode::RUSR | Mode::WUSR;
     put(&mark, Wanted { content: request.mark.as_bytes(), mode, owner }).map(drop)
 }

@@ -12,9 +12,9 @@ use sha256::{Sha256, hex};
 use super::draft::Draft;
 use crate::backup::{Hashing, unpack};
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::observe;
-use crate::place::{HostPath, Root};
+use crate::path_handle::{HostPath, Root};
 use crate::snapshot::{DIGEST, Pages};
 
 /// Proves what is stored by all that is known of it, and keeps the data as it was before it was compressed.
@@ -43,7 +43,7 @@ fn lay_open(
         [] => None,
         path => Some(described(root, from, &HostPath::parse(path)?)?),
     };
-    let Some((file, stat)) = observe::open(&root.place(from)?)? else {
+    let Some((file, stat)) = observe::open(&root.handle(from)?)? else {
         return Err(damaged(&"it is not there"));
     };
     let known = manifest.as_ref().map(|it| it.database_size);
@@ -81,7 +81,7 @@ fn lay_open(
 fn described(root: &Root, from: &HostPath, manifest: &HostPath) -> Result<Manifest, AgentError> {
     let file = from.split().map(|it| it.1.to_string_lossy().into_owned()).unwrap_or_default();
     let name = Compression::before_end(&file).unwrap_or(&file);
-    let text = observe::read(&root.place(manifest)?, MOST_MANIFEST)?.1;
+    let text = observe::read(&root.handle(manifest)?, MOST_MANIFEST)?.1;
     let found = Manifest::parse(&text, name);
     let found =
         found.map_err(|it| AgentError::Refused(format!("{manifest} cannot be used: {it}")))?;

@@ -9,11 +9,11 @@ use rustix::io::Errno;
 
 use super::member::{directories, has_mark};
 use crate::change::{Host, JournaledChange};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::aside::{move_aside, move_content};
 use crate::files::mount::{self, PREPARED, beside, is_mount_point};
 use crate::files::remove::remove;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// In what was prepared: nothing older is in the mount point any more.
 const CLEARED: &CStr = c"ha-cleared";
@@ -38,9 +38,10 @@ fn take_place(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMember
     }
     let mut reply = SwitchMemberReply::default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
-        let (place, prepared) = (root.place(&path)?, root.place(&beside(root, &path, PREPARED)?)?);
-        let put = if is_mount_point(&place)? { fill } else { replace };
-        let (changed, aside) = put(&place, &prepared, &request.label)?;
+        let (handle, prepared) =
+            (root.handle(&path)?, root.handle(&beside(root, &path, PREPARED)?)?);
+        let put = if is_mount_point(&handle)? { fill } else { replace };
+        let (changed, aside) = put(&handle, &prepared, &request.label)?;
         reply.changed |= changed;
         if let Some(aside) = aside {
             reply.aside = aside.bytes().to_vec().into();
@@ -52,13 +53,13 @@ fn take_place(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMember
 /// Whether there was something to put, and where lies what was there.
 type Put = (bool, Option<HostPath>);
 
-fn replace(place: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
-    let rename = || renameat(prepared.parent(), prepared.name(), place.parent(), place.name());
+fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
+    let rename = || renameat(prepared.parent(), prepared.name(), handle.parent(), handle.name());
     let mut aside = None;
     let renamed = match rename() {
         // An empty directory is replaced; one with data is kept.
         Err(Errno::NOTEMPTY | Errno::EXIST) => {
-            aside = move_aside(place, label)?.1;
+            aside = move_aside(handle, label)?.1;
             rename()
         }
         renamed => renamed,
@@ -67,16 +68,16 @@ fn replace(place: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put
         Ok(()) => true,
         // An earlier call has done it.
         Err(Errno::NOENT) => false,
-        Err(error) => return Err(place.failed("put what was prepared in the place of")(error)),
+        Err(error) => return Err(handle.failed("put what was prepared in the place of")(error)),
     };
-    fsync(place.parent()).map_err(place.failed("make durable the move of"))?;
+    fsync(handle.parent()).map_err(handle.failed("make durable the move of"))?;
     Ok((changed, aside))
 }
 
 /// The same for a mount point, which nothing can replace: what is in it moves, entry by entry. Wherever that was cut off, the
 /// next call continues.
-fn fill(place: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
-    let failed = || place.failed("put what was prepared into");
+fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
+    let failed = || handle.failed("put what was prepared into");
     let from = match mount::open(prepared.parent(), prepared.name()) {
         Err(Errno::NOENT) => return Ok((false, None)),
         from => from.map_err(failed())?,
@@ -85,14 +86,14 @@ fn fill(place: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, A
     let mut aside = None;
     // Once some of it has moved, what is there is no older data.
     if !entries.is_empty() && !entries.iter().any(|it| it.as_c_str() == CLEARED) {
-        aside = move_content(place, label)?.1;
+        aside = move_content(handle, label)?.1;
         mkdirat(&from, CLEARED, Mode::RWXU).map_err(failed())?;
         fsync(&from).map_err(failed())?;
     }
     entries.retain(|it| it.as_c_str() != CLEARED);
     // It has the mark, which says that all is there.
     entries.sort_by_key(|it| it.as_c_str() == c"member");
-    let into = mount::open(place.parent(), place.name()).map_err(failed())?;
+    let into = mount::open(handle.parent(), handle.name()).map_err(failed())?;
     for entry in &entries {
         renameat_with(&from, entry, &into, entry, RenameFlags::NOREPLACE).map_err(failed())?;
     }
@@ -214,8 +215,8 @@ mod tests {
             make(&data, &["data.restore/member/ha-restored", "data.restore/wal/0.wal"]);
             steps[..count].iter().for_each(|it| it(&data));
             let root = Root::open(Some(dir.path())).unwrap();
-            let place = |it: &[u8]| root.place(&HostPath::parse(it).unwrap()).unwrap();
-            let fill = || fill(&place(b"/data"), &place(b"/data/data.restore"), "1").unwrap();
+            let handle = |it: &[u8]| root.handle(&HostPath::parse(it).unwrap()).unwrap();
+            let fill = || fill(&handle(b"/data"), &handle(b"/data/data.restore"), "1").unwrap();
             assert_eq!(fill().0, count < 6, "{count}");
             assert_eq!(fill(), (false, None));
             assert_eq!(names(&data), ["data.aside-1", "lost+found", "member", "wal"], "{count}");

@@ -10,10 +10,10 @@ use rustix::process::{Pid, geteuid, getpid, kill_process};
 use tokio::process::{Child, Command};
 
 use super::units::make_directories;
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::accounts::{Database, account};
 use crate::files::owner::Owner;
-use crate::place::Root;
+use crate::path_handle::Root;
 use crate::program::DIRECTORIES;
 
 /// systemd's names for where such directories lie.
@@ -81,7 +81,7 @@ impl Setting {
     }
 }
 
-/// Root alone can become somebody else, and a host in a directory has nobody else.
+/// Root alone can become another party, and a host in a directory has nobody else.
 fn user(root: &Root, definition: &Definition) -> Result<Option<Owner>, AgentError> {
     let Some(name) = definition.user.as_ref().filter(|_| !root.is_own() && geteuid().is_root())
     else {

@@ -17,17 +17,17 @@ use super::lock::remove_leftovers;
 use super::state::{self, Phase, State};
 use super::units;
 use super::words::{FAILED, STARTED, TAKEN};
-use crate::fault::AgentError;
-use crate::place::Root;
+use crate::error::AgentError;
+use crate::path_handle::Root;
 use crate::program::ended;
 use crate::services::GRACE;
 
 /// Between two looks at a state that is about to change.
 const STEP: Duration = Duration::from_millis(5);
 /// A program that ends so soon after a signal has not understood it.
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_TIME: Duration = Duration::from_millis(100);
 /// For supervisors to read their units again.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_LIMIT: Duration = Duration::from_secs(2);
 /// A supervisor says one sentence.
 const LONGEST: u64 = 64 << 10;
 
@@ -41,7 +41,7 @@ pub(crate) async fn act(
 ) -> Result<(), AgentError> {
     let work = async {
         match action {
-            Action::Look => Ok(()),
+            Action::Observe => Ok(()),
             Action::Enable => units::enable(root, unit),
             Action::Disable => units::disable(root, unit),
             Action::Mask => units::mask(root, unit),
@@ -110,7 +110,7 @@ async fn start(root: &Root, unit: &str) -> Result<(), AgentError> {
             begin(root, unit).await.map_err(AgentError::failed(format!("start {unit}")))?;
         match reported.as_str() {
             STARTED => return Ok(()),
-            // Somebody else was faster.
+            // Another party was faster.
             TAKEN => sleep(STEP).await,
             text => {
                 let why = text.strip_prefix(FAILED).unwrap_or("its supervisor has ended");
@@ -209,7 +209,7 @@ async fn reload(root: &Root, unit: &str) -> Result<(), AgentError> {
         return Err(AgentError::Refused(format!("{unit} does not run, and cannot be reloaded")));
     };
     before.supervisor.signal(Signal::HUP)?;
-    sleep(MOMENT).await;
+    sleep(SHORT_TIME).await;
     let after = live(root, unit)?.filter(|it| it.phase == Phase::Running);
     if after.is_some_and(|it| it.main == before.main) {
         return Ok(());
@@ -237,7 +237,7 @@ async fn read_units(root: &Root) -> Result<(), AgentError> {
         Ok(())
     };
     let late = || Err(AgentError::Refused("a supervisor did not read its unit again".to_owned()));
-    timeout(PATIENCE, read).await.unwrap_or_else(|_| late())
+    timeout(WAIT_LIMIT, read).await.unwrap_or_else(|_| late())
 }
 
 /// A service that runs has not failed.

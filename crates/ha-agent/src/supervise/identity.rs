@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 
 /// A process of this boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Process {
 
     /// Kills what is left of the session that this process led, without itself. True when nothing was.
     ///
-    /// The kernel gives no number away that is still that of a session. If somebody else leads it now, it is another.
+    /// The kernel gives no number away that is still that of a session. If another party leads it now, it is another.
     pub(super) fn sweep_session(&self) -> bool {
         if stat(self.id).is_some_and(|it| it.started != self.started) {
             return true;

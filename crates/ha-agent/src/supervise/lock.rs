@@ -10,33 +10,33 @@ use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::identity::{Process, boot};
-use super::state::{FOLDER, State};
-use crate::fault::AgentError;
-use crate::place::Root;
+use super::state::{SUBDIRECTORY, State};
+use crate::error::AgentError;
+use crate::path_handle::Root;
 use crate::state;
 
 /// For another supervisor to write its first state, or to end.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_LIMIT: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(5);
 /// For what is left of a service to be gone.
 const REST: Duration = Duration::from_secs(5);
 
 /// Whoever has the lock is the supervisor of the unit. None when another is.
 pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentError> {
-    let place = state::place(root, FOLDER, &format!("{unit}.lock"))?;
+    let handle = state::handle(root, SUBDIRECTORY, &format!("{unit}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = openat(place.parent(), place.name(), flags, Mode::RUSR | Mode::WUSR)
-        .map_err(place.failed("open"))?;
+    let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)
+        .map_err(handle.failed("open"))?;
     let began = Instant::now();
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => break,
             Err(Errno::WOULDBLOCK) => {}
-            Err(error) => return Err(place.failed("lock")(error)),
+            Err(error) => return Err(handle.failed("lock")(error)),
         }
         // Without a state it has only begun, and with an old one it has as good as ended.
         let other = State::read(root, unit)?;
-        if began.elapsed() > PATIENCE || other.map_or(Ok(false), |it| it.is_live())? {
+        if began.elapsed() > WAIT_LIMIT || other.map_or(Ok(false), |it| it.is_live())? {
             return Ok(None);
         }
         sleep(STEP).await;

@@ -9,11 +9,11 @@ use rustix::fs::{Mode, OFlags, fstat, openat, renameat};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
 use crate::files::observe;
 use crate::files::owner::Owner;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/var/log/ha";
 /// From here on a new file is begun. The one before is kept, so a service has at most twice this.
@@ -27,7 +27,7 @@ pub(super) struct Log(Arc<Mutex<Open>>);
 #[derive(Debug)]
 struct Open {
     pipe: OwnedFd,
-    place: PathHandle,
+    handle: PathHandle,
     old: PathHandle,
     file: File,
     length: u64,
@@ -47,12 +47,12 @@ impl Log {
     fn at(root: &Root, unit: &str, pipe: PipeReader) -> Result<Self, AgentError> {
         let directory = HostPath::parse(DIRECTORY.as_bytes())?;
         make_above(root, &directory)?;
-        make(&root.place(&directory)?, Mode::RWXU, Owner::of_agent())?;
+        make(&root.handle(&directory)?, Mode::RWXU, Owner::of_agent())?;
         let [path, old] = paths(unit)?;
-        let (place, old) = (root.place(&path)?, root.place(&old)?);
-        let (file, length) = begin(&place).map_err(AgentError::failed(format!("open {path}")))?;
+        let (handle, old) = (root.handle(&path)?, root.handle(&old)?);
+        let (file, length) = begin(&handle).map_err(AgentError::failed(format!("open {path}")))?;
         let pipe = OwnedFd::from(pipe);
-        Ok(Self(Arc::new(Mutex::new(Open { pipe, place, old, file, length }))))
+        Ok(Self(Arc::new(Mutex::new(Open { pipe, handle, old, file, length }))))
     }
 
     /// Adds a line of the supervisor itself, after all that was written before.
@@ -85,18 +85,18 @@ impl Open {
 
     fn try_to_add(&mut self, text: &[u8]) -> io::Result<()> {
         if self.length >= FULL {
-            renameat(self.place.parent(), self.place.name(), self.old.parent(), self.old.name())?;
-            (self.file, self.length) = begin(&self.place)?;
+            renameat(self.handle.parent(), self.handle.name(), self.old.parent(), self.old.name())?;
+            (self.file, self.length) = begin(&self.handle)?;
         }
         self.length += text.len() as u64;
         self.file.write_all(text)
     }
 }
 
-fn begin(place: &PathHandle) -> io::Result<(File, u64)> {
+fn begin(handle: &PathHandle) -> io::Result<(File, u64)> {
     let flags =
         OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = openat(place.parent(), place.name(), flags, Mode::RUSR | Mode::WUSR)?;
+    let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)?;
     let length = u64::try_from(fstat(&file)?.st_size).unwrap_or_default();
     Ok((file.into(), length))
 }
@@ -126,8 +126,8 @@ pub(crate) fn logs(
 /// The last bytes of a file, and whether they are all of it.
 fn end(root: &Root, path: &HostPath, most: usize) -> Result<(Vec<u8>, bool), AgentError> {
     let nothing = (Vec::new(), true);
-    let Some(place) = root.find(path)? else { return Ok(nothing) };
-    let Some((mut file, stat)) = observe::open(&place)? else { return Ok(nothing) };
+    let Some(handle) = root.find(path)? else { return Ok(nothing) };
+    let Some((mut file, stat)) = observe::open(&handle)? else { return Ok(nothing) };
     let failed = || AgentError::failed::<io::Error>(format!("read {path}"));
     let skipped = u64::try_from(stat.st_size).unwrap_or_default().saturating_sub(most as u64);
     file.seek(SeekFrom::Start(skipped)).map_err(failed())?;

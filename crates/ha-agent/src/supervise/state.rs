@@ -3,16 +3,16 @@
 use rustix::fs::Mode;
 
 use super::identity::{Process, boot};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::observe;
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put};
 use crate::line;
-use crate::place::{HostPath, Root};
-use crate::state::{DIRECTORY, place};
+use crate::path_handle::{HostPath, Root};
+use crate::state::{DIRECTORY, handle};
 
 /// Below the directory of the agent.
-pub(super) const FOLDER: &str = "supervise";
+pub(super) const SUBDIRECTORY: &str = "supervise";
 const SUFFIX: &str = ".state";
 const MOST_BYTES: u64 = 64 << 10;
 
@@ -82,9 +82,10 @@ pub(super) struct State {
 impl State {
     /// Absent when the service never ran here.
     pub(super) fn read(root: &Root, unit: &str) -> Result<Option<Self>, AgentError> {
-        let path = HostPath::parse(format!("{DIRECTORY}/{FOLDER}/{unit}{SUFFIX}").as_bytes())?;
-        let Some(place) = root.find(&path)? else { return Ok(None) };
-        let (_, text) = observe::read(&place, MOST_BYTES)?;
+        let path =
+            HostPath::parse(format!("{DIRECTORY}/{SUBDIRECTORY}/{unit}{SUFFIX}").as_bytes())?;
+        let Some(handle) = root.find(&path)? else { return Ok(None) };
+        let (_, text) = observe::read(&handle, MOST_BYTES)?;
         if text.is_empty() {
             return Ok(None);
         }
@@ -99,7 +100,7 @@ impl State {
         let content = self.render();
         let mode = Mode::RUSR | Mode::WUSR;
         let wanted = Wanted { content: content.as_bytes(), mode, owner: Owner::of_agent() };
-        put(&place(root, FOLDER, &format!("{unit}{SUFFIX}"))?, wanted).map(drop)
+        put(&handle(root, SUBDIRECTORY, &format!("{unit}{SUFFIX}"))?, wanted).map(drop)
     }
 
     /// Whether its supervisor runs: a state that says "running" may have outlived it.
@@ -136,7 +137,7 @@ impl State {
 
 /// The units that have a state.
 pub(super) fn units(root: &Root) -> Result<Vec<String>, AgentError> {
-    let path = HostPath::parse(format!("{DIRECTORY}/{FOLDER}").as_bytes())?;
+    let path = HostPath::parse(format!("{DIRECTORY}/{SUBDIRECTORY}").as_bytes())?;
     let failed = || AgentError::failed::<rustix::io::Errno>(format!("list {path}"));
     let directory = match root.directory(&path) {
         Err(rustix::io::Errno::NOENT) => return Ok(Vec::new()),

@@ -21,14 +21,14 @@ use super::notify::Notify;
 use super::state::{Phase, State};
 use super::units::{load, remove_directories};
 use super::words::{Asked, FAILED, STARTED, Starter, TAKEN};
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::name;
 use crate::options::Supervised;
-use crate::place::Root;
+use crate::path_handle::Root;
 use crate::program::describe;
 
 /// A program that ends so soon has not started.
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_TIME: Duration = Duration::from_millis(100);
 /// How long a service may take to be ready, and each command before it. systemd's default too.
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// The longest pause before a restart, unless the unit asks for a longer one.
@@ -47,7 +47,7 @@ pub(crate) fn supervise(args: &Supervised) -> io::Result<()> {
     let ended = runtime.block_on(run(args, &mut starter));
     runtime.shutdown_background();
     if let Err(fault) = ended {
-        starter.tell(&format!("{FAILED}{}", tonic::Status::from(fault).message()));
+        starter.report(&format!("{FAILED}{}", tonic::Status::from(fault).message()));
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ async fn run(args: &Supervised, starter: &mut Starter) -> Result<(), AgentError>
     let root = Root::open(root.as_deref())?;
     let asked = Asked::listen().map_err(AgentError::failed("listen to signals"))?;
     let Some(_locked) = lock(&root, unit).await? else {
-        starter.tell(TAKEN);
+        starter.report(TAKEN);
         return Ok(());
     };
     let (definition, read) = load(&root, unit)?.definition(unit)?;
@@ -81,7 +81,7 @@ async fn run(args: &Supervised, starter: &mut Starter) -> Result<(), AgentError>
     let removed = remove_directories(&supervisor.root, RUNTIME, names);
     // What is written down last is that nothing runs.
     supervisor.note(last, supervisor.state.why.clone());
-    supervisor.tell_how_it_went(last == Phase::Failed);
+    supervisor.report_outcome(last == Phase::Failed);
     removed
 }
 
@@ -144,7 +144,7 @@ impl Supervisor<'_> {
                 pause = self.definition.restart_delay;
             }
             self.note(Phase::Pausing, why);
-            self.tell_how_it_went(is_failure);
+            self.report_outcome(is_failure);
             self.wait(pause).await;
             if self.stopping {
                 return Phase::Dead;
@@ -155,12 +155,12 @@ impl Supervisor<'_> {
     }
 
     /// To the agent that waits, if it still does: the service has ended without ever having run for a moment.
-    fn tell_how_it_went(&mut self, is_failure: bool) {
+    fn report_outcome(&mut self, is_failure: bool) {
         if is_failure || self.stopping {
             let (unit, why) = (self.unit, &self.state.why);
-            self.starter.tell(&format!("{FAILED}{unit} did not start: {why}"));
+            self.starter.report(&format!("{FAILED}{unit} did not start: {why}"));
         }
-        self.starter.tell(STARTED);
+        self.starter.report(STARTED);
     }
 
     async fn wait(&mut self, pause: Duration) {
@@ -282,7 +282,7 @@ impl Supervisor<'_> {
         notify: Option<&Notify>,
     ) -> (io::Result<ExitStatus>, Option<String>) {
         let process = number(child);
-        let first = if notify.is_some() { START_LIMIT } else { MOMENT };
+        let first = if notify.is_some() { START_LIMIT } else { SHORT_TIME };
         let (mut by, mut cut) = (Some(Instant::now() + first), None);
         loop {
             let (is_starting, is_stopping) =
@@ -336,7 +336,7 @@ impl Supervisor<'_> {
 
     fn is_running(&mut self) {
         self.note(Phase::Running, String::new());
-        self.starter.tell(STARTED);
+        self.starter.report(STARTED);
     }
 
     /// When it is to be killed.

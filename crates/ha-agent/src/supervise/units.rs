@@ -9,12 +9,12 @@ use rustix::fs::{AtFlags, Mode, fsync, readlinkat, symlinkat, unlinkat};
 use rustix::io::Errno;
 use sha256::{Sha256, hex};
 
-use crate::fault::AgentError;
+use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
 use crate::files::observe;
 use crate::files::owner::Owner;
 use crate::files::remove::remove;
-use crate::place::{HostPath, PathHandle, Root};
+use crate::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/etc/systemd/system";
 /// Where the target that a machine starts with finds what it wants.
@@ -74,8 +74,8 @@ impl Loaded {
 
 /// Reads the file of a unit.
 pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
-    let Some(place) = root.find(&path(DIRECTORY, unit)?)? else { return Ok(Loaded::Absent) };
-    match points_to(&place)? {
+    let Some(handle) = root.find(&path(DIRECTORY, unit)?)? else { return Ok(Loaded::Absent) };
+    match points_to(&handle)? {
         Some(target) if target == NOTHING => return Ok(Loaded::Masked),
         Some(_) => {
             let why = "its file is a symlink".to_owned();
@@ -83,7 +83,7 @@ pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
         }
         None => {}
     }
-    let (seen, text) = observe::read(&place, MOST_BYTES)?;
+    let (seen, text) = observe::read(&handle, MOST_BYTES)?;
     if seen.kind() == Kind::Absent {
         return Ok(Loaded::Absent);
     }
@@ -115,8 +115,8 @@ pub(super) fn enabled(
         Loaded::Masked => return Ok("masked"),
         Loaded::Bad { .. } | Loaded::Good { .. } => {}
     }
-    let Some(place) = root.find(&path(WANTS, unit)?)? else { return Ok("disabled") };
-    Ok(if points_to(&place)?.is_some() { "enabled" } else { "disabled" })
+    let Some(handle) = root.find(&path(WANTS, unit)?)? else { return Ok("disabled") };
+    Ok(if points_to(&handle)?.is_some() { "enabled" } else { "disabled" })
 }
 
 pub(super) fn enable(root: &Root, unit: &str) -> Result<(), AgentError> {
@@ -146,33 +146,33 @@ fn path(directory: &str, unit: &str) -> Result<HostPath, AgentError> {
 }
 
 /// None when it is no symlink, or not there.
-fn points_to(place: &PathHandle) -> Result<Option<Vec<u8>>, AgentError> {
-    match readlinkat(place.parent(), place.name(), Vec::new()) {
+fn points_to(handle: &PathHandle) -> Result<Option<Vec<u8>>, AgentError> {
+    match readlinkat(handle.parent(), handle.name(), Vec::new()) {
         Ok(target) => Ok(Some(target.into_bytes())),
         Err(Errno::NOENT | Errno::INVAL) => Ok(None),
-        Err(error) => Err(place.failed("read the symlink")(error)),
+        Err(error) => Err(handle.failed("read the symlink")(error)),
     }
 }
 
 fn point(root: &Root, path: &HostPath, target: &[u8]) -> Result<(), AgentError> {
     make_above(root, path)?;
-    let place = root.place(path)?;
-    match symlinkat(OsStr::from_bytes(target), place.parent(), place.name()) {
-        Ok(()) => fsync(place.parent()).map_err(place.failed("make durable")),
-        Err(Errno::EXIST) if points_to(&place)?.as_deref() == Some(target) => Ok(()),
+    let handle = root.handle(path)?;
+    match symlinkat(OsStr::from_bytes(target), handle.parent(), handle.name()) {
+        Ok(()) => fsync(handle.parent()).map_err(handle.failed("make durable")),
+        Err(Errno::EXIST) if points_to(&handle)?.as_deref() == Some(target) => Ok(()),
         Err(Errno::EXIST) => Err(AgentError::Refused(format!("{path} is in the way"))),
-        Err(error) => Err(place.failed("make the symlink")(error)),
+        Err(error) => Err(handle.failed("make the symlink")(error)),
     }
 }
 
 fn unpoint(root: &Root, path: &HostPath, is_it: impl Fn(&[u8]) -> bool) -> Result<(), AgentError> {
-    let Some(place) = root.find(path)? else { return Ok(()) };
-    if !points_to(&place)?.is_some_and(|it| is_it(&it)) {
+    let Some(handle) = root.find(path)? else { return Ok(()) };
+    if !points_to(&handle)?.is_some_and(|it| is_it(&it)) {
         return Ok(());
     }
-    match unlinkat(place.parent(), place.name(), AtFlags::empty()) {
-        Ok(()) | Err(Errno::NOENT) => fsync(place.parent()).map_err(place.failed("make durable")),
-        Err(error) => Err(place.failed("remove the symlink")(error)),
+    match unlinkat(handle.parent(), handle.name(), AtFlags::empty()) {
+        Ok(()) | Err(Errno::NOENT) => fsync(handle.parent()).map_err(handle.failed("make durable")),
+        Err(error) => Err(handle.failed("remove the symlink")(error)),
     }
 }
 
@@ -189,7 +189,7 @@ pub(super) fn make_directories(
     for name in names {
         let path = path(above, name)?;
         make_above(root, &path)?;
-        make(&root.place(&path)?, mode, owner)?;
+        make(&root.handle(&path)?, mode, owner)?;
         paths.push(root.outside(&path));
     }
     Ok(paths.join(OsStr::new(":")))
@@ -202,8 +202,8 @@ pub(super) fn remove_directories(
     names: &[String],
 ) -> Result<(), AgentError> {
     for name in names {
-        if let Some(place) = root.find(&path(above, name)?)? {
-            remove(&place, true)?;
+        if let Some(handle) = root.find(&path(above, name)?)? {
+            remove(&handle, true)?;
         }
     }
     Ok(())

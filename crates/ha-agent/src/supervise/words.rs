@@ -1,4 +1,4 @@
-//! What a supervisor says, and what is said to it.
+//! What a supervisor says, and what it is asked.
 #![expect(clippy::disallowed_methods, reason = "opens /dev/null")]
 
 use std::fs::File;
@@ -7,7 +7,7 @@ use std::io::{self, Write as _};
 use rustix::stdio::{dup2_stderr, dup2_stdout};
 use tokio::signal::unix::{self, SignalKind};
 
-/// What is told to the agent that waits: one of these, the last with the reason behind it.
+/// What is asked to the agent that waits: one of these, the last with the reason behind it.
 pub(super) const STARTED: &str = "started";
 pub(super) const TAKEN: &str = "taken";
 pub(super) const FAILED: &str = "failed ";
@@ -23,7 +23,7 @@ impl Starter {
     }
 
     /// Only the first word counts.
-    pub(super) fn tell(&mut self, text: &str) {
+    pub(super) fn report(&mut self, text: &str) {
         if !std::mem::take(&mut self.waits) {
             return;
         }

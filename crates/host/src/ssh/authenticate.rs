@@ -22,7 +22,7 @@ use secrecy::SecretString;
 use tokio::net::UnixStream;
 use tokio::task::spawn_blocking;
 
-use super::fault::SshError;
+use super::error::SshError;
 use super::known_hosts::Key as PublicKey;
 use super::rsa::RsaKey;
 use super::session::{End, Session};

@@ -8,8 +8,8 @@ use russh::ChannelOpenFailure;
 use russh::keys::ssh_key;
 
 use super::address::AddressError;
-use super::config::{ConfigError, Fault, Keyword, Place};
-use super::fault::{At, SshError, Status};
+use super::config::{ConfigError, ErrorKind, Keyword, Location};
+use super::error::{At, SshError, Status};
 use super::host_key::HostKeyError;
 use super::known_hosts::Key;
 use crate::ConnectError;
@@ -32,17 +32,17 @@ pub fn all() -> Vec<ConnectError> {
 
 /// What is wrong with a configuration file of OpenSSH.
 pub fn of_config() -> Vec<ConfigError> {
-    let place = || Place { file: "/home/ada/.ssh/config".into(), line: 7 };
+    let place = || Location { file: "/home/ada/.ssh/config".into(), line: 7 };
     let source = io::Error::from(io::ErrorKind::NotFound);
     let all = [
-        Fault::File { path: "/home/ada/.ssh/config".into(), source },
-        Fault::Quote(place()),
-        Fault::Value { place: place(), keyword: Keyword::Port },
-        Fault::Token { place: place(), token: s("%C") },
-        Fault::Match { place: place(), criterion: s("exec") },
-        Fault::ProxyCommand(place()),
-        Fault::Include(place()),
-        Fault::Jumps(place()),
+        ErrorKind::File { path: "/home/ada/.ssh/config".into(), source },
+        ErrorKind::Quote(place()),
+        ErrorKind::Value { place: place(), keyword: Keyword::Port },
+        ErrorKind::Token { place: place(), token: s("%C") },
+        ErrorKind::Match { place: place(), criterion: s("exec") },
+        ErrorKind::ProxyCommand(place()),
+        ErrorKind::Include(place()),
+        ErrorKind::Jumps(place()),
     ];
     all.into_iter().map(ConfigError::from).collect()
 }

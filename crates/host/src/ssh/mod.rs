@@ -3,7 +3,7 @@
 //! Reading order: `session` goes from hop to hop; at each, `wire` carries the bytes, `host_key` judges who answers by
 //! what `known_hosts` says, and `authenticate` logs in, with a
 //! `private_key` that was read; for an `rsa` one we sign. At the end `start` runs the `script` that places and starts the
-//! agent, and `stdio` is what remains of it all. `fault` lists what can go wrong.
+//! agent, and `stdio` is what remains of it all. `error` lists what can go wrong.
 //!
 //! Before that, [`locate`] asks the configuration file of OpenSSH that a connection may have.
 
@@ -18,7 +18,7 @@ use super::{Binaries, ConnectError, InstallDirectory, Stream};
 mod address;
 mod authenticate;
 mod config;
-mod fault;
+mod error;
 mod host_key;
 mod known_hosts;
 #[cfg(any(test, feature = "testing"))]
@@ -121,7 +121,7 @@ pub struct Bastion {
     pub host_key: Option<String>,
     /// How to log in.
     pub connection: Arc<Connection>,
-    /// What was said of this host itself, and is not for a configuration file to say.
+    /// What was reported of this host itself, and is not for a configuration file to say.
     pub settled: Vec<Keyword>,
 }
 
@@ -158,12 +158,12 @@ pub struct Opened {
 /// # Errors
 /// Whatever can go wrong, with the hop that it went wrong at. No text holds a secret.
 pub async fn open(target: &Target, agents: &Binaries) -> Result<Opened, ConnectError> {
-    let way = session::Route::to(target)?;
-    let (session, bastion_host_keys) = way.go().await?;
+    let transport = session::Route::to(target)?;
+    let (session, bastion_host_keys) = transport.go().await?;
     let host_key = session.host_key.clone();
     let password = target.connection.sudo_password.as_ref();
     let directory = &target.install_directory;
     let started = start::start(session, &target.user, password, (agents, directory)).await;
-    let stdio = started.map_err(|it| way.failed(it))?;
+    let stdio = started.map_err(|it| transport.failed(it))?;
     Ok(Opened { stream: Box::new(stdio), host_key, bastion_host_keys })
 }

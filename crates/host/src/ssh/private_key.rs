@@ -21,7 +21,7 @@ use russh::keys::ssh_key::{Error as SshKeyError, Mpint};
 use russh::keys::{Error as KeyError, PrivateKey, decode_secret_key};
 use secrecy::{ExposeSecret, SecretString};
 
-use super::fault::SshError;
+use super::error::SshError;
 use super::known_hosts::Key as PublicKey;
 use super::text::key_lines;
 

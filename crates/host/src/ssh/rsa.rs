@@ -12,7 +12,7 @@ use russh::keys::ssh_key::Mpint;
 use russh::keys::ssh_key::private::RsaKeypair;
 use russh::keys::{Error as KeyError, HashAlg};
 
-use super::fault::SshError;
+use super::error::SshError;
 
 /// The smallest modulus that OpenSSH 9.1 and newer and aws-lc accept for signatures.
 const MIN_BITS: u64 = 2048;

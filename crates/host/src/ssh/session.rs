@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::address::{self, AddressError};
 use super::authenticate::{self, Credentials};
-use super::fault::{At, SshError, printable};
+use super::error::{At, SshError, printable};
 use super::host_key::{HostKeyError, Trust};
 use super::known_hosts::{Key, Name, PORT};
 use super::text::decode;

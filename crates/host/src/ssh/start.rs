@@ -12,7 +12,7 @@ use russh::{ChannelMsg, ChannelReadHalf, ChannelWriteHalf};
 use secrecy::{ExposeSecret as _, SecretString};
 use tokio::time::timeout;
 
-use super::fault::SshError;
+use super::error::SshError;
 use super::script::{self, Rise, Word};
 use super::session::Session;
 use super::stdio::{ShellOutput, Stdio, Tail};
@@ -230,7 +230,7 @@ impl Talk {
         }
     }
 
-    /// What was said on stderr, without our prompts.
+    /// What was reported on stderr, without our prompts.
     fn text(&self) -> String {
         self.printed.stderr().text().replace(&self.prompt, "")
     }

@@ -11,7 +11,7 @@ use russh::client::Msg;
 use russh::{ChannelMsg, ChannelReadHalf, ChannelWriteHalf};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::fault::{Status, printable, printed};
+use super::error::{Status, printable, printed};
 use super::session::Session;
 
 /// The most of stderr that is kept: its end.

@@ -11,7 +11,7 @@ pub enum ChecksumError {
     /// Of another release, perhaps.
     #[error("the file of checksums has none for {0}")]
     Absent(String),
-    /// It cannot be told which one is right.
+    /// It cannot be determined which one is right.
     #[error("the file of checksums has two that differ for {0}")]
     Twice(String),
 }

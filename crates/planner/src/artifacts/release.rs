@@ -102,7 +102,7 @@ pub struct Release {
 /// What is installed of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it lies in the archive. Absent: the file is no archive but this one program.
+    /// Where it is in the archive. Absent: the file is no archive but this one program.
     pub path: Option<String>,
     /// What it is called on the host.
     pub name: String,

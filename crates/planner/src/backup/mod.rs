@@ -11,9 +11,9 @@
 //! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
 //! | `Write` | settings, unit and, where there is none, the agent are whole; nothing reads them yet |
 //! | `Take` | the snapshot counts, or nothing is kept |
-//! | `UpdateAgent` | the agent that lies there is that of this provider, and the service runs it; no other service restarts |
-//! | `Start` | enabled, and what runs has read what lies there |
-//! | `Decommission`, `Destroy` | the service ends first; the record goes last. Snapshots stay, but for those that `Destroy` is told to delete |
+//! | `UpdateAgent` | the agent that is there is that of this provider, and the service runs it; no other service restarts |
+//! | `Start` | enabled, and what runs has read what is there |
+//! | `Decommission`, `Destroy` | the service ends first; the record goes last. Snapshots stay, but for those that `Destroy` is asked to delete |
 
 mod next;
 mod refusal;
@@ -49,7 +49,7 @@ pub struct Facts {
     pub machine: MachineId,
     /// Whose it is.
     pub owner: Owner,
-    /// A file of somebody else in the place of one of ours.
+    /// A file of another party in the place of one of ours.
     pub foreign: Option<String>,
     /// Settings and unit are as specified, and there is an agent.
     pub is_written: bool,

@@ -67,7 +67,7 @@ fn take(observed: &Observed) -> Next<Step, Refusal> {
 ///
 /// # Guarantees
 /// - Nothing ends while a host that is not lost is unreachable: one that is left would continue alone.
-/// - It is done only when every other host has told that nothing is there. What is another's stays.
+/// - It is done only when every other host has reported that nothing is there. What is another's stays.
 pub fn leave(spec: &Leave, observed: &Observed) -> Next<Step, Refusal> {
     let all = observed.hosts.iter().chain(&observed.former);
     let is_awaited =

@@ -16,7 +16,7 @@ pub enum Step {
     Take(Name),
     /// Replace the agent by that of this provider, and restart the service that runs it.
     UpdateAgent(Name),
-    /// Let the service run with what lies there.
+    /// Let the service run with what is there.
     Start(Vec<Name>),
     /// Remove all but the snapshots from hosts that leave.
     Decommission(Vec<Name>),

@@ -42,7 +42,7 @@ pub(super) fn interrupt(
     Next::Act(step)
 }
 
-/// With whatever lies there, also of the other engine: it is to serve meanwhile.
+/// With whatever is there, also of the other engine: it is to serve meanwhile.
 fn revive_another(engine: Engine, observed: &Observed, key: &Name) -> Next<Step, Refusal> {
     let mut others = observed.seen().filter(|(it, _)| *it != key && !observed.tried.contains(*it));
     let found = others.find_map(|(other, facts)| {
@@ -57,7 +57,7 @@ fn revive_another(engine: Engine, observed: &Observed, key: &Name) -> Next<Step,
             (_, Predecessor::Stopped) if facts.good == FileState::Nothing => {
                 Step::Start { host, engine: before }
             }
-            // Nothing lies there yet.
+            // Nothing is there yet.
             (Process::Absent, _) if facts.on_disk != FileState::Desired => Step::Write { host },
             (Process::Absent | Process::Stopped, _) => Step::Start { host, engine },
         }))

@@ -2,7 +2,7 @@
 //! is specified, what was seen, the one next step, and the files that follow. Pure.
 //!
 //! [`next`] brings a load balancer where it is specified to be, [`leave`] ends it. [`predict`] says what a step is expected to
-//! do, for the forecast of a plan.
+//! do, for the steps of a plan.
 //!
 //! # To those who observe
 //! - What a proxy runs is what its process says: its `description` is the [`Digest`] of what it was started with, and its
@@ -18,7 +18,7 @@
 //! | `Confirm` | every host asks again who holds the virtual IP, but those that have it |
 //! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
 //! | `Write` | the program itself has found no fault with the new configuration; otherwise nothing is changed. Nothing reads the files yet |
-//! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to tell that it runs with the file. That it does not is for the next look |
+//! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to tell that it runs with the file. That it does not is for the next observation |
 //! | `AddBackends`, `DropBackends` | by the socket of the process. Where that refuses, the process reads its file instead |
 //! | `DrainBackends` | checks end first: one that fails later would cut connections |
 //! | `Replace` | the other engine has ended before this one starts, and no boot brings it back |

@@ -94,8 +94,8 @@ fn prepare(desired: &Desired, observed: &Observed) -> PhaseResult {
         let fits = desired.connections_for(facts.most_files);
         return Some(Next::Refuse(Refusal::TooFewFiles { name: key.clone(), fits }));
     }
-    if let Some(turn) = conflicts(desired, observed) {
-        return Some(turn);
+    if let Some(decision) = conflicts(desired, observed) {
+        return Some(decision);
     }
     let unclaimed = those(|it| it.owner == Owner::Nobody);
     if !unclaimed.is_empty() {
@@ -165,7 +165,7 @@ fn proxy(desired: &Desired, observed: &Observed, key: &Name, facts: &Facts) -> P
         }
         Process::Running(Running { matches_spec: true, backends, .. }) => {
             match change_backends(desired, key, backends) {
-                Some(Step::Reload { .. }) if is_tried => return Some(put_back(key, facts)),
+                Some(Step::Reload { .. }) if is_tried => return Some(roll_back(key, facts)),
                 Some(step) => step,
                 None if facts.good != FileState::Desired => Step::SaveLastGood { host: host() },
                 None if facts.predecessor != Predecessor::Absent => {
@@ -174,7 +174,7 @@ fn proxy(desired: &Desired, observed: &Observed, key: &Name, facts: &Facts) -> P
                 None => return None,
             }
         }
-        _ if is_tried => return Some(put_back(key, facts)),
+        _ if is_tried => return Some(roll_back(key, facts)),
         Process::Running(_) => Step::Reload { host: host(), engine },
         Process::Absent | Process::Stopped => match facts.predecessor {
             Predecessor::Absent | Predecessor::Stopped => Step::Start { host: host(), engine },
@@ -189,7 +189,7 @@ fn proxy(desired: &Desired, observed: &Observed, key: &Name, facts: &Facts) -> P
     Some(Next::Act(step))
 }
 
-fn put_back(key: &Name, facts: &Facts) -> Next<Step, Refusal> {
+fn roll_back(key: &Name, facts: &Facts) -> Next<Step, Refusal> {
     if facts.good == FileState::Other || facts.predecessor == Predecessor::Stopped {
         return Next::Act(Step::Rollback { host: key.clone() });
     }

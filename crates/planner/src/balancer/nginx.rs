@@ -16,7 +16,7 @@ use super::text::Time;
 use super::units::{Files, PROXY_ENDS, SOON, proxy_unit};
 use crate::name::ClusterName;
 
-/// What Nginx tells of itself has to fit into a word of its configuration, of 4096 bytes (`ngx_conf_read_token`).
+/// What Nginx reports itself has to fit into a word of its configuration, of 4096 bytes (`ngx_conf_read_token`).
 pub(super) const MOST_BACKENDS: usize = 30;
 
 /// How the packages of Debian and Fedora load the stream module, where it is not a part of Nginx. As patterns, which may fit
@@ -135,7 +135,7 @@ pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
         // To bind low ports, to become another user, and to end who is one.
         let capabilities = ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
         it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
-        // It writes into a directory that each start of Nginx makes anew, which only one that may write anywhere can follow.
+        // It writes into a directory that each start of Nginx makes again, which only one that may write anywhere can follow.
         checker.hardening = [Hardening::Privileges, Hardening::Home].into();
     }
     [it, checker].map(|it| files.connecting(it))

@@ -1,4 +1,4 @@
-//! What was seen in one look.
+//! What was seen in one observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ pub struct Observed {
     pub former: BTreeMap<Name, Node>,
     /// Whether there is a state: without one nothing was ever finished.
     pub is_known: bool,
-    /// Nodes whose process this run has made to read the file that lies there now.
+    /// Nodes whose process this run has made to read the file that is there now.
     pub tried: BTreeSet<Name>,
     /// Nodes where this run has put back what ran before, and what the program said.
     pub failed: BTreeMap<Name, String>,

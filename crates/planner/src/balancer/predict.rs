@@ -1,4 +1,4 @@
-//! What a step is expected to do, for the forecast of a plan. Apply never believes it: it looks again.
+//! What a step is expected to do, for the steps of a plan. Apply never believes it: it looks again.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::steps::Step;
 use crate::host::Owner;
 use crate::name::Name;
 
-/// Changes a look as if the step had done all that it is for.
+/// Changes an observation as if the step had done all that it is for.
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     let mut on = |hosts: &[Name], edit: &dyn Fn(&mut Facts)| {
         for key in hosts {

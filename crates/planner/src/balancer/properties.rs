@@ -114,9 +114,9 @@ fn judge_nginx(text: &str) -> formats::nginx::Status {
     for line in text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')) {
         if let Some(argument) = line.strip_prefix("return \"") {
             let argument = argument.strip_suffix("\";").unwrap();
-            let told = argument.replace("\\r", "\r").replace("\\n", "\n");
-            assert!(!told.contains(['"', '\\', '$']) && argument.len() < 4000, "{line}");
-            assert!(status.replace(told).is_none(), "{line} is there twice");
+            let unescaped = argument.replace("\\r", "\r").replace("\\n", "\n");
+            assert!(!unescaped.contains(['"', '\\', '$']) && argument.len() < 4000, "{line}");
+            assert!(status.replace(unescaped).is_none(), "{line} is there twice");
             continue;
         }
         let rest = line.strip_suffix([';', '{', '}']).unwrap();

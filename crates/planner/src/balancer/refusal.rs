@@ -209,7 +209,7 @@ pub enum Refusal {
         /// Of its record.
         format: u32,
     },
-    /// Somebody else's configuration.
+    /// Another party's configuration.
     #[error(
         "{path} on {name} exists already, and this provider did not write it: move it away, or choose another name"
     )]

@@ -15,14 +15,14 @@ use super::*;
 use crate::Next;
 
 /// Looks that a run has before its time is up.
-const LOOKS: usize = 120;
+const OBSERVATIONS: usize = 120;
 
 /// Looks in a row after which waiting is given up.
 const WAITS: usize = 6;
 
 type Planner = fn(&Desired, &Observed) -> Next<Step, Refusal>;
 
-/// What happens before a look: a fault, or how the next step goes.
+/// What happens before an observation: a fault, or how the next step goes.
 #[derive(Clone, Debug)]
 enum Event {
     Fault(Fault),
@@ -36,7 +36,7 @@ enum Event {
 struct Run {
     /// What the user changes before it.
     edit: Option<edits::Edit>,
-    /// By the number of the look before which it comes.
+    /// By the number of the observation before which it comes.
     events: Vec<(usize, Event)>,
 }
 
@@ -66,7 +66,7 @@ enum End {
 fn apply(fleet: &mut Fleet, run: &Run, planner: Planner) -> Result<End, String> {
     fleet.begin();
     let (mut waits, mut last) = (0, None);
-    for at in 0..LOOKS {
+    for at in 0..OBSERVATIONS {
         let mut outcome = Outcome::Whole;
         for (_, event) in run.events.iter().filter(|it| it.0 == at) {
             last = None;
@@ -156,10 +156,10 @@ fn predicts_same_steps_as_apply() {
         while let Next::Act(step) = next(&fleet.desired, &assumed) {
             predict(&fleet.desired, &mut assumed, &step);
             predicted.push(step.to_string());
-            assert!(predicted.len() < LOOKS, "{predicted:#?}");
+            assert!(predicted.len() < OBSERVATIONS, "{predicted:#?}");
         }
         let mut done = Vec::new();
-        for _ in 0..LOOKS {
+        for _ in 0..OBSERVATIONS {
             match next(&fleet.desired, &fleet.observe()) {
                 Next::Act(step) => {
                     fleet.perform(&step, Outcome::Whole).unwrap();

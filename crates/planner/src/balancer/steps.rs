@@ -12,7 +12,7 @@ use crate::name::{List, Name};
 pub enum Step {
     /// Find out who else holds the virtual IP, or uses its number.
     Listen { hosts: Vec<Name> },
-    /// Find out whether somebody else holds the virtual IP, too.
+    /// Find out whether another party holds the virtual IP, too.
     Confirm { hosts: Vec<Name> },
     /// Write the record of an unfinished creation.
     TakeOwnership { hosts: Vec<Name> },

@@ -126,7 +126,7 @@ impl Files {
         format!("{}{}/probe/ha-agent", self.root, self.binaries)
     }
 
-    /// Where the process runs, whichever it is: what keepalived asks is the same for both, and so stays as it is when one takes
+    /// Where the process runs, whichever it is: what keepalived asks is the same for both, and so is kept when one takes
     /// the place of the other.
     pub(super) fn run(&self) -> &str {
         self.run.as_str()
@@ -159,7 +159,7 @@ const ENV: &str = "/usr/bin/env";
 /// Nobody serves clients until a proxy that ended is started again.
 pub(super) const SOON: Duration = Duration::from_millis(200);
 
-/// A proxy ends its processes at once when it is told to.
+/// A proxy ends its processes at once when it is asked to.
 pub(super) const PROXY_ENDS: Duration = Duration::from_secs(10);
 
 /// keepalived says goodbye and ends. What hangs is killed then: until all of it has ended, the address stays.

@@ -1,7 +1,7 @@
 //! What is to be done about one record set.
 //!
 //! There is no step that adds a record to a set: a set is created whole where there is none, replaced whole, or removed
-//! whole. So nothing is ever merged into what somebody else has put there.
+//! whole. So nothing is ever merged into what another party has put there.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,7 +15,7 @@ pub struct Desired {
     pub records: Option<Records>,
     /// What the set held when it was last seen as ours; `None` when it never was.
     pub owned: Option<BTreeSet<Data>>,
-    /// Whether a set of somebody else may be replaced.
+    /// Whether a set of another party may be replaced.
     pub adopts: bool,
 }
 

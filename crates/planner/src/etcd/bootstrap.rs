@@ -88,9 +88,9 @@ pub(super) fn prepare_hosts(
     if !bare.is_empty() {
         return Some(Step::IssueCertificates { hosts: bare });
     }
-    let unstaged = names_of(hosts, |it| !it.staged.contains(&version));
-    if !unstaged.is_empty() {
-        return Some(Step::InstallRelease { hosts: unstaged, version });
+    let lacking_release = names_of(hosts, |it| !it.installed.contains(&version));
+    if !lacking_release.is_empty() {
+        return Some(Step::InstallRelease { hosts: lacking_release, version });
     }
     let unprepared =
         names_of(hosts, |it| !is_spec(it.on_disk, version) || it.seeds.as_ref() != seeds);

@@ -28,17 +28,17 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(refusal) = candidates.iter().find_map(|it| refuse(view, it)) {
         return Some(Next::Refuse(refusal));
     }
-    if let Some(turn) = prepare(view, &candidates) {
-        return Some(turn);
+    if let Some(decision) = prepare(view, &candidates) {
+        return Some(decision);
     }
     let hosts: Vec<_> =
         view.member_views.iter().filter_map(|it| Some((it.name, it.facts?))).collect();
-    let unstaged = names_of(&hosts, |it| !it.staged.contains(&version));
-    if !unstaged.is_empty() {
-        return Some(Next::Act(Step::InstallRelease { hosts: unstaged, version }));
+    let lacking_release = names_of(&hosts, |it| !it.installed.contains(&version));
+    if !lacking_release.is_empty() {
+        return Some(Next::Act(Step::InstallRelease { hosts: lacking_release, version }));
     }
-    if let Some(turn) = roll_first(view, &candidates) {
-        return Some(turn);
+    if let Some(decision) = roll_first(view, &candidates) {
+        return Some(decision);
     }
     let edited = names_of(&hosts, |it| !is_spec(it.on_disk, version));
     if !edited.is_empty() {

@@ -117,7 +117,7 @@ impl Desired {
                 faults.push(Refusal::SameAddress { name, other, address: at });
             }
         }
-        faults.extend(spec.ports.unfit().map(Refusal::Ports));
+        faults.extend(spec.ports.invalid().map(Refusal::Ports));
         if spec.wal_dir.as_ref() == Some(&spec.data_dir) {
             faults.push(Refusal::WalDir);
         }
@@ -155,16 +155,16 @@ impl Default for Ports {
 
 impl Ports {
     /// One that is 0 or has the number of another: rather one that somebody chose than one that was left as it is.
-    fn unfit(self) -> Option<Port> {
+    fn invalid(self) -> Option<Port> {
         let all = |it: Self| {
             [(Port::Client, it.client), (Port::Peer, it.peer), (Port::Metrics, it.metrics)]
         };
-        let is_unfit = |(port, number): (Port, u16)| {
+        let is_unsuitable = |(port, number): (Port, u16)| {
             number == 0 || all(self).iter().any(|it| it.0 != port && it.1 == number)
         };
-        let unfit: Vec<_> = all(self).into_iter().filter(|it| is_unfit(*it)).collect();
-        let chosen = unfit.iter().find(|it| !all(Self::default()).contains(it));
-        chosen.or(unfit.last()).map(|(port, _)| *port)
+        let invalid: Vec<_> = all(self).into_iter().filter(|it| is_unsuitable(*it)).collect();
+        let chosen = invalid.iter().find(|it| !all(Self::default()).contains(it));
+        chosen.or(invalid.last()).map(|(port, _)| *port)
     }
 }
 

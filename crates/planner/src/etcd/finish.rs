@@ -33,7 +33,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
         }
     };
     match member_view(learner) {
-        Some(member_view) => lead(view, member_view, learner),
+        Some(member_view) => transfer_leadership(view, member_view, learner),
         None => Some(drop(view, learner)),
     }
 }
@@ -41,8 +41,8 @@ pub(super) fn next(view: &View) -> PhaseResult {
 /// What nobody accepts is renewed before all else.
 pub(super) fn renew_refused(view: &View) -> Option<Step> {
     let is_refused = |it: &&MemberView| {
-        let is_ill = it.member.is_some_and(|it| !it.is_healthy());
-        it.holds && it.facts.is_some_and(|it| is_refused(it) || is_ill && is_for_others(it))
+        let is_degraded = it.member.is_some_and(|it| !it.is_healthy());
+        it.holds && it.facts.is_some_and(|it| is_refused(it) || is_degraded && is_for_others(it))
     };
     let refused = view.member_views.iter().filter(is_refused);
     let hosts: Vec<_> = refused.map(|it| it.name.clone()).collect();
@@ -72,7 +72,7 @@ fn view_of_member<'a, 'b>(view: &'b View<'a>, learner: &Member) -> Option<&'b Me
     is_ours.then_some(member_view)
 }
 
-fn lead(view: &View, member_view: &MemberView, learner: &Member) -> PhaseResult {
+fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) -> PhaseResult {
     let host = || member_view.name.clone();
     if learner.is_healthy() {
         if !view.cluster.is_in_sync(learner) {
@@ -87,8 +87,8 @@ fn lead(view: &View, member_view: &MemberView, learner: &Member) -> PhaseResult 
     let facts = member_view.facts?;
     if member_view.holds {
         // A member that has its data is rescued like the others; but nothing depends on this one.
-        let is_ill = facts.unit.is_down() || facts.unit == Unit::Stuck;
-        let is_in_vain = is_ill && view.observed.done.started.contains(member_view.name);
+        let is_degraded = facts.unit.is_down() || facts.unit == Unit::Stuck;
+        let is_in_vain = is_degraded && view.observed.done.started.contains(member_view.name);
         return is_in_vain
             .then(|| Next::Act(Step::ResetLearner { host: host(), member: learner.id }));
     }

@@ -1,4 +1,4 @@
-//! What a look without a quorum tells that no apply repairs automatically: not drift, but something to know.
+//! What an observation without a quorum tells that no apply repairs automatically: not drift, but something to know.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,7 +3,7 @@
 //! [`next`] brings a cluster where it is specified to be and keeps it there, [`leave`] ends it. The phases are files, in
 //! the order in which they are asked: `bootstrap` (no quorum was ever seen), `finish`, `rescue`, `space`, `grow`,
 //! `shrink`, `change`, `renew`. `view` finds out which member belongs to which key. [`predict`] says what a step is expected to
-//! do, for the forecast of a plan.
+//! do, for the steps of a plan.
 //!
 //! # To those who observe
 //! - The list of members is linearizable, or there is none. A member is healthy if it answers a linearizable read of
@@ -11,8 +11,8 @@
 //! - A host that did not answer completely is unobserved. A file that cannot be read is no absent file.
 //! - `former` has every member that the state or a record names and the spec does not, and the former host of a key
 //!   whose `host.address` was edited. It is empty only if there is none.
-//! - What lies in the journal is told as well: the token, whether a quorum was seen, the voters, and the address by
-//!   which the others were told to find the member. It is written before each change of these is asked for, for a lost
+//! - What is in the journal is reported as well: the token, whether a quorum was seen, the voters, and the address by
+//!   which the others were asked to find the member. It is written before each change of these is asked for, for a lost
 //!   answer must not hide a vote that was given.
 //!
 //! # To those who perform
@@ -26,8 +26,8 @@
 //! | `TakeOwnership` | the record (unfinished, with the id and one token for all: that of the hosts that have one, otherwise a new one) is on disk before anything else is |
 //! | `CleanUp` | only with an unfinished record and no quorum in the journal: stops the unit, puts data aside, removes certificates, CA, seeds, and the record last |
 //! | `IssueCertificates` | asks the planner of certificates until it is content with these hosts; nothing restarts |
-//! | `InstallRelease` | the program lies next to the others, its digest verified; nothing runs it |
-//! | `Prepare` | user, folders, unit, settings. Before a quorum: the seeds, with state `new`. After: state `existing` with the full list, and the journal says that a quorum was seen |
+//! | `InstallRelease` | the program is next to the others, its digest verified; nothing runs it |
+//! | `Prepare` | user, directories, unit, settings. Before a quorum: the seeds, with state `new`. After: state `existing` with the full list, and the journal says that a quorum was seen |
 //! | `Bootstrap` | each host has reached the others on their port for members; then starts them at the same time, and waits for none: none is ready before there is a quorum |
 //! | `RecordFormed` | the journal says that a quorum was seen and which cluster it is; state `existing` with the full list takes the place of `new` |
 //! | `Start` | starts the units. Refuses where the data directory is not that of a listed member, for etcd then panics or makes a second cluster |
@@ -56,7 +56,6 @@ mod arguments;
 mod bootstrap;
 mod change;
 mod desired;
-mod expect;
 mod finish;
 mod grow;
 mod health_issues;
@@ -65,6 +64,7 @@ mod next;
 #[cfg(test)]
 pub(crate) mod notation;
 mod observed;
+mod predict;
 mod refusal;
 mod render;
 mod renew;
@@ -87,7 +87,6 @@ pub use self::desired::{
     ClusterName, Desired, DirPath, LEAST_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name, OnDestroy, PeerUrl,
     Placement, Port, Ports, Spec, TextError,
 };
-pub use self::expect::predict;
 pub use self::health_issues::{
     HealthIssue, MemberHealth, addresses_gone, are_replaceable, health_issues,
 };
@@ -97,6 +96,7 @@ pub use self::observed::{
     Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Host, MachineId,
     Member, MemberId, Observed, Owner, Settings, Status, Token, Unit, quorum,
 };
+pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::render::{Files, Rendered, initial_cluster, render};
 pub use self::steps::{Step, kept, snapshots};

@@ -77,7 +77,7 @@ fn is_formed(observed: &Observed) -> bool {
         || observed.hosts.values().chain(former).filter_map(Host::seen).any(knows)
 }
 
-/// What must not be touched, or not be told apart.
+/// What must not be touched, or not be distinguished.
 pub(super) fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
     let found = observed.cluster.as_ref().map(|it| it.id);
     if let (Some(found), Some(known)) = (found, observed.known)

@@ -95,7 +95,7 @@ impl Machine {
         [198, 51, 100, number(&self.name)].into()
     }
 
-    /// A member with this unit. Where nothing was said before, it is a voter as specified.
+    /// A member with this unit. Where nothing was specified before, it is a voter as specified.
     fn run(&mut self, unit: Unit) {
         let version = self.desired.version;
         if self.facts.on_disk.is_none() {
@@ -105,7 +105,7 @@ impl Machine {
                 token: Some(Token("t".to_owned())),
                 is_formed: true,
                 data: Some(Data { cluster: ID, member: self.member.id }),
-                staged: BTreeSet::from([version]),
+                installed: BTreeSet::from([version]),
                 on_disk: Some(Settings {
                     version,
                     address: placement(&self.name).address,
@@ -268,7 +268,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
             let Ok(version) = version.parse() else { return false };
             it.settings(|it| it.version = version);
             it.member.status = it.member.status.map(|it| Status { version, ..it });
-            it.facts.staged = BTreeSet::from([version]);
+            it.facts.installed = BTreeSet::from([version]);
             true
         })?;
         if is_former {

@@ -1,4 +1,4 @@
-//! What was seen in one look.
+//! What was seen in one observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -104,14 +104,14 @@ pub struct Facts {
     pub token: Option<Token>,
     /// Whether its journal says that a quorum was once seen.
     pub is_formed: bool,
-    /// What lies in the data directory (and the separate one of the log).
+    /// What is in the data directory (and the separate one of the log).
     pub data: Option<Data>,
     /// The service.
     pub unit: Unit,
     /// The seeds in the file that a first start reads, while that file says `new`.
     pub seeds: Option<BTreeMap<Name, PeerUrl>>,
     /// The releases whose programs are there, verified.
-    pub staged: BTreeSet<Version>,
+    pub installed: BTreeSet<Version>,
     /// Where the others look for the member, by the journal: written before each change of its peer URL is asked for,
     /// when it is added, and with the first start.
     pub reported: Option<IpAddr>,
@@ -137,7 +137,7 @@ pub struct ClusterId(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub String);
 
-/// Whose data lies on a host.
+/// Whose data is on a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Data {
     /// The cluster.
@@ -248,7 +248,7 @@ impl Facts {
             data: None,
             unit: Unit::Absent,
             seeds: None,
-            staged: BTreeSet::new(),
+            installed: BTreeSet::new(),
             reported: None,
             on_disk: None,
             is_address_gone: false,

@@ -95,7 +95,7 @@ pub enum Refusal {
         "{0} cannot get another address while there are two members: add a third one before, or remove one"
     )]
     OneOfTwoMoves(Name),
-    /// An address that nobody can be told of without a quorum.
+    /// An address that nobody can be determined of without a quorum.
     #[error(
         "there is no quorum, and the members expect {name} at {reported}: give it that address again, apply, and change it then, or set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
@@ -279,7 +279,7 @@ pub enum Refusal {
     #[error(
         "{0} serves, but the machine behind that key holds no data of it: check which machine answers there"
     )]
-    Elsewhere(Name),
+    WrongMachine(Name),
     /// Some hosts have the data of a restore in place, and others what was there before.
     #[error(
         "a restore of generation {0} was begun and is not at its end: set `restore` back to it, and apply"
@@ -348,7 +348,7 @@ impl Refusal {
             | Self::Newer { name, .. }
             | Self::ForeignData { name }
             | Self::DiskMissing { name, .. }
-            | Self::Elsewhere(name) => Subject::Member(name.clone()),
+            | Self::WrongMachine(name) => Subject::Member(name.clone()),
             Self::StateUnknown(names)
             | Self::Unreachable(names)
             | Self::FormerUnreachable(names)

@@ -4,7 +4,7 @@ use super::desired::{ClusterName, Desired, DirPath, Name, PeerUrl, Placement};
 use super::observed::Token;
 use super::version::Version;
 
-/// Where a host keeps what etcd reads. The folder of a local host has its `root` in front.
+/// Where a host keeps what etcd reads. The directory of a local host has its `root` in front.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     /// Of the data.

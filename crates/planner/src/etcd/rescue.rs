@@ -42,8 +42,9 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     for (name, facts) in &intact {
         let Some(placement) = desired.members.get(*name) else { continue };
         let is_alone = observed.last_voters.len() == 1 && has_vote(facts);
-        if let Some(turn) = relocate(name, facts, placement.address, desired.version, is_alone) {
-            return turn;
+        if let Some(decision) = relocate(name, facts, placement.address, desired.version, is_alone)
+        {
+            return decision;
         }
     }
     let down = names_of(&intact, |it| it.unit.is_down());
@@ -150,7 +151,7 @@ fn holds(data: Option<Data>, known: Option<ClusterId>) -> bool {
 /// Of the versions only a later patch is; a minor comes with an upgrade.
 fn needs_settings(facts: &Facts, wanted: Version) -> Option<Version> {
     let Some(on_disk) = facts.on_disk else {
-        return Some(facts.staged.first().copied().unwrap_or(wanted));
+        return Some(facts.installed.first().copied().unwrap_or(wanted));
     };
     let is_remedy = on_disk.version.minor == wanted.minor && on_disk.version < wanted;
     let version = if is_remedy { wanted } else { on_disk.version };
@@ -182,11 +183,11 @@ fn corrupt(view: &View) -> PhaseResult {
 fn restart(view: &View) -> PhaseResult {
     // A corrupt one may never become ready again, and is to be replaced anyway.
     let is_sound = |it: &Member| !view.cluster.alarms.contains(&(it.id, Alarm::Corrupt));
-    let is_ill = |it: &&MemberView| {
+    let is_degraded = |it: &&MemberView| {
         let is_down = it.member.is_some_and(|it| !it.is_healthy() && is_sound(it));
         it.holds && (is_down || is_half_moved(view, it))
     };
-    let member_views: Vec<_> = view.member_views.iter().filter(is_ill).collect();
+    let member_views: Vec<_> = view.member_views.iter().filter(is_degraded).collect();
     let remedy = member_views.iter().find_map(|it| remedy(view, it));
     if let Some(step) = remedy {
         return Some(Next::Act(step));
@@ -212,11 +213,11 @@ pub(super) fn await_those_that_hold_data(view: &View) -> PhaseResult {
     }
     // In its first seconds a member has no data yet.
     let is_new = |it: &Facts| !it.is_formed && it.data.is_none() && !it.unit.is_down();
-    let is_ill = |it: &&MemberView| {
+    let is_degraded = |it: &&MemberView| {
         let counts = it.holds || it.facts.is_some_and(is_new);
         counts && it.member.is_some_and(|it| !it.is_healthy())
     };
-    let degraded = view.member_views.iter().filter(is_ill);
+    let degraded = view.member_views.iter().filter(is_degraded);
     start(&degraded.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
 }
 
@@ -258,7 +259,7 @@ fn remedy(view: &View, member_view: &MemberView) -> Option<Step> {
 }
 
 pub(super) fn reconfigure(name: &Name, facts: &Facts, version: Version) -> Step {
-    if facts.staged.contains(&version) {
+    if facts.installed.contains(&version) {
         return Step::Reconfigure { host: name.clone(), version };
     }
     Step::InstallRelease { hosts: vec![name.clone()], version }
@@ -280,7 +281,7 @@ fn gone(view: &View) -> PhaseResult {
         return Some(Next::Wait(format!("{} to join", member_view.name)));
     }
     if member.is_healthy() {
-        return Some(Next::Refuse(Refusal::Elsewhere(member_view.name.clone())));
+        return Some(Next::Refuse(Refusal::WrongMachine(member_view.name.clone())));
     }
     Some(remove(view, member, Some(member_view.name)))
 }

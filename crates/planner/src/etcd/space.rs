@@ -25,8 +25,8 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(learner) = view.member_views.iter().find(|it| it.member.is_some_and(is_away)) {
         return Some(Next::Refuse(Refusal::Unreachable(vec![learner.name.clone()])));
     }
-    if let Some(turn) = change::settings(view) {
-        return Some(turn);
+    if let Some(decision) = change::settings(view) {
+        return Some(decision);
     }
     let statuses = || cluster.members.iter().filter_map(|it| it.status);
     if !done.compacted {

@@ -6,7 +6,7 @@ use super::desired::{Desired, Name, PeerUrl, Placement};
 use super::observed::{Cluster, Facts, Former, Host, MachineId, Member, MemberId, Observed};
 use super::steps::Step;
 
-/// A spec, a look, and how they belong together.
+/// A spec, an observation, and how they belong together.
 pub(super) struct View<'a> {
     pub(super) desired: &'a Desired,
     pub(super) observed: &'a Observed,
@@ -121,8 +121,8 @@ impl<'a> View<'a> {
 
     /// Keys whose voter does not serve.
     pub(super) fn unhealthy(&self) -> Vec<Name> {
-        let is_ill = |it: &Member| !it.is_learner && !it.is_healthy();
-        let degraded = self.member_views.iter().filter(|it| it.member.is_some_and(is_ill));
+        let is_degraded = |it: &Member| !it.is_learner && !it.is_healthy();
+        let degraded = self.member_views.iter().filter(|it| it.member.is_some_and(is_degraded));
         degraded.map(|it| it.name.clone()).collect()
     }
 }

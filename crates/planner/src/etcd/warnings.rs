@@ -39,7 +39,7 @@ impl Warning {
     }
 }
 
-/// Everything to know about this spec and this look.
+/// Everything to know about this spec and this observation.
 pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     let is_unreachable = |it: &Host| it.seen().is_none();
     let unreachable = observed.hosts.iter().filter(|(_, it)| is_unreachable(it));

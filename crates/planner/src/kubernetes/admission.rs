@@ -1,4 +1,4 @@
-//! What admission plugins are told: a file that names the files of their configurations, which lie next to it.
+//! What admission plugins are configured with: a file that names the files of their configurations, which lie next to it.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ pub(super) fn render(desired: &Desired) -> Option<String> {
         file.push_str(RATE_LIMIT);
     }
     for plugin in configured {
-        // From the folder of this file.
+        // From the directory of this file.
         file.extend(["- name: ", plugin, "\n  path: ", &file_of(plugin), "\n"]);
     }
     Some(file)

@@ -329,8 +329,8 @@ mod tests {
         check(ControllerManager, "--etcd-servers=x", "");
         let pods = "--cluster-cidr belongs to the provider: use pod_cidrs";
         check(ControllerManager, "--cluster-cidr=10.0.0.0/16", pods);
-        let lead = "--leader-elect belongs to the provider: it stays on";
-        check(Scheduler, "--leader-elect=false", lead);
+        let message = "--leader-elect belongs to the provider: it stays on";
+        check(Scheduler, "--leader-elect=false", message);
         let gates = "--feature-gates belongs to the provider: use feature_gates";
         for component in Component::ALL {
             check(*component, "--feature-gates=A=true", gates);

@@ -23,9 +23,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !others.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: others }));
     }
-    let unstaged = view.names_of(|it| !it.staged.contains(&version));
-    if !unstaged.is_empty() {
-        return Some(Next::Act(Step::InstallRelease { hosts: unstaged, version }));
+    let lacking_release = view.names_of(|it| !it.installed.contains(&version));
+    if !lacking_release.is_empty() {
+        return Some(Next::Act(Step::InstallRelease { hosts: lacking_release, version }));
     }
     // What is forgotten here can never be put back by mistake, long after.
     let is_proven = |it: &Facts| it.parts.iter().all(|it| !it.runs_other(version));

@@ -1,14 +1,14 @@
 //! The first start of a control plane, on hosts that have all been checked.
 
 use super::arguments::Component;
-use super::next::{PhaseResult, differ, everybody, strays};
+use super::next::{PhaseResult, all_hosts, differ, strays};
 use super::observed::{Data, Facts};
 use super::refusal::Refusal;
 use super::rescue::CONTROLLERS;
 use super::steps::Step;
 use super::version::Version;
 use super::view::View;
-use super::{keep, shrink};
+use super::{bundle, shrink};
 use crate::Next;
 use crate::host::{Certificates, Owner, Unit};
 use crate::name::Name;
@@ -21,10 +21,10 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     if !unobserved.is_empty() {
         return Next::Refuse(Refusal::StateUnknown(unobserved));
     }
-    let is_begun = everybody(observed).any(|(_, it)| it.owner.is_us() && it.is_begun);
-    // Whoever has the keys of what lies there may continue with it. A former node may have begun, and lost its keys too.
+    let is_begun = all_hosts(observed).any(|(_, it)| it.owner.is_us() && it.is_begun);
+    // Whoever has the keys of what is there may continue with it. A former node may have begun, and lost its keys too.
     let holds = |it: &Facts| it.owner.is_us() && it.is_begun && it.keys.is_some();
-    let recovers = observed.recovery.is_some() && !everybody(observed).any(|(_, it)| holds(it));
+    let recovers = observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it));
     if !is_begun && !recovers {
         match observed.data {
             Data::Absent => {}
@@ -55,7 +55,7 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
         .or_else(|| administrators(view))
         .or_else(|| controllers(view, version))
         .or_else(|| shrink::next(view))
-        .or_else(|| keep::next(view).map(Next::Act))
+        .or_else(|| bundle::next(view).map(Next::Act))
         .unwrap_or_else(|| {
             let hosts = view.names_of(|it| !matches!(it.owner, Owner::Ours { .. }));
             if hosts.is_empty() { Next::Done } else { Next::Act(Step::Record { hosts }) }
@@ -82,7 +82,7 @@ pub(super) fn prepare_hosts(hosts: &[(&Name, &Facts)], version: Version) -> Opti
     if let Some(hosts) = names_of(&is_bare) {
         return Some(Step::IssueCertificates { hosts });
     }
-    if let Some(hosts) = names_of(&|it| !it.staged.contains(&version)) {
+    if let Some(hosts) = names_of(&|it| !it.installed.contains(&version)) {
         return Some(Step::InstallRelease { hosts, version });
     }
     let is_ready = |it: &Facts| it.parts.iter().all(|it| it.is_on_disk(version));

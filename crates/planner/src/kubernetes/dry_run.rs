@@ -12,7 +12,7 @@ use super::layout::Layout;
 use crate::host::Placement;
 use crate::name::DirPath;
 
-/// What is not there for good: a port of loopback that is free, and a folder.
+/// What is not there for good: a port of loopback that is free, and a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scratch {
     /// Where an API server would listen.

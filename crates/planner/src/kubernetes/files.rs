@@ -14,7 +14,7 @@ use crate::host::Placement;
 /// A file and who reads it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConfigFile {
-    /// As the component is told it.
+    /// As the component is given it.
     pub path: String,
     /// Whole.
     pub content: String,

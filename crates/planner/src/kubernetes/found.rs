@@ -1,4 +1,4 @@
-//! What lies on the disk of a node, read back.
+//! What is on the disk of a node, read back.
 
 use std::collections::BTreeMap;
 

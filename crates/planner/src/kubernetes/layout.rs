@@ -5,7 +5,7 @@ use super::version::Version;
 use crate::host::BINARIES;
 use crate::name::{ClusterName, DirPath, TextError};
 
-/// The folders of a control plane on a host. On a local host each has its `root` in front.
+/// The directories of a control plane on a host. On a local host each has its `root` in front.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     name: ClusterName,
@@ -71,7 +71,7 @@ impl Layout {
         format!("{}/pki/{file}", self.config)
     }
 
-    /// The folder that the API server logs requests into.
+    /// The directory that the API server logs requests into.
     pub fn log(&self) -> &DirPath {
         &self.log
     }

@@ -7,7 +7,7 @@
 //! be and keeps it there, [`leave`] ends it. The phases are files, in the order in which they are asked: `create` (it was
 //! never whole), `recover` (it was, and nobody has its keys any more), `rescue`, `grow`, `shrink`, `change`, `renew` with
 //! `keep`. [`predict`] says what a step is expected to do, for the
-//! forecast of a plan.
+//! steps of a plan.
 //!
 //! # To those who observe
 //! - A host that did not answer completely is unobserved. A file that cannot be read is no absent file.
@@ -16,7 +16,7 @@
 //! - [`Data`] is asked of etcd itself, with a linearizable read of one key below the prefix. It matters before the first
 //!   start alone.
 //! - `failed` is what this run has put back, and no other.
-//! - What lies in the journal of a host is told as well: that an API server was begun, and what ran before.
+//! - What is in the journal of a host is reported as well: that an API server was begun, and what ran before.
 //! - `recovery` stands for the keys of a bundle that was opened, and is for this control plane.
 //!
 //! # To those who perform
@@ -32,7 +32,7 @@
 //! | `Reset` | as `CleanUp`, whatever the journal says; but keys that are left are renamed to `*.aside-*` |
 //! | `Recover` | CAs, the key of service accounts and that of Secrets lie there as the bundle has them |
 //! | `InstallRelease` | the programs lie next to the others, their digests verified; nothing runs them |
-//! | `Prepare` | users, folders, files, units; the settings have passed a dry start of the program |
+//! | `Prepare` | users, directories, files, units; the settings have passed a dry start of the program |
 //! | `Begin`, `Join` | the journal says that it was begun; then the API server is started, and nobody is waited for |
 //! | `BindAdmins` | the group of the administrators is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to what it needs, with a certificate of a few minutes that lives in memory alone |
 //! | `Start` | starts those that do not run, with what is on disk |
@@ -42,8 +42,8 @@
 //! | `Rollback` | the run remembers it as failed; then the kept files take the place of the new ones, and all three are restarted with them |
 //! | `Decommission` | stops the API server last; removes units and files, wipes keys, and removes the record last |
 //! | `Rewrite` | files and units as rendered, and issuers of tokens have passed a dry start; nothing restarts |
-//! | `KeepBundle` | the bundle of that node, or one that was sealed on the first of these hosts, lies on all of them |
-//! | `ForgetBundle` | none lies there |
+//! | `StoreBundle` | the bundle of that node, or one that was sealed on the first of these hosts, is on all of them |
+//! | `ForgetBundle` | none is there |
 //! | `Record` | the record is complete and holds the spec |
 //! | `Destroy` | as `Decommission`, on all hosts at once; keys are renamed to `*.aside-*`, or deleted if they are to be purged |
 
@@ -52,18 +52,17 @@ mod arguments;
 mod audit_policy;
 mod authentication;
 mod authorization;
+mod bundle;
 mod certificates;
 mod change;
 mod cidr;
 mod create;
 mod desired;
 mod dry_run;
-mod expect;
 mod files;
 mod flags;
 mod found;
 mod grow;
-mod keep;
 mod layout;
 mod leave;
 mod next;
@@ -72,6 +71,7 @@ mod notation;
 mod observed;
 mod oidc_flags;
 mod options;
+mod predict;
 mod ranges;
 mod recover;
 mod refusal;
@@ -99,7 +99,6 @@ pub use self::certificates::{Authority, KUBELET_CLIENT};
 pub use self::cidr::{Cidr, CidrError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_unit, verdict};
-pub use self::expect::predict;
 pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::flags::flags;
 pub use self::found::settings;
@@ -107,10 +106,11 @@ pub use self::layout::{API_SERVER_LEAVES, Layout};
 pub use self::leave::leave;
 pub use self::next::next;
 pub use self::observed::{
-    Data, Facts, KeptBundle, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
+    Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
     UnmanagedEncryption,
 };
 pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
+pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::secret_file::{SecretFile, has_version, is_secret_file};
 pub use self::steps::Step;

@@ -54,16 +54,16 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
 /// Whether it was ever brought up, as far as anybody knows who answers.
 fn is_formed(observed: &Observed) -> bool {
     let is_done = |it: &Facts| matches!(it.owner, Owner::Ours { .. });
-    observed.is_known || everybody(observed).any(|(_, it)| is_done(it))
+    observed.is_known || all_hosts(observed).any(|(_, it)| is_done(it))
 }
 
 /// All who answered and are a machine of their own.
-pub(super) fn everybody(observed: &Observed) -> impl Iterator<Item = (&Name, &Facts)> {
+pub(super) fn all_hosts(observed: &Observed) -> impl Iterator<Item = (&Name, &Facts)> {
     let all = observed.nodes.iter().chain(others(observed));
     all.filter_map(|(name, it)| Some((name, it.seen()?)))
 }
 
-/// What must not be touched, or not be told apart.
+/// What must not be touched, or not be distinguished.
 fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
     let mut machines: BTreeMap<&MachineId, &Name> = BTreeMap::new();
     let wanted = observed.nodes.iter().filter_map(|(name, it)| Some((name, it.seen()?)));
@@ -88,7 +88,7 @@ fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
 /// A key that an administrator has added would go with the file that it is in. Where no API server was ever started, nothing is
 /// encrypted yet.
 fn unmanaged(observed: &Observed) -> Option<Refusal> {
-    let mut begun = everybody(observed).filter(|(_, it)| it.owner.is_us() && it.is_begun);
+    let mut begun = all_hosts(observed).filter(|(_, it)| it.owner.is_us() && it.is_begun);
     begun.find_map(|(name, it)| {
         let found = it.unmanaged.clone()?;
         Some(Refusal::UnmanagedEncryption { name: name.clone(), found })
@@ -97,7 +97,7 @@ fn unmanaged(observed: &Observed) -> Option<Refusal> {
 
 /// Two hosts that have started with other keys than each other: what one of them wrote the other cannot read.
 pub(super) fn differ(observed: &Observed) -> Option<Refusal> {
-    let begun = everybody(observed).filter(|(_, it)| it.owner.is_us() && it.is_begun);
+    let begun = all_hosts(observed).filter(|(_, it)| it.owner.is_us() && it.is_begun);
     let mut begun = begun.filter_map(|(name, it)| Some((name, it.keys.as_ref()?)));
     let (other, keys) = begun.next()?;
     let (name, _) = begun.find(|(_, it)| *it != keys)?;
@@ -108,7 +108,7 @@ pub(super) fn differ(observed: &Observed) -> Option<Refusal> {
 /// the bundle.
 pub(super) fn strays(view: &View) -> Vec<Name> {
     let has_begun = |it: &(&Name, &Facts)| it.1.owner.is_us() && it.1.is_begun;
-    let keys: Option<&KeysId> = everybody(view.observed)
+    let keys: Option<&KeysId> = all_hosts(view.observed)
         .filter(has_begun)
         .find_map(|(_, it)| it.keys.as_ref())
         .or(view.observed.recovery.as_ref())
@@ -126,7 +126,7 @@ fn refuse(view: &View) -> PhaseResult {
         return Some(Next::Refuse(refusal));
     }
     let has_keys = |it: &Facts| it.owner.is_us() && it.keys.is_some();
-    if !everybody(observed).any(|(_, it)| has_keys(it)) {
+    if !all_hosts(observed).any(|(_, it)| has_keys(it)) {
         let unobserved = unobserved(observed.nodes.iter().chain(others(observed)));
         let refusal = if unobserved.is_empty() {
             Refusal::KeysLost

@@ -128,7 +128,7 @@ struct Machine {
 }
 
 impl Machine {
-    /// A node as specified, where nothing was said before.
+    /// A node as specified, where nothing was specified before.
     fn run(&mut self) {
         if self.facts.is_begun {
             return;
@@ -139,7 +139,7 @@ impl Machine {
             owner: Owner::Ours { is_current: true },
             keys: Some(KeysId("k".to_owned())),
             is_begun: true,
-            staged: BTreeSet::from([self.version]),
+            installed: BTreeSet::from([self.version]),
             parts: [part; 3],
             certificates: Certificates::Good,
             ..fresh(&self.name)
@@ -218,13 +218,13 @@ const MACHINE: &Words<Machine> = &[
         let on_disk = &mut it.facts.parts[2].on_disk;
         *on_disk = on_disk.map(|it| Settings { is_current: false, ..it });
     }),
-    ("the new release", |it| it.facts.staged.extend([it.version])),
+    ("the new release", |it| it.facts.installed.extend([it.version])),
     ("controllers of the minor before", |it| {
         it.settings(&Component::ALL[1..], |it| it.version = minor_before(it.version));
     }),
     ("not yet confirmed", |it| {
         let before = minor_before(it.version);
-        (it.facts.previous, _) = (Some(before), it.facts.staged.insert(before));
+        (it.facts.previous, _) = (Some(before), it.facts.installed.insert(before));
     }),
     // Keys, certificates, records.
     ("other keys", |it| it.facts.keys = Some(KeysId("l".to_owned()))),
@@ -239,9 +239,9 @@ const MACHINE: &Words<Machine> = &[
     }),
     ("the machine of a", |it| it.facts.machine = MachineId("a".to_owned())),
     ("the machine of b", |it| it.facts.machine = MachineId("b".to_owned())),
-    ("a recovery bundle", |it| it.facts.bundle = KeptBundle::Current("1".to_owned())),
-    ("another recovery bundle", |it| it.facts.bundle = KeptBundle::Current("2".to_owned())),
-    ("an outdated recovery bundle", |it| it.facts.bundle = KeptBundle::Stale),
+    ("a recovery bundle", |it| it.facts.bundle = StoredBundle::Current("1".to_owned())),
+    ("another recovery bundle", |it| it.facts.bundle = StoredBundle::Current("2".to_owned())),
+    ("an outdated recovery bundle", |it| it.facts.bundle = StoredBundle::Stale),
 ];
 
 const FLEET: &Words<Observed> = &[
@@ -276,7 +276,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         apply(words, MACHINE, &mut it, |it, version| {
             let Ok(version) = version.parse() else { return false };
             it.settings(Component::ALL, |it| it.version = version);
-            it.facts.staged = BTreeSet::from([version]);
+            it.facts.installed = BTreeSet::from([version]);
             true
         })?;
         if it.leads {

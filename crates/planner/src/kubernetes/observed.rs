@@ -1,4 +1,4 @@
-//! What was seen in one look.
+//! What was seen in one observation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,7 +20,7 @@ pub struct Observed {
     pub former: BTreeMap<Name, Node>,
     /// Whether the state has it: its creation came to an end.
     pub is_known: bool,
-    /// What lies in etcd below the prefix.
+    /// What is in etcd below the prefix.
     pub data: Data,
     /// Who leads. None when no API server could be asked.
     pub leaders: Option<Leaders>,
@@ -56,7 +56,7 @@ pub struct Facts {
     /// Whether its journal says that an API server was to be started there: written before the first start is asked for.
     pub is_begun: bool,
     /// The releases whose programs are there, verified.
-    pub staged: BTreeSet<Version>,
+    pub installed: BTreeSet<Version>,
     /// In the order of [`Component::ALL`].
     pub parts: [Part; 3],
     /// What ran there and served before what is on its disk now; kept until that has served too.
@@ -64,7 +64,7 @@ pub struct Facts {
     /// The leaves of the node, and the copies of the CAs.
     pub certificates: Certificates,
     /// What it keeps for the day on which no node has the keys any more.
-    pub bundle: KeptBundle,
+    pub bundle: StoredBundle,
     /// What objects in etcd may be encrypted with in addition to the key of the control plane. None: nothing.
     pub unmanaged: Option<UnmanagedEncryption>,
 }
@@ -83,7 +83,7 @@ pub enum UnmanagedEncryption {
     Unreadable {
         /// The file.
         path: String,
-        /// Why that cannot be told.
+        /// Why that cannot be determined.
         cause: String,
     },
 }
@@ -103,7 +103,7 @@ impl fmt::Display for UnmanagedEncryption {
 
 /// The recovery bundle that a node keeps next to its record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeptBundle {
+pub enum StoredBundle {
     /// None.
     Absent,
     /// Of other keys, or for others than are specified.
@@ -136,7 +136,7 @@ pub struct Settings {
     pub is_current: bool,
 }
 
-/// What lies in etcd below the prefix.
+/// What is in etcd below the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Data {
     /// Nobody could tell.
@@ -163,7 +163,7 @@ pub enum Leader {
     Nobody,
     /// The component on this node.
     Node(Name),
-    /// Somebody else, such as a node that has left.
+    /// Another party, such as a node that has left.
     Other,
 }
 
@@ -201,11 +201,11 @@ impl Facts {
             owner: Owner::Nobody,
             keys: None,
             is_begun: false,
-            staged: BTreeSet::new(),
+            installed: BTreeSet::new(),
             parts: [Part::ABSENT; 3],
             previous: None,
             certificates: Certificates::Missing,
-            bundle: KeptBundle::Absent,
+            bundle: StoredBundle::Absent,
             unmanaged: None,
         }
     }

@@ -1,7 +1,7 @@
 //! A control plane whose keys no node has any more, and a bundle that holds them: its nodes are set up again in place.
 
 use super::create;
-use super::next::{everybody, unobserved};
+use super::next::{all_hosts, unobserved};
 use super::observed::{Facts, Observed};
 use super::refusal::Refusal;
 use super::steps::Step;
@@ -12,7 +12,7 @@ use crate::host::Owner;
 /// Whether it was whole once, and nobody who answers has its keys, though there is a bundle.
 pub(super) fn is_needed(observed: &Observed) -> bool {
     let holds = |it: &Facts| matches!(it.owner, Owner::Ours { .. }) && it.keys.is_some();
-    observed.recovery.is_some() && !everybody(observed).any(|(_, it)| holds(it))
+    observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it))
 }
 
 /// What is left goes, and then all begins as for the first time, with the keys of the bundle.

@@ -1,6 +1,6 @@
 //! What nobody notices: certificates before their time is up, the recovery bundle, and the records.
 
-use super::keep;
+use super::bundle;
 use super::next::PhaseResult;
 use super::refusal::Refusal;
 use super::steps::Step;
@@ -14,7 +14,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !due.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: due }));
     }
-    if let Some(step) = keep::next(view) {
+    if let Some(step) = bundle::next(view) {
         return Some(Next::Act(step));
     }
     // A record that is complete says that there is nothing to continue.

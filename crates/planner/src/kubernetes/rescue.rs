@@ -42,11 +42,11 @@ fn takes_part(facts: &Facts) -> bool {
 
 /// Leads these components to where they serve.
 fn heal(view: &View, of: &[Component], is_one: impl Fn(&Facts) -> bool) -> PhaseResult {
-    let is_ill = |it: &Facts| of.iter().any(|which| it.part(*which).unit != Unit::Running);
-    let degraded: Vec<_> = view.seen().filter(|(_, it)| is_one(it) && is_ill(it)).collect();
+    let is_degraded = |it: &Facts| of.iter().any(|which| it.part(*which).unit != Unit::Running);
+    let degraded: Vec<_> = view.seen().filter(|(_, it)| is_one(it) && is_degraded(it)).collect();
     for (name, facts) in &degraded {
-        if let Some(turn) = of.iter().find_map(|it| repair(view, name, facts, *it)) {
-            return Some(turn);
+        if let Some(decision) = of.iter().find_map(|it| repair(view, name, facts, *it)) {
+            return Some(decision);
         }
     }
     let is_down = |it: &Facts| of.iter().any(|which| it.part(*which).unit.is_down());
@@ -96,7 +96,7 @@ fn repair(view: &View, name: &Name, facts: &Facts, component: Component) -> Phas
     if part.is_on_disk(version) && !part.runs_other(version) {
         return None;
     }
-    let step = if facts.staged.contains(&version) {
+    let step = if facts.installed.contains(&version) {
         Step::Reconfigure { host: host(), components: vec![component], version }
     } else {
         Step::InstallRelease { hosts: vec![host()], version }

@@ -1,5 +1,5 @@
 //! Credentials that API servers have for webhooks, each a kubeconfig. No state has them, so the first line of such a file says
-//! which version it is and proves the rest: what lies on a host is judged without them.
+//! which version it is and proves the rest: what is on a host is judged without them.
 
 use std::fmt;
 

@@ -22,9 +22,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
         return Some(Next::Refuse(Refusal::StateUnknown(unobserved)));
     }
     let was_whole = matches!(facts.owner, Owner::Ours { .. });
-    let turn = Some(Next::Act(Step::Decommission { host: name.clone(), was_whole }));
+    let decision = Some(Next::Act(Step::Decommission { host: name.clone(), was_whole }));
     if !view.seen().any(|(_, it)| it.serves()) {
         return Some(Next::Refuse(Refusal::WouldStopLast(name.clone())));
     }
-    if facts.serves() { view.bars_stop_of(name).or(turn) } else { turn }
+    if facts.serves() { view.bars_stop_of(name).or(decision) } else { decision }
 }

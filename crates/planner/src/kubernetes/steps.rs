@@ -46,7 +46,7 @@ pub enum Step {
     /// Write files that somebody has edited.
     Rewrite { hosts: Vec<Name> },
     /// Keep the recovery bundle of a node on others too, or a new one.
-    KeepBundle { from: Option<Name>, hosts: Vec<Name> },
+    StoreBundle { from: Option<Name>, hosts: Vec<Name> },
     /// Remove recovery bundles that nobody is to open.
     ForgetBundle { hosts: Vec<Name> },
     /// Write what was applied into the records.
@@ -66,10 +66,10 @@ impl crate::Step for Step {
             | Self::BindAdmins { .. }
             | Self::Confirm { .. }
             | Self::Rewrite { .. }
-            | Self::KeepBundle { .. }
+            | Self::StoreBundle { .. }
             | Self::ForgetBundle { .. }
             | Self::Record { .. }
-            // What an unfinished creation left: no plan could have told of it, and nobody used it.
+            // What an unfinished creation left: no plan could have reported it, and nobody used it.
             | Self::Decommission { was_whole: false, .. } => Kind::Prepare,
             Self::Begin { .. } | Self::Join { .. } => Kind::Join,
             Self::Start { .. }
@@ -95,7 +95,7 @@ impl crate::Step for Step {
             | Self::Start { hosts, .. }
             | Self::Confirm { hosts, .. }
             | Self::Rewrite { hosts }
-            | Self::KeepBundle { hosts, .. }
+            | Self::StoreBundle { hosts, .. }
             | Self::ForgetBundle { hosts }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
@@ -160,10 +160,10 @@ impl fmt::Display for Step {
             Self::Rewrite { hosts } => {
                 write!(f, "rewrite the files of the control plane on {}", List(hosts))
             }
-            Self::KeepBundle { from: None, hosts } => {
+            Self::StoreBundle { from: None, hosts } => {
                 write!(f, "seal the keys in a recovery bundle, and keep it on {}", List(hosts))
             }
-            Self::KeepBundle { from: Some(from), hosts } => {
+            Self::StoreBundle { from: Some(from), hosts } => {
                 write!(f, "keep the recovery bundle of {from} on {} too", List(hosts))
             }
             Self::ForgetBundle { hosts } => {

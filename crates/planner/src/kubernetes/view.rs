@@ -1,4 +1,4 @@
-//! One look with what follows from it.
+//! One observation with what follows from it.
 
 use std::collections::BTreeSet;
 

@@ -29,7 +29,7 @@ impl Warning {
     }
 }
 
-/// Everything to know about this spec and this look.
+/// Everything to know about this spec and this observation.
 pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     let is_unreachable = |it: &Node| it.seen().is_none();
     let unreachable = observed.nodes.iter().filter(|(_, it)| is_unreachable(it));

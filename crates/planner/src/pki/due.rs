@@ -8,7 +8,7 @@ use time::{Date, OffsetDateTime};
 use super::{Certificate, Digest, Profile};
 
 /// Why a certificate is to be replaced, as the end of a sentence: "expires on 2027-02-03". A date, since a sentence that
-/// changes with each look would be a change in each plan.
+/// changes with each observation would be a change in each plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// There is none.
@@ -140,7 +140,7 @@ mod tests {
     use super::super::samples::{Ca, digest, leaf, now, profile};
     use super::*;
 
-    /// What is said of a certificate that was signed for `made`, so long ago, when `wanted` is wanted.
+    /// What is reported of a certificate that was signed for `made`, so long ago, when `wanted` is wanted.
     fn check(wanted: &Profile, made: &Profile, ago: Duration, expected: &str) {
         let (ca, key) = (Ca::new("ca"), KeyPair::generate().unwrap());
         let present = leaf(made, &ca, &key, now() - ago);

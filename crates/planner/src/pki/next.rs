@@ -193,7 +193,7 @@ fn has_authority(spec: &Spec, seen: &Seen) -> bool {
         && (!spec.holds_authority || seen.authority.key != Found::Absent)
 }
 
-/// Why the certificate of a pair has to be signed again. A missing key is said elsewhere, and no certificate is of one.
+/// Why the certificate of a pair has to be signed again. A missing key is reported elsewhere, and no certificate is of one.
 fn reason(
     profile: &Profile,
     pair: &Pair,

@@ -87,7 +87,7 @@ pub struct Seen {
 pub struct Pair {
     /// The digest of the public half.
     pub key: Found<Digest>,
-    /// What lies next to it.
+    /// What is next to it.
     pub certificate: Found<Certificate>,
 }
 

@@ -1,4 +1,4 @@
-//! A call that changes something in memory, or fails as it was told to.
+//! A call that changes something in memory, or fails as it was asked to.
 
 use std::future::pending;
 
@@ -62,7 +62,7 @@ impl Calls {
         request: ServiceRequest,
     ) -> Result<Response<ServiceReply>, Status> {
         let action = request.action();
-        if action == Action::Look {
+        if action == Action::Observe {
             let unit = Some(self.host.state().unit(&request.unit));
             return Ok(Response::new(ServiceReply { unit }));
         }

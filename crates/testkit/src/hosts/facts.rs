@@ -1,4 +1,4 @@
-//! What a host in memory tells of itself.
+//! What a host in memory reports itself.
 #![expect(clippy::disallowed_methods, reason = "its clock is that of this machine")]
 
 use std::time::{SystemTime, UNIX_EPOCH};

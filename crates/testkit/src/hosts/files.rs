@@ -68,7 +68,7 @@ impl State {
         }
     }
 
-    /// What is below a path, but for what lies in a mount point for want of a place next to it.
+    /// What is below a path, but for what is in a mount point for want of a place next to it.
     pub(super) fn content(&self, path: &str) -> Vec<String> {
         let (below, own) = (format!("{path}/"), self.beside(path, "."));
         let is_content = |it: &&String| it.starts_with(&below) && !it.starts_with(&own);

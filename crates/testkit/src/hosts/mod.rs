@@ -160,17 +160,17 @@ impl FakeHost {
         self.state().digest()
     }
 
-    /// Somebody else takes a lock, by a connection of his own.
+    /// Another party takes a lock, by a connection of his own.
     pub fn hold(&self, lock: &str, caller: &str) {
         self.state().taken.insert(lock.to_owned(), (caller.to_owned(), None));
     }
 
-    /// Somebody else has a lock, by a connection that is lost: his last step ends when the lock was asked for so often.
+    /// Another party has a lock, by a connection that is lost: his last step ends when the lock was asked for so often.
     pub fn hold_to_the_end_of_a_step(&self, lock: &str, caller: &str, asks: u32) {
         self.state().taken.insert(lock.to_owned(), (caller.to_owned(), Some(asks)));
     }
 
-    /// Somebody else gives it back.
+    /// Another party gives it back.
     pub fn let_go(&self, lock: &str) {
         self.state().taken.remove(lock);
     }
@@ -268,8 +268,10 @@ mod tests {
     }
 
     fn lease(hosts: &Arc<Hosts>, host: &FakeHost) -> Lease {
-        let target =
-            Target { name: "a".parse().unwrap(), way: Transport::Custom(Arc::new(host.clone())) };
+        let target = Target {
+            name: "a".parse().unwrap(),
+            transport: Transport::Custom(Arc::new(host.clone())),
+        };
         Lease::new(Arc::clone(hosts), target, "service-x".to_owned())
     }
 
@@ -358,8 +360,10 @@ mod tests {
     async fn waits_for_booting_host() {
         let (hosts, fake) = (pool(), FakeHost::new("m1"));
         fake.set_unreachable(true);
-        let target =
-            Target { name: "a".parse().unwrap(), way: Transport::Custom(Arc::new(fake.clone())) };
+        let target = Target {
+            name: "a".parse().unwrap(),
+            transport: Transport::Custom(Arc::new(fake.clone())),
+        };
         hosts.connect(&target, WaitPolicy::Once).await.unwrap_err();
         let by = Instant::now() + Duration::from_mins(5);
         let waits = tokio::spawn({

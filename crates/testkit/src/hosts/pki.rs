@@ -98,12 +98,12 @@ pub(super) fn sign(
     let what = format!("{certificate} {owner:?} {subject:?} {server} {client} {lifetime}");
     let certificate = once(what, || {
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).map_err(failed)?;
-        certify(&issuer, subject, request, &public)
+        issue_certificates(&issuer, subject, request, &public)
     })?;
     Ok(SignReply { certificate })
 }
 
-fn certify(
+fn issue_certificates(
     issuer: &Issuer<'_, KeyPair>,
     subject: &Subject,
     request: &SignRequest,
@@ -150,11 +150,17 @@ pub(super) fn seal_files(
 impl super::FakeHost {
     /// Puts a certificate that has just expired in the place of the one at `path`, for the key next to it.
     pub fn expire(&self, path: &str, authority: &str, subject: &Subject) {
-        self.certify(path, authority, subject, 0);
+        self.issue_certificates(path, authority, subject, 0);
     }
 
     /// Puts a certificate for so many seconds at `path`, for the key next to it, which is made where there is none.
-    pub fn certify(&self, path: &str, authority: &str, subject: &Subject, lifetime: u32) {
+    pub fn issue_certificates(
+        &self,
+        path: &str,
+        authority: &str,
+        subject: &Subject,
+        lifetime: u32,
+    ) {
         let mut state = self.state();
         let key = path.replace(".crt", ".key");
         // Where a key is there already, it stays.
@@ -190,7 +196,7 @@ pub(super) fn describe(state: &State, path: &[u8]) -> Key {
     }
 }
 
-/// The digest of a key. Each is read once: to tell it takes longer than anything else that a look asks for.
+/// The digest of a key. Each is read once: to tell it takes longer than anything else that an observation asks for.
 fn known(state: &State, path: &str) -> Option<bytes::Bytes> {
     static KNOWN: Mutex<BTreeMap<Vec<u8>, bytes::Bytes>> = Mutex::new(BTreeMap::new());
     let content = &state.files.get(path)?.content;

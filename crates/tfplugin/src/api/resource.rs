@@ -101,7 +101,7 @@ pub trait Resource: Send + Sync + Sized + 'static {
     /// Finds an existing object. A read follows, so the state needs only what a read needs.
     ///
     /// # Errors
-    /// There is no such object, or it cannot be told.
+    /// There is no such object, or it cannot be determined.
     fn import(
         &self,
         _client: &Client<Self::Provider>,

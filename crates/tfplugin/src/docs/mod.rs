@@ -22,7 +22,7 @@ pub const PAGE_LIMIT: usize = 500_000;
 /// One page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Where it belongs, from the folder `docs`: `resources/etcd_cluster.md`.
+    /// Where it belongs, from the directory `docs`: `resources/etcd_cluster.md`.
     pub path: String,
     /// Markdown with front matter.
     pub text: String,

@@ -129,7 +129,7 @@ fn elements(
                 object(attributes, config, prior, planned, &at, findings);
             }
         }
-        // Elements of a set cannot be told apart, but counted.
+        // Elements of a set cannot be distinguished, but counted.
         (Nesting::Set, Datum::Set(config), Datum::Set(planned)) if may_count(config, planned) => {}
         _ => findings.add(at, Rule::PlannedElements),
     }

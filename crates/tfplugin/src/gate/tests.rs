@@ -155,7 +155,7 @@ fn keeps_configured_elements() {
     let set = |keys: &[&str]| {
         with("set", keys.iter().map(|it| json!({"key": it})).collect::<Vec<_>>().into())
     };
-    plan(&set(&["a", "b"]), &NONE, &set(&["c", "d"]), &[]); // only their number can be told
+    plan(&set(&["a", "b"]), &NONE, &set(&["c", "d"]), &[]); // only their number can be determined
     plan(&set(&["a", "b"]), &NONE, &set(&["a"]), &elements("set"));
     plan(&set(&["a", "b"]), &NONE, &set(&["?"]), &elements("set"));
     plan(&set(&["a", "b"]), &NONE, &set(&["?", "?", "c"]), &[]);

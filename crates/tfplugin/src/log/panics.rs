@@ -52,7 +52,7 @@ fn frames(backtrace: &str) -> impl Iterator<Item = &str> {
 fn write(text: String) {
     let (done, wait) = mpsc::channel();
     let writer = thread::Builder::new().spawn(move || {
-        // What cannot be written cannot be told either.
+        // What cannot be written cannot be determined either.
         let _ = io::stderr().write_all(text.as_bytes());
         let _ = done.send(());
     });

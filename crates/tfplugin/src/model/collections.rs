@@ -30,7 +30,7 @@ fn collection<T: Typed>(nesting: Nesting, ty: fn(Box<Type>) -> Type) -> Shape {
     }
 }
 
-/// Reads all elements, so that each fault is told, then gives up at the first unknown or fault.
+/// Reads all elements, so that each fault is reported, then gives up at the first unknown or fault.
 fn elements<T>(read: impl Iterator<Item = Read<T>>) -> Result<Option<Vec<T>>, Faulty> {
     let read: Vec<_> = read.collect();
     let mut values = Vec::with_capacity(read.len());

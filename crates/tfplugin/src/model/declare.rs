@@ -54,7 +54,7 @@ macro_rules! model {
                 faults: &mut $crate::diagnostics::Diagnostics,
             ) -> Result<Self, $crate::model::Faulty> {
                 use $crate::model::decode_attribute;
-                // All attributes are read before the first fault ends it, so that all are told.
+                // All attributes are read before the first fault ends it, so that all are reported.
                 $( let $field = decode_attribute(object, stringify!($field), at, faults); )*
                 Ok(Self { $( $field: $field?, )* })
             }

@@ -62,7 +62,7 @@ fn unit_nanos(number: &str, unit: &str) -> Result<u128, DurationError> {
     }
 }
 
-/// `number` units; what lies below a nanosecond is cut off, as in Go.
+/// `number` units; what is below a nanosecond is cut off, as in Go.
 fn nanoseconds(number: &str, unit: u128) -> Result<u128, DurationError> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.len() + fraction.len() == 0 || fraction.contains('.') {

@@ -60,7 +60,7 @@ pub trait Typed: Sized {
     /// The shape of the values.
     fn shape() -> Shape;
 
-    /// Reads a value; every fault inside it is told at its own path.
+    /// Reads a value; every fault inside it is reported at its own path.
     ///
     /// # Errors
     /// The value is no `Self`, and `faults` says why.
@@ -79,7 +79,7 @@ pub trait Model: Clone + fmt::Debug + Default + Send + Sync + 'static {
     /// The attributes in the order of declaration.
     fn attributes() -> Vec<Attribute>;
 
-    /// Reads an object; every fault inside it is told at its own path.
+    /// Reads an object; every fault inside it is reported at its own path.
     ///
     /// # Errors
     /// A value in the object does not fit, and `faults` says which.

@@ -85,7 +85,7 @@ fn walk(
                     walk(nested, object, &Trail::Index(&at, index), hidden, visit);
                 }
             }
-            // An element of a set has no address: its faults are told at the set.
+            // An element of a set has no address: its faults are reported at the set.
             (Nesting::Set, set) => {
                 for object in set.items().unwrap_or_default() {
                     walk(nested, object, &at, hidden, visit);

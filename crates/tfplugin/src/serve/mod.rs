@@ -206,7 +206,7 @@ async fn serve<P: Provider>(
     tracing::debug!(?ending, "the provider ends");
     reported.advance(ending, &lifecycle).await;
     drain.cancel();
-    let _ = timeout(ending.patience_with_answers(), all_closed.none()).await;
+    let _ = timeout(ending.answer_limit(), all_closed.none()).await;
     drop(socket);
     Ok(())
 }
@@ -261,7 +261,7 @@ fn cannot_start(error: &dyn Error) -> ExitCode {
 }
 
 fn failure(stdout: &[u8], stderr: &str) -> ExitCode {
-    // Nobody is left to tell of errors.
+    // Nobody is left to report errors.
     let _ = io::stdout().write_all(stdout).and_then(|()| io::stdout().flush());
     let _ = io::stderr().write_all(stderr.as_bytes());
     ExitCode::FAILURE

@@ -46,7 +46,7 @@ impl Ending {
     }
 
     /// How long the answers that are on their way may take afterwards.
-    pub(super) fn patience_with_answers(self) -> Duration {
+    pub(super) fn answer_limit(self) -> Duration {
         match self {
             Self::Shutdown | Self::Orphaned => Duration::from_millis(50),
             Self::Terminated | Self::Interrupted => Duration::from_secs(1),
@@ -54,7 +54,7 @@ impl Ending {
     }
 }
 
-/// Where reasons to end are told.
+/// Where reasons to end are reported.
 #[derive(Clone, Debug)]
 pub(super) struct Endings(mpsc::UnboundedSender<Ending>);
 
@@ -68,7 +68,7 @@ pub(super) fn endings() -> (Endings, Reported) {
 }
 
 impl Endings {
-    pub(super) fn tell(&self, ending: Ending) {
+    pub(super) fn report(&self, ending: Ending) {
         // Nobody hears it when the end has come already.
         let _ = self.0.send(ending);
     }
@@ -130,9 +130,9 @@ pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     tokio::spawn(async move {
         loop {
             tokio::select! {
-                _ = terminate.recv() => endings.tell(Ending::Terminated),
+                _ = terminate.recv() => endings.report(Ending::Terminated),
                 _ = interrupt.recv() => if ctrl_c == CtrlC::Ends {
-                    endings.tell(Ending::Interrupted);
+                    endings.report(Ending::Interrupted);
                 },
             }
         }
@@ -149,7 +149,7 @@ pub(super) fn watch_parent(endings: Endings) -> io::Result<()> {
     let Some(parent) = getppid() else { return Ok(()) };
     let wait = move || {
         wait_for_exit(parent);
-        endings.tell(Ending::Orphaned);
+        endings.report(Ending::Orphaned);
     };
     thread::Builder::new().name("parent".to_owned()).stack_size(WATCH_STACK).spawn(wait)?;
     Ok(())

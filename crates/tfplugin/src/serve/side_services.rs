@@ -24,7 +24,7 @@ pub(super) struct Controller(pub(super) Endings);
 impl GrpcController for Controller {
     /// Answers at once: the client has no deadline for this call, so a wait here would hang it.
     async fn shutdown(&self, _: Request<Empty>) -> Result<Response<Empty>, Status> {
-        self.0.tell(Ending::Shutdown);
+        self.0.report(Ending::Shutdown);
         Ok(Response::new(Empty {}))
     }
 }

@@ -117,7 +117,7 @@ impl<P: Provider> Shared<P> {
             return Ok(resource.delete(client, &object, &context).await);
         }
         let mut faults = plan::check(&schema.attributes, &planned.state);
-        // Most values are in both; each fault is told once.
+        // Most values are in both; each fault is reported once.
         for fault in plan::check(&schema.attributes, config) {
             if !faults.iter().any(|it| *it == fault) {
                 faults.push(fault);

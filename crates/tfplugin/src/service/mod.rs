@@ -43,7 +43,7 @@ struct Shared<P: Provider> {
 /// How long an operation without a limit of its own may take.
 const DEFAULT_LIMIT: Duration = Duration::from_mins(20);
 /// The same for what only looks: reads, plans, data sources and ephemeral resources.
-const DEFAULT_LOOK_LIMIT: Duration = Duration::from_mins(5);
+const DEFAULT_OBSERVATION_LIMIT: Duration = Duration::from_mins(5);
 
 impl<P: Provider> Service<P> {
     /// A service that has not been configured yet.
@@ -94,7 +94,7 @@ impl<P: Provider> Shared<P> {
 
     /// What only looks has the limit of a read.
     fn read_context(&self) -> Context {
-        Context::new(self.token(), DEFAULT_LOOK_LIMIT)
+        Context::new(self.token(), DEFAULT_OBSERVATION_LIMIT)
     }
 
     /// The limit that the object sets in `timeouts`, or the default of its schema.
@@ -108,7 +108,7 @@ fn limit(schema: &Schema, object: &Datum, operation: Operation) -> Duration {
     let default = attribute.and_then(|it| it.rules.timeouts).unwrap_or(TimeoutDefaults {
         create: DEFAULT_LIMIT,
         update: DEFAULT_LIMIT,
-        read: DEFAULT_LOOK_LIMIT,
+        read: DEFAULT_OBSERVATION_LIMIT,
         delete: DEFAULT_LIMIT,
     });
     let (key, default) = match operation {

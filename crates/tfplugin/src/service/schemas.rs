@@ -10,7 +10,7 @@ use crate::proto::tfplugin6::{
 
 const CAPABILITIES: ServerCapabilities = ServerCapabilities {
     plan_destroy: true,
-    // Each process knows its schemas, so that the client may reuse those it was told before.
+    // Each process knows its schemas, so that the client may reuse those it got before.
     get_provider_schema_optional: true,
     move_resource_state: true,
     generate_resource_config: false,

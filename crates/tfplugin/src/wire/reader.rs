@@ -61,7 +61,8 @@ impl<'a> Reader<'a> {
 
     /// Any extension is an unknown value; only one code carries refinements.
     fn unknown(&mut self, ty: &Type) -> Result<Datum, WireError> {
-        let meta = decode::read_ext_meta(&mut self.rest).map_err(|it| unfit(&it, "an unknown"))?;
+        let meta =
+            decode::read_ext_meta(&mut self.rest).map_err(|it| invalid(&it, "an unknown"))?;
         let payload = self.take(meta.size)?;
         if meta.typeid != refinements::EXTENSION || payload.len() <= 1 || *ty == Type::Dynamic {
             return Ok(Datum::UNKNOWN);
@@ -81,7 +82,7 @@ impl<'a> Reader<'a> {
         } else {
             decode::read_str_len(&mut self.rest)
         };
-        let json = self.take(length.map_err(|it| unfit(&it, "a type in JSON"))?)?;
+        let json = self.take(length.map_err(|it| invalid(&it, "a type in JSON"))?)?;
         let ty = Type::from_json(json)
             .map_err(|it| WireError::new(format!("no type ({it})"), "a type in JSON"))?;
         let datum = self.value(&ty, depth)?;
@@ -160,7 +161,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn bool(&mut self) -> Result<bool, WireError> {
-        decode::read_bool(&mut self.rest).map_err(|it| unfit(&it, "a bool"))
+        decode::read_bool(&mut self.rest).map_err(|it| invalid(&it, "a bool"))
     }
 
     /// An integer, a double or decimals in a string.
@@ -168,18 +169,18 @@ impl<'a> Reader<'a> {
         let wanted = "a number";
         let number = match self.peek()? {
             Marker::F32 => {
-                let value = decode::read_f32(&mut self.rest).map_err(|it| unfit(&it, wanted))?;
+                let value = decode::read_f32(&mut self.rest).map_err(|it| invalid(&it, wanted))?;
                 Number::from_f64(value.into())
             }
             Marker::F64 => {
-                let value = decode::read_f64(&mut self.rest).map_err(|it| unfit(&it, wanted))?;
+                let value = decode::read_f64(&mut self.rest).map_err(|it| invalid(&it, wanted))?;
                 Number::from_f64(value)
             }
             Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
                 Number::parse(self.text(wanted)?)
             }
             Marker::U64 => {
-                let value = decode::read_u64(&mut self.rest).map_err(|it| unfit(&it, wanted))?;
+                let value = decode::read_u64(&mut self.rest).map_err(|it| invalid(&it, wanted))?;
                 return Ok(value.into());
             }
             _ => {
@@ -194,17 +195,17 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn text(&mut self, wanted: &str) -> Result<&'a str, WireError> {
-        let length = decode::read_str_len(&mut self.rest).map_err(|it| unfit(&it, wanted))?;
+        let length = decode::read_str_len(&mut self.rest).map_err(|it| invalid(&it, wanted))?;
         std::str::from_utf8(self.take(length)?)
             .map_err(|_| WireError::new("a string that is not UTF-8", wanted))
     }
 
     pub(super) fn array_len(&mut self, wanted: &str) -> Result<u32, WireError> {
-        decode::read_array_len(&mut self.rest).map_err(|it| unfit(&it, wanted))
+        decode::read_array_len(&mut self.rest).map_err(|it| invalid(&it, wanted))
     }
 
     pub(super) fn map_len(&mut self, wanted: &str) -> Result<u32, WireError> {
-        decode::read_map_len(&mut self.rest).map_err(|it| unfit(&it, wanted))
+        decode::read_map_len(&mut self.rest).map_err(|it| invalid(&it, wanted))
     }
 
     fn peek(&self) -> Result<Marker, WireError> {
@@ -249,7 +250,7 @@ fn ended() -> WireError {
     WireError::new("the end of the bytes", "a value")
 }
 
-fn unfit(err: &ValueReadError, wanted: &str) -> WireError {
+fn invalid(err: &ValueReadError, wanted: &str) -> WireError {
     match err {
         ValueReadError::TypeMismatch(marker) => WireError::new(noun(*marker), wanted),
         ValueReadError::InvalidMarkerRead(_) | ValueReadError::InvalidDataRead(_) => ended(),

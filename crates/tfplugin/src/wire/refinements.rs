@@ -40,7 +40,7 @@ pub(super) fn read(payload: &[u8], ty: &Type) -> Result<Option<Box<Refinements>>
             (Some(MAX_LENGTH), Type::List(_) | Type::Set(_) | Type::Map(_)) => {
                 refined.max_length = Some(length(&mut reader)?);
             }
-            (Some(NULL..=MAX_LENGTH), _) => return Err(unfit(ty)),
+            (Some(NULL..=MAX_LENGTH), _) => return Err(invalid(ty)),
             // The client is newer than this. To know less is always right.
             _ => break,
         }
@@ -62,7 +62,7 @@ fn length(reader: &mut Reader<'_>) -> Result<u64, WireError> {
     reader.number()?.as_u64().ok_or_else(|| WireError::new("a number that is none", wanted))
 }
 
-fn unfit(ty: &Type) -> WireError {
+fn invalid(ty: &Type) -> WireError {
     WireError::new("a refinement of another type", super::error::wanted(ty))
 }
 
@@ -80,7 +80,7 @@ pub(super) fn write(refined: &Refinements, ty: &Type) -> Result<Option<Vec<u8>>,
         Type::Bool | Type::Object(_) | Type::Tuple(_) => !of_string && !of_number && !of_collection,
     };
     if !fits {
-        return Err(unfit(ty));
+        return Err(invalid(ty));
     }
     let mut entries = ByteBuf::new();
     let mut count = 0;

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use planner::etcd::{Name, PeerUrl, quorum};
 
-/// How many entries a member holds back before it writes down its state. It is told of so many by one look of the provider.
+/// How many entries a member holds back before it writes down its state. It is told of so many by one observation of the provider.
 const WRITES_AFTER: u64 = 1_000;
 
 /// etcd changes no membership until its voters have been connected for so long.

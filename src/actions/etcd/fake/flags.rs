@@ -27,7 +27,7 @@ pub(super) struct Flags {
     peer_files: [String; 2],
     pub(super) token: String,
     pub(super) is_new: bool,
-    /// The members that it is told of.
+    /// The members that it is given.
     pub(super) initial: BTreeMap<Name, PeerUrl>,
 }
 
@@ -85,7 +85,7 @@ impl Flags {
         own.into_iter().chain(&self.wal_home).chain(&self.peer_files)
     }
 
-    /// What tells whose data lies there.
+    /// What tells whose data is there.
     pub(super) fn data(&self) -> String {
         format!("{}/member/id", self.data_dir)
     }

@@ -1,4 +1,4 @@
-//! The processes of etcd on hosts in memory, each with the data that lies on its host.
+//! The processes of etcd on hosts in memory, each with the data that is on its host.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

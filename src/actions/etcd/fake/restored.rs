@@ -8,7 +8,7 @@ use super::programs::Programs;
 use crate::actions::etcd::host_state::first_ids;
 
 impl Programs {
-    /// A start without data that is told to form a new cluster.
+    /// A start without data that is asked to form a new cluster.
     pub(super) fn found(&mut self, flags: &Flags) -> (u64, u64) {
         let (id, members) = first_ids(&flags.token, &flags.initial);
         let own = members.iter().find(|(name, _)| name.as_str() == flags.name);

@@ -27,7 +27,7 @@ pub(super) struct Client {
 
 impl Restore<'_, '_> {
     /// Who uses the cluster, and whether they run.
-    pub(super) async fn look_at_clients(&mut self) -> Clients {
+    pub(super) async fn observe_clients(&mut self) -> Clients {
         let ours = self.cluster.observations.values().filter(|it| it.is_ours());
         let ids: BTreeSet<String> = ours.flat_map(|it| it.consumers.iter().cloned()).collect();
         let known = self.known_clients().0;
@@ -87,7 +87,7 @@ impl Restore<'_, '_> {
             let mut done = client
                 .fleet
                 .some(&all, async |_, host| {
-                    let seen = host.service(Action::Look, &unit).await?;
+                    let seen = host.service(Action::Observe, &unit).await?;
                     if seen.is_some_and(|it| it.load == "loaded") {
                         host.service(action, &unit).await?;
                     }

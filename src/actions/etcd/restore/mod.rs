@@ -94,7 +94,7 @@ impl World for Restore<'_, '_> {
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
         let etcd = self.cluster.observe().await?;
-        let clients = self.look_at_clients().await;
+        let clients = self.observe_clients().await;
         let cluster = &self.cluster;
         let wanted = cluster.observations.iter().filter(|(key, _)| !is_former(key));
         let name = |key: &String| cluster.layouts[key].name.clone();

@@ -6,7 +6,7 @@ use host::messages::service_request::Action;
 use host::messages::{PrepareMemberRequest, SwitchMemberRequest};
 use host::{Feed, HostError};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{Begun, Step, bump, mark, staged};
+use planner::etcd::restore::{Begun, Step, bump, mark, proven_snapshot};
 use planner::etcd::{ClusterId, MemberId, Name, PeerUrl, Token};
 
 use super::super::HostObservation;
@@ -47,7 +47,7 @@ impl Restore<'_, '_> {
         first_ids(&self.token_of(token), &self.seeds())
     }
 
-    /// As etcd is told.
+    /// As etcd is given it.
     fn token_of(&self, token: &Token) -> String {
         format!("{}-{}", self.cluster.run_config.desired.name, token.0)
     }
@@ -109,7 +109,7 @@ impl Restore<'_, '_> {
 
     async fn bring(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let begun = self.begun()?;
-        let path = staged(&self.cluster.run_config.desired.name);
+        let path = proven_snapshot(&self.cluster.run_config.desired.name);
         let digest: Digest = begun.digest.parse().map_err(|_| self.lost("it has no digest"))?;
         let has_file = |it: &HostObservation| {
             it.host_state.restoring.as_ref().is_some_and(|it| it.has_file && it.begun() == begun)
@@ -141,7 +141,7 @@ impl Restore<'_, '_> {
         let prepared = self.cluster.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
             let request = PrepareMemberRequest {
-                snapshot: staged(&desired.name).into(),
+                snapshot: proven_snapshot(&desired.name).into(),
                 digest: digest.bytes().to_vec().into(),
                 programs: format!("{}/{}", layout.programs(), desired.version).into(),
                 name: layout.name.to_string(),
@@ -202,7 +202,7 @@ impl Restore<'_, '_> {
     }
 
     async fn finish(&mut self, keys: &BTreeSet<String>, generation: u64) -> Result<(), HostError> {
-        let path = staged(&self.cluster.run_config.desired.name);
+        let path = proven_snapshot(&self.cluster.run_config.desired.name);
         let removed =
             self.cluster.fleet.some(keys, async |_, host| host.remove(&path, false).await);
         most_severe(removed.await)?;

@@ -1,4 +1,4 @@
-//! Where the snapshot comes from: it is proven on one host, and lies there from then on.
+//! Where the snapshot comes from: it is proven on one host, and is there from then on.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use host::messages::{StageSnapshotReply, StageSnapshotRequest};
 use host::{Feed, File, Host, HostError, read_here, sum_here};
 use planner::artifacts::Digest;
 use planner::etcd::kept;
-use planner::etcd::restore::{Found, Origin, staged};
+use planner::etcd::restore::{Found, Origin, proven_snapshot};
 
 use super::{Restore, Source};
 use crate::actions::is_former;
@@ -49,7 +49,7 @@ impl Restore<'_, '_> {
         former: &str,
         (digest, size): (&Digest, u64),
     ) -> Result<String, HostError> {
-        let path = staged(&self.cluster.run_config.desired.name);
+        let path = proven_snapshot(&self.cluster.run_config.desired.name);
         let from = self.host(former).await?;
         let stays = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
         let stays = stays.ok_or_else(|| self.failed("no wanted host answers"))?;
@@ -62,7 +62,7 @@ impl Restore<'_, '_> {
         Ok(stays)
     }
 
-    /// For reading what lies there.
+    /// For reading what is there.
     pub(super) async fn host(&mut self, key: &str) -> Result<Host, HostError> {
         let found = self.cluster.fleet.one(key, async |_, host| Ok((*host).clone())).await?;
         found.ok_or_else(|| self.failed("its host is gone"))
@@ -131,7 +131,7 @@ impl Restore<'_, '_> {
         path: &str,
         manifest: &str,
     ) -> Result<StageSnapshotReply, HostError> {
-        let into = staged(&self.cluster.run_config.desired.name);
+        let into = proven_snapshot(&self.cluster.run_config.desired.name);
         let proven = self.cluster.fleet.one(key, async |_, host| {
             let request = StageSnapshotRequest {
                 path: path.to_owned().into(),
@@ -144,7 +144,7 @@ impl Restore<'_, '_> {
         proven.await?.ok_or_else(|| self.failed("its host is gone"))
     }
 
-    /// The same of what was brought into the folder for that. It does not stay there, whatever came of it.
+    /// The same of what was brought into the directory for that. It does not stay there, whatever came of it.
     pub(super) async fn prove_unproven(
         &mut self,
         key: String,

@@ -47,7 +47,7 @@ pub(crate) fn make_etcd(host: &FakeHost) -> String {
         addresses: vec![ETCD.to_owned()],
         ..Subject::default()
     };
-    host.certify(CERTIFICATE, &home, &subject, 365 * DAY);
+    host.issue_certificates(CERTIFICATE, &home, &subject, 365 * DAY);
     authority
 }
 
@@ -60,7 +60,7 @@ impl Machines {
         machines
     }
 
-    /// Objects of somebody else lie there.
+    /// Objects of another party lie there.
     pub(crate) fn write_foreign_objects(&self) {
         self.programs().data = Some("of others".to_owned());
     }

@@ -14,12 +14,12 @@ use super::leases::Lease;
 use super::process::Process;
 use crate::actions::machines::Hosts;
 
-/// From the start of an API server until it is ready: a look that waits for it ends before.
+/// From the start of an API server until it is ready: an observation that waits for it ends before.
 const WARMS_UP: Duration = Duration::from_secs(5);
 /// It listens for a while before.
 const LISTENS_FOR: Duration = Duration::from_millis(150);
 
-/// What runs, and what lies in etcd.
+/// What runs, and what is in etcd.
 #[derive(Clone, Default)]
 pub(crate) struct Programs {
     /// By the hosts that they are on.
@@ -203,7 +203,7 @@ impl Programs {
         there.next().map(|((_, component), _)| *component)
     }
 
-    /// What a component was told.
+    /// A flag of a component.
     pub(super) fn flag(&self, at: &str, component: Component, name: &str) -> String {
         let process = self.running.get(&(at.to_owned(), component));
         process.and_then(|it| it.flag(name)).unwrap_or_default().to_owned()

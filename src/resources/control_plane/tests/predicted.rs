@@ -89,9 +89,10 @@ async fn restarts_only_readers_of_change() {
     check(json!({"etcd": fewer}), &[&server, confirm]).await;
     // Everybody forgets what was read before a restore.
     check(json!({"etcd": etcd(json!({"generation": 1}))}), &[&server, &both, confirm]).await;
-    let certify = "make or renew the keys and certificates of a";
-    check(json!({"endpoint": "other.example.test:6443"}), &[certify]).await;
-    check(json!({"certificates": {"extra_sans": ["vip.example.test"]}}), &[certify]).await;
+    let issue_certificates = "make or renew the keys and certificates of a";
+    check(json!({"endpoint": "other.example.test:6443"}), &[issue_certificates]).await;
+    check(json!({"certificates": {"extra_sans": ["vip.example.test"]}}), &[issue_certificates])
+        .await;
     check(authorizer(json!({})), &[&server, confirm]).await;
     let webhook = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
     check(json!({"audit": {"webhook": webhook}}), &[&server, confirm]).await;
@@ -231,19 +232,19 @@ async fn predicts_recovery() {
     let reported = reported_with(Some(&json!({})), &from, unreachable(&["b", "c"])).await;
     assert_eq!(reported.steps[..4], begin, "{:?}", reported.steps);
     assert!(reported.approved.allows(&Step::Reset { hosts: hosts() }));
-    // Once one answers that has them, whatever is said of it.
+    // Once one answers that has them, whatever is reported of it.
     let lost = json!({"recover_from": BUNDLE, "lost_hosts": ["c"]});
     let reported = reported_with(Some(&lost), &lost, bare(&["a", "b"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
     // Without a bundle there is nothing to be done but a destroy, which no error may stop.
     let reported = reported_with(Some(&json!({})), &json!({}), bare(&["a", "b", "c"])).await;
     assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
-    let way = "set recover_from to its recovery bundle";
+    let transport = "set recover_from to its recovery bundle";
     let printed: Vec<_> = reported.diags.iter().map(Diagnostic::detail).collect();
-    assert!(printed.iter().any(|it| it.contains(way)), "{printed:?}");
+    assert!(printed.iter().any(|it| it.contains(transport)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
-    // At create, on whatever lies in etcd.
+    // At create, on whatever is in etcd.
     let reported = reported_with(None, &from, PrivateState::default()).await;
     assert_eq!(reported.steps[..3], begin[1..], "{:?}", reported.steps);
 }

@@ -22,7 +22,7 @@ const VERSIONS: [&str; 4] = ["3.5.33", "3.6.14", "3.6.16", "3.7.1"];
 
 type Scenario = fake_engine::Scenario<crate::actions::etcd::fake::Programs>;
 
-static CAST: Fixture<crate::actions::etcd::fake::Programs> = Fixture {
+static FIXTURE: Fixture<crate::actions::etcd::fake::Programs> = Fixture {
     engine: new_engine,
     machines: || Machines::new(&HOSTS),
     resource: "ha_etcd_cluster",
@@ -60,7 +60,7 @@ fn clusters(machines: &Machines) -> Vec<String> {
 }
 
 fn scenario(before: &[Json], last: Json) -> Scenario {
-    Scenario::new(&CAST, before, last)
+    Scenario::new(&FIXTURE, before, last)
 }
 
 /// A spec for members as in "a1 b2 c3@9": the key, its host, and the last number of its address where that is another.

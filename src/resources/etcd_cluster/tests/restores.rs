@@ -1,4 +1,4 @@
-//! What a plan tells of a restore, and what it refuses. No host is asked.
+//! What a plan reports a restore, and what it refuses. No host is asked.
 
 use planner::etcd::restore::Step;
 use serde_json::json;

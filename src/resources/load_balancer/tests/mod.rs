@@ -54,10 +54,10 @@ pub(in crate::resources) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// What an apply tells of nodes that serve less than they should.
+/// What an apply reports nodes that serve less than they should.
 pub(in crate::resources) fn notices() -> Vec<Diagnostic> {
     let (one, other) = ("lb-1".to_owned(), "lb-2".to_owned());
-    let silent = Observed {
+    let unreachable = Observed {
         nodes: BTreeMap::from([(one.parse().unwrap(), Node::Unreachable { is_current: true })]),
         former: BTreeMap::new(),
         is_known: true,
@@ -69,7 +69,7 @@ pub(in crate::resources) fn notices() -> Vec<Diagnostic> {
         faults: BTreeMap::new(),
     };
     let mut found = vec![lifecycle::no_backend(&one), lifecycle::shared_by(&[&one, &other])];
-    found.extend(lifecycle::unreachable(&silent));
+    found.extend(lifecycle::unreachable(&unreachable));
     found
 }
 

@@ -19,8 +19,8 @@
 //! | a load balancer of another id, a later format | `Foreign`, `Newer` | `tests/balancer`, here only planned |
 //! | a port that is taken | `engine/preflight`, `PreflightError::Port` | `lab balancer::refusals` |
 //! | fewer open files than `max_connections` needs | `TooFewFiles` | here only planned |
-//! | the virtual IP on somebody else, before and after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
-//! | the router id of somebody else | `RouterIdTaken` | `lab balancer::refusals` |
+//! | the virtual IP on another party, before and after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
+//! | the router id of another party | `RouterIdTaken` | `lab balancer::refusals` |
 //! | no interface in the network of the virtual IP | `NoNetwork` | `lab balancer::refusals` |
 //! | no programs, and `install = "never"` | `NoPrograms` | `lab balancer::refusals` |
 //! | one machine twice | `SameMachine` | here only planned |

@@ -118,7 +118,7 @@ impl<'a, S: Source> Walk<'a, S> {
             return damage("is empty, and not the whole tree");
         }
         for it in number..=number + run.more {
-            self.meet(it)?;
+            self.mark_seen(it)?;
         }
         if !run.is_branch() {
             return leaves(&run, bounds, visit);
@@ -138,7 +138,7 @@ impl<'a, S: Source> Walk<'a, S> {
         Ok(())
     }
 
-    fn meet(&mut self, number: Number) -> Result<(), Damage> {
+    fn mark_seen(&mut self, number: Number) -> Result<(), Damage> {
         let bit = 1 << (number % 64);
         let word = usize::try_from(number / 64).ok().and_then(|it| self.met.get_mut(it));
         match word {

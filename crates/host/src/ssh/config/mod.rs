@@ -56,34 +56,34 @@ pub enum Keyword {
 /// Why the file cannot be used for a host.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct ConfigError(#[from] Fault);
+pub struct ConfigError(#[from] ErrorKind);
 
 /// What is wrong with a file.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Fault {
+pub(super) enum ErrorKind {
     #[error("{} cannot be read", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error("{0}: a quote is not closed")]
-    Quote(Place),
+    Quote(Location),
     #[error("{place}: `{keyword:?}` has no valid value")]
-    Value { place: Place, keyword: Keyword },
+    Value { place: Location, keyword: Keyword },
     #[error(
         "{place}: `{token}` is not replaced here; `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%` are"
     )]
-    Token { place: Place, token: String },
+    Token { place: Location, token: String },
     #[error("{place}: only ssh can tell whether `Match {criterion}` applies")]
-    Match { place: Place, criterion: String },
+    Match { place: Location, criterion: String },
     #[error("{0}: `ProxyCommand` starts a program, and the provider connects without one")]
-    ProxyCommand(Place),
+    ProxyCommand(Location),
     #[error("{0}: files include each other without end")]
-    Include(Place),
+    Include(Location),
     #[error("{0}: `ProxyJump` leads from host to host without end")]
-    Jumps(Place),
+    Jumps(Location),
 }
 
 /// A line of a file.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) file: PathBuf,
     pub(super) line: usize,
 }
@@ -92,25 +92,25 @@ impl ConfigError {
     /// What to do about it.
     pub fn hint(&self) -> &'static str {
         match self.0 {
-            Fault::ProxyCommand(_) => {
+            ErrorKind::ProxyCommand(_) => {
                 "Set `bastions`, or write `ProxyJump` in its place: both lead through other hosts by SSH."
             }
-            Fault::Match { .. } => {
+            ErrorKind::Match { .. } => {
                 "Write what the host needs into a `Host` block above it, or set it by attributes."
             }
-            Fault::Jumps(_) => "Write `ProxyJump none` into the block of the last of them.",
+            ErrorKind::Jumps(_) => "Write `ProxyJump none` into the block of the last of them.",
             _ => "Correct it, or set `config_file` to another file.",
         }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, line {}", self.file.display(), self.line)
     }
 }
 
-/// The target and its bastions as the configuration files of their connections have them. `settled` is what was said of this
+/// The target and its bastions as the configuration files of their connections have them. `settled` is what was reported of this
 /// host alone.
 ///
 /// # Errors
@@ -126,29 +126,29 @@ pub fn locate(target: Target, settled: &[Keyword]) -> Result<Target, ConfigError
     let settled = settled.to_vec();
     let (host, mut bastions) =
         hop(&Bastion { address, port, user, host_key, connection, settled }, 0)?;
-    bastions.extend(way(&target.connection.bastions, 0)?);
+    bastions.extend(route(&target.connection.bastions, 0)?);
     let connection = Arc::new(Connection { bastions, ..(*host.connection).clone() });
     let Bastion { address, port, user, host_key, .. } = host;
     Ok(Target { address, port, user, host_key, connection, install_directory })
 }
 
 /// Each hop as its file has it. How the first one is reached is for its file to say, too; the others lie behind it.
-fn way(hops: &[Bastion], depth: usize) -> Result<Vec<Bastion>, Fault> {
-    let mut way = Vec::new();
+fn route(hops: &[Bastion], depth: usize) -> Result<Vec<Bastion>, ErrorKind> {
+    let mut route = Vec::new();
     for it in hops {
         let mut it = it.clone();
-        if !way.is_empty() {
+        if !route.is_empty() {
             it.settled.push(Keyword::ProxyJump);
         }
         let (hop, before) = hop(&it, depth)?;
-        way.extend(before);
-        way.push(hop);
+        route.extend(before);
+        route.push(hop);
     }
-    Ok(way)
+    Ok(route)
 }
 
 /// A host as its file has it, and the way that the file names.
-fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), Fault> {
+fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKind> {
     let base = &host.connection;
     let Some(file) = &base.config else { return Ok((host.clone(), Vec::new())) };
     let settled = [file.settled.as_slice(), &host.settled].concat();
@@ -193,9 +193,9 @@ fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), Fault> {
     let mut before = Vec::new();
     if let Some(it) = first(Keyword::ProxyJump).filter(|it| it.value() != "none") {
         if depth == MOST_JUMPS {
-            return Err(Fault::Jumps(it.place.clone()));
+            return Err(ErrorKind::Jumps(it.place.clone()));
         }
-        before = way(&jumps(it, &tokens, base)?, depth + 1)?;
+        before = route(&jumps(it, &tokens, base)?, depth + 1)?;
     }
     let Tokens { address, port, user, .. } = tokens;
     let (connection, settled) = (Arc::new(connection), Vec::new());
@@ -215,10 +215,14 @@ fn origin(file: &ConfigFile, host: &str, found: &[Setting]) -> String {
 }
 
 /// The hosts of `ProxyJump`. Attributes say nothing of them, so what the file says goes first.
-fn jumps(setting: &Setting, tokens: &Tokens<'_>, base: &Connection) -> Result<Vec<Bastion>, Fault> {
+fn jumps(
+    setting: &Setting,
+    tokens: &Tokens<'_>,
+    base: &Connection,
+) -> Result<Vec<Bastion>, ErrorKind> {
     let config = Some(ConfigFile { settled: Vec::new(), ..tokens.file.clone() });
     let connection = Arc::new(Connection { bastions: Vec::new(), config, ..base.clone() });
-    let jump = |text: &str| -> Result<Bastion, Fault> {
+    let jump = |text: &str| -> Result<Bastion, ErrorKind> {
         let text = text.trim().trim_start_matches("ssh://").trim_end_matches('/');
         let (user, rest) =
             text.rsplit_once('@').map_or((None, text), |(it, rest)| (Some(it), rest));
@@ -252,8 +256,8 @@ struct Tokens<'a> {
 }
 
 impl Tokens<'_> {
-    fn replace(&self, setting: &Setting, text: &str) -> Result<String, Fault> {
-        let unknown = |token: String| Fault::Token { place: setting.place.clone(), token };
+    fn replace(&self, setting: &Setting, text: &str) -> Result<String, ErrorKind> {
+        let unknown = |token: String| ErrorKind::Token { place: setting.place.clone(), token };
         if text.contains("${") {
             return Err(unknown("${…}".to_owned()));
         }
@@ -279,7 +283,11 @@ impl Tokens<'_> {
     }
 
     /// The files that a keyword names, which may be none. `None`: it is not there.
-    fn paths(&self, found: &[Setting], keyword: Keyword) -> Result<Option<Vec<PathBuf>>, Fault> {
+    fn paths(
+        &self,
+        found: &[Setting],
+        keyword: Keyword,
+    ) -> Result<Option<Vec<PathBuf>>, ErrorKind> {
         let named: Vec<_> = found.iter().filter(|it| it.keyword == keyword).collect();
         let mut paths = Vec::new();
         for setting in &named {

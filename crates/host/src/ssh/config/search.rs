@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{ConfigFile, Fault, Keyword, Place};
+use super::{ConfigFile, ErrorKind, Keyword, Location};
 use crate::ssh::known_hosts::{is_listed, matches};
 use crate::ssh::text::decode;
 
@@ -19,7 +19,7 @@ pub(super) struct Setting {
     pub(super) keyword: Keyword,
     /// At least one.
     pub(super) words: Vec<String>,
-    pub(super) place: Place,
+    pub(super) place: Location,
 }
 
 impl Setting {
@@ -27,8 +27,8 @@ impl Setting {
         self.words.first().map_or("", String::as_str)
     }
 
-    pub(super) fn invalid(&self) -> Fault {
-        Fault::Value { place: self.place.clone(), keyword: self.keyword }
+    pub(super) fn invalid(&self) -> ErrorKind {
+        ErrorKind::Value { place: self.place.clone(), keyword: self.keyword }
     }
 }
 
@@ -48,7 +48,7 @@ enum Block {
     Applies,
     Skipped,
     /// Only ssh can tell, by this criterion.
-    Unclear(Place, String),
+    Unclear(Location, String),
 }
 
 impl Search<'_> {
@@ -58,7 +58,7 @@ impl Search<'_> {
         host: &str,
         user: &str,
         settled: Vec<Keyword>,
-    ) -> Result<Vec<Setting>, Fault> {
+    ) -> Result<Vec<Setting>, ErrorKind> {
         let mut search = Search { file, host, user, settled, found: Vec::new() };
         let bytes = fs::read(&file.path);
         search.read(&file.path, bytes, &Block::Applies, 0)?;
@@ -71,14 +71,14 @@ impl Search<'_> {
         bytes: io::Result<Vec<u8>>,
         around: &Block,
         depth: usize,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ErrorKind> {
         let text = bytes.and_then(|it| decode(&it).ok_or(io::ErrorKind::InvalidData.into()));
-        let text = text.map_err(|source| Fault::File { path: path.to_owned(), source })?;
+        let text = text.map_err(|source| ErrorKind::File { path: path.to_owned(), source })?;
         let mut block = around.clone();
         for (line, text) in (1..).zip(text.lines()) {
             let Some((name, rest)) = split(text) else { continue };
-            let place = Place { file: path.to_owned(), line };
-            let words = || words(rest).ok_or_else(|| Fault::Quote(place.clone()));
+            let place = Location { file: path.to_owned(), line };
+            let words = || words(rest).ok_or_else(|| ErrorKind::Quote(place.clone()));
             let is_skipped = matches!(block, Block::Skipped);
             if name.eq_ignore_ascii_case("Host") {
                 let is_about = is_listed(words()?.iter().map(String::as_str), self.host);
@@ -90,7 +90,7 @@ impl Search<'_> {
                 };
             } else if !is_skipped && name.eq_ignore_ascii_case("Include") {
                 if depth == MOST_DEPTH {
-                    return Err(Fault::Include(place));
+                    return Err(ErrorKind::Include(place));
                 }
                 let paths: Vec<_> = words()?.iter().flat_map(|it| self.included(it)).collect();
                 for path in paths {
@@ -101,10 +101,10 @@ impl Search<'_> {
                 }
             } else if !is_skipped && let Some(keyword) = self.wanted(name) {
                 if let Block::Unclear(place, criterion) = block {
-                    return Err(Fault::Match { place, criterion });
+                    return Err(ErrorKind::Match { place, criterion });
                 }
                 if name.eq_ignore_ascii_case("ProxyCommand") && rest != "none" {
-                    return Err(Fault::ProxyCommand(place));
+                    return Err(ErrorKind::ProxyCommand(place));
                 }
                 let setting = Setting { keyword, words: words()?, place: place.clone() };
                 if setting.value().is_empty() {
@@ -139,8 +139,8 @@ impl Search<'_> {
         self.found.iter().find(|it| it.keyword == keyword).map(Setting::value)
     }
 
-    /// Whether all criteria of a `Match` are met, as far as that can be told here.
-    fn judge(&self, words: &[String], place: &Place) -> Block {
+    /// Whether all criteria of a `Match` are met, as far as that can be determined here.
+    fn judge(&self, words: &[String], place: &Location) -> Block {
         let mut judged = Block::Applies;
         let mut words = words.iter().map(String::as_str);
         while let Some(word) = words.next() {

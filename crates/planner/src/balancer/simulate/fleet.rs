@@ -31,7 +31,7 @@ pub(super) enum Fault {
     Dead(usize),
     /// It is as before.
     Back(usize),
-    /// The process ends, and is started again with what lies there.
+    /// The process ends, and is started again with what is there.
     ProxyDies(usize),
     /// The process hangs.
     ProxyHangs(usize),
@@ -261,7 +261,7 @@ impl Fleet {
 
     fn facts(&self, name: &Name, machine: &Machine) -> Facts {
         let (specified, engine) = (self.specified(), self.desired.engine);
-        let lies = |it: &ByEngine| match it.get(engine.program()) {
+        let on_disk = |it: &ByEngine| match it.get(engine.program()) {
             None => FileState::Nothing,
             Some(it) if *it == specified => FileState::Desired,
             Some(_) => FileState::Other,
@@ -289,7 +289,7 @@ impl Fleet {
                     backends,
                 })
             }
-            None if lies(&machine.on_disk) != FileState::Nothing => Process::Stopped,
+            None if on_disk(&machine.on_disk) != FileState::Nothing => Process::Stopped,
             None => Process::Absent,
         };
         let predecessor = match other {
@@ -317,8 +317,8 @@ impl Fleet {
             versions: Versions::default(),
             most_files: u64::MAX,
             has_network: true,
-            on_disk: lies(&machine.on_disk),
-            good: lies(&machine.good),
+            on_disk: on_disk(&machine.on_disk),
+            good: on_disk(&machine.good),
             proxy,
             predecessor,
             keepalived,

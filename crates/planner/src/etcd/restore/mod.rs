@@ -19,17 +19,17 @@
 //! | `PrepareHost` | as in the planner of the cluster |
 //! | `Find` | the snapshot was read as a whole: its digests, its pages, its manifest. No member notices |
 //! | `Begin` | the notes of these hosts are like those of another, or have a token that no cluster had, and what was found. What they had begun before is forgotten |
-//! | `CopySnapshot` | the file lies on the host with this digest, and the notes say so |
-//! | `Prepare` | folders and unit as specified; a directory with all data, owned by the member, durable, and the mark last |
+//! | `CopySnapshot` | the file is on the host with this digest, and the notes say so |
+//! | `Prepare` | directories and unit as specified; a directory with all data, owned by the member, durable, and the mark last |
 //! | `StopClients` | the API servers that are known do not run |
 //! | `Stop` | the unit does not run, nor when the host restarts |
-//! | `Switch` | what was there is kept beside, what was prepared is in its place |
+//! | `Switch` | what was there is kept next to, what was prepared is in its place |
 //! | `Start` | the notes tell of the new member first; then the unit is enabled and started |
 //! | `StartClients` | those that were stopped run again |
 //! | `Finish` | the notes have the generation, and what was only needed for the restore is gone |
 
-mod expect;
 mod next;
+mod predict;
 mod refusal;
 #[cfg(test)]
 mod simulate;
@@ -39,8 +39,8 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::expect::predict;
 pub use self::next::{half_done, next};
+pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::steps::Step;
 use super::desired::{ClusterName, Name};
@@ -70,7 +70,7 @@ pub struct Wanted {
     pub resource: Option<String>,
 }
 
-/// What was seen in one look.
+/// What was seen in one observation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
     /// Hosts and members.
@@ -79,7 +79,7 @@ pub struct Observed {
     pub progress: BTreeMap<Name, Progress>,
     /// The snapshot, once this run has proven it.
     pub found: Option<Found>,
-    /// Members that have told how far they are, with a quorum or without.
+    /// Members that have reported how far they are, with a quorum or without.
     pub heard: BTreeSet<Name>,
     /// Who uses the cluster.
     pub clients: Clients,
@@ -92,7 +92,7 @@ pub struct Progress {
     pub generation: u64,
     /// What was begun.
     pub begun: Option<Begun>,
-    /// The snapshot lies there.
+    /// The snapshot is there.
     pub has_file: bool,
     /// So does what was made of it.
     pub is_prepared: bool,
@@ -167,7 +167,7 @@ pub fn mark(begun: &Begun) -> String {
     format!("{} {}\n", begun.token.0, begun.digest)
 }
 
-/// Where the snapshot lies on each host until it is restored.
-pub fn staged(cluster: &ClusterName) -> String {
+/// Where the snapshot is on each host until it is restored.
+pub fn proven_snapshot(cluster: &ClusterName) -> String {
     format!("{}/restore.db", super::kept(cluster))
 }

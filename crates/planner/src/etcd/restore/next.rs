@@ -159,20 +159,20 @@ fn find(
     hosts: &[MemberView],
 ) -> Next<Step, Refusal> {
     if let Some(found) = &observed.found {
-        return match unfit(desired, wanted, found) {
+        return match invalid(desired, wanted, found) {
             Some(refusal) => Next::Refuse(refusal),
             None => Next::Act(Step::Begin { hosts: names(hosts, |_| true), like: None }),
         };
     }
     if wanted.is_of_survivor
-        && let Some(turn) = wake(desired, observed, hosts)
+        && let Some(decision) = wake(desired, observed, hosts)
     {
-        return turn;
+        return decision;
     }
     Next::Act(Step::Find { source: wanted.source.clone() })
 }
 
-/// The newest data can be told from older only when all that is left has answered.
+/// The newest data can be determined from older only when all that is left has answered.
 fn wake(
     desired: &Desired,
     observed: &Observed,
@@ -218,7 +218,7 @@ fn relocate<'a>(
 }
 
 /// A snapshot of something else.
-fn unfit(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
+fn invalid(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
     let origin = found.origin.as_ref()?;
     let is_same = match &wanted.resource {
         Some(resource) => origin.resource == *resource,

@@ -16,7 +16,7 @@ use crate::etcd::{self, Desired};
 
 const CASES: u64 = 5_000;
 /// Looks that a run has.
-const LOOKS: usize = 80;
+const OBSERVATIONS: usize = 80;
 const OLD: ClusterId = ClusterId(1);
 
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ struct Machine {
     data: Option<ClusterId>,
     prepared: Option<ClusterId>,
     facts: etcd::Facts,
-    notes: Progress,
+    progress: Progress,
 }
 
 struct World {
@@ -59,14 +59,21 @@ impl World {
             if !is_lost {
                 facts.owner = Owner::Ours { is_current: true };
                 facts.certificates = Certificates::Good;
-                facts.staged = BTreeSet::from([desired.version]);
+                facts.installed = BTreeSet::from([desired.version]);
                 facts.unit = Unit::Stopped;
             }
             let data = (!is_lost).then_some(OLD);
             let (runs, is_visible) = (!is_lost, true);
-            let notes = Progress::default();
-            let machine =
-                Machine { is_visible, runs, is_enabled: runs, data, prepared: None, facts, notes };
+            let progress = Progress::default();
+            let machine = Machine {
+                is_visible,
+                runs,
+                is_enabled: runs,
+                data,
+                prepared: None,
+                facts,
+                progress,
+            };
             (name.clone(), machine)
         };
         let machines = desired.members.keys().enumerate().map(machine).collect();
@@ -86,7 +93,7 @@ impl World {
     }
 
     fn is_switched(machine: &Machine) -> bool {
-        let begun = machine.notes.begun.as_ref();
+        let begun = machine.progress.begun.as_ref();
         begun.is_some_and(|it| machine.data == Some(it.cluster))
     }
 
@@ -129,10 +136,10 @@ impl World {
         });
         let seen = self.machines.iter().filter(|(_, it)| it.is_visible);
         let progress = |(name, it): (&Name, &Machine)| {
-            let begun = it.notes.begun.as_ref();
+            let begun = it.progress.begun.as_ref();
             let is_prepared = begun.is_some_and(|begun| it.prepared == Some(begun.cluster));
             let is_switched = Self::is_switched(it);
-            (name.clone(), Progress { is_prepared, is_switched, ..it.notes.clone() })
+            (name.clone(), Progress { is_prepared, is_switched, ..it.progress.clone() })
         };
         let etcd = etcd::Observed {
             hosts: self.machines.iter().map(|(name, it)| (name.clone(), host(it))).collect(),
@@ -185,17 +192,17 @@ impl World {
                     machine.facts.certificates = Certificates::Good;
                 }
                 Step::PrepareHost(etcd::Step::InstallRelease { .. }) => {
-                    machine.facts.staged.insert(version);
+                    machine.facts.installed.insert(version);
                 }
                 Step::Begin { like, .. } => {
-                    let is_same = machine.notes.begun == made;
-                    machine.notes.has_file &= is_same;
-                    machine.notes.has_file |= like.is_none() && number == 0;
-                    machine.notes.begun.clone_from(&made);
+                    let is_same = machine.progress.begun == made;
+                    machine.progress.has_file &= is_same;
+                    machine.progress.has_file |= like.is_none() && number == 0;
+                    machine.progress.begun.clone_from(&made);
                 }
-                Step::CopySnapshot { .. } => machine.notes.has_file = true,
+                Step::CopySnapshot { .. } => machine.progress.has_file = true,
                 Step::Prepare { .. } => {
-                    machine.prepared = machine.notes.begun.as_ref().map(|it| it.cluster);
+                    machine.prepared = machine.progress.begun.as_ref().map(|it| it.cluster);
                     let is_current = true;
                     machine.facts.on_disk = Some(Settings { version, address, is_current });
                     machine.facts.unit = Unit::Stopped;
@@ -205,7 +212,7 @@ impl World {
                 Step::Start { .. } => (machine.runs, machine.is_enabled) = (true, true),
                 Step::Finish { generation, .. } => {
                     let generation = *generation;
-                    machine.notes = Progress { generation, ..Progress::default() };
+                    machine.progress = Progress { generation, ..Progress::default() };
                     machine.facts.owner = Owner::Ours { is_current: true };
                 }
                 _ => {}
@@ -217,12 +224,12 @@ impl World {
     fn judge(&self, step: &Step) -> Judged {
         let all = || self.machines.values();
         let begun: BTreeSet<_> =
-            all().map(|it| it.notes.begun.as_ref().map(|it| it.token.clone())).collect();
+            all().map(|it| it.progress.begun.as_ref().map(|it| it.token.clone())).collect();
         match step {
             Step::Stop { .. } | Step::Switch { .. } => {
                 ensure(begun.len() == 1, "stops before all have begun the same")?;
                 let is_ready = |it: &Machine| {
-                    let cluster = it.notes.begun.as_ref().map(|it| it.cluster);
+                    let cluster = it.progress.begun.as_ref().map(|it| it.cluster);
                     cluster.is_some() && (it.prepared == cluster || it.data == cluster)
                 };
                 ensure(all().all(is_ready), "stops before all have what takes its place")?;
@@ -263,7 +270,7 @@ impl World {
 fn run(world: &mut World, rng: &mut Rng, faults: &mut usize) -> Result<bool, String> {
     world.found = None;
     let mut last = None;
-    for _ in 0..LOOKS {
+    for _ in 0..OBSERVATIONS {
         if 0 < *faults && rng.one_in(5) {
             *faults -= 1;
             world.break_something(rng);

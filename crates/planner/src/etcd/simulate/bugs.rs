@@ -122,7 +122,7 @@ fn catches_early_promotion() {
 }
 
 #[test]
-fn catches_removal_after_one_look() {
+fn catches_removal_after_one_observation() {
     check(
         |desired, observed, _| {
             let answer = next(desired, observed);

@@ -38,7 +38,7 @@ impl World {
                 self.clean(at);
                 let machine = &mut self.machines[at];
                 machine.facts.machine = MachineId(format!("m{fresh_id}"));
-                machine.facts.staged.clear();
+                machine.facts.installed.clear();
             }
             9 if machine.facts.certificates == Certificates::Good => {
                 let kinds = [Certificates::Due, Certificates::Invalid, Certificates::OtherNames];

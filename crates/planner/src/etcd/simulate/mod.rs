@@ -25,7 +25,7 @@ use crate::{Kind, Next, Step as _};
 const CASES: u64 = 100_000;
 
 /// Looks that a run has before its time is up.
-const LOOKS: usize = 120;
+const OBSERVATIONS: usize = 120;
 
 /// Looks in a row after which waiting is given up: all that comes automatically has come before.
 const WAITS: usize = 12;
@@ -48,7 +48,7 @@ fn planner(
 enum End {
     Done,
     Refused(Refusal),
-    NotAnnounced,
+    NotApproved,
     NoEffect(String),
     TimedOut,
     Crashed,
@@ -181,7 +181,7 @@ fn run(
     let new = world.is_new();
     let mut last: Option<Step> = None;
     let mut waits = 0;
-    for _ in 0..LOOKS {
+    for _ in 0..OBSERVATIONS {
         if 0 < *faults && rng.one_in(6) {
             *faults -= 1;
             world.break_something(rng);
@@ -212,7 +212,7 @@ fn run(
         }
         let is_fine = |it: &&str| approved.contains(&(step.kind(), (*it).to_owned()));
         if step.kind().is_destructive() && !step.hosts().iter().all(is_fine) {
-            return Ok(End::NotAnnounced);
+            return Ok(End::NotApproved);
         }
         let is_unlucky = 0 < *faults && rng.one_in(5);
         let outcome = match rng.below(3) {
@@ -232,7 +232,7 @@ fn run(
     Ok(End::TimedOut)
 }
 
-/// What a plan tells that apply may destroy: what the forecast says, and the replacement of each member whose machine
+/// What a plan tells that apply may destroy: what the step plan says, and the replacement of each member whose machine
 /// is new.
 fn announce(
     world: &World,
@@ -275,7 +275,7 @@ fn predicts_same_steps_as_apply() {
                 _ => break,
             }
         }
-        for _ in 0..LOOKS {
+        for _ in 0..OBSERVATIONS {
             let observed = world.observe();
             match next(&world.desired, &observed) {
                 Next::Act(step) => {

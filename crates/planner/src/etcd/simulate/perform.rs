@@ -62,7 +62,7 @@ impl World {
             }
             Step::InstallRelease { hosts: names, version } => {
                 for at in hosts(self, names) {
-                    self.machines[at].facts.staged.insert(*version);
+                    self.machines[at].facts.installed.insert(*version);
                 }
             }
             Step::Prepare { hosts: names, version } => self.prepare(names, *version, is_whole),
@@ -172,8 +172,10 @@ impl World {
     pub(super) fn clean(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         let id = machine.facts.machine.0.clone();
-        machine.facts =
-            Facts { staged: machine.facts.staged.clone(), ..super::super::notation::fresh(&id) };
+        machine.facts = Facts {
+            installed: machine.facts.installed.clone(),
+            ..super::super::notation::fresh(&id)
+        };
         (machine.on_disk, machine.running, machine.opened, machine.formed) =
             (None, None, None, None);
         machine.is_full = false;
@@ -212,7 +214,7 @@ impl World {
                     .iter_mut()
                     .filter(|it| it.id == *member)
                     .for_each(|it| it.is_learner = false);
-                // What was read whole is not in vain; a voter with bad data is another story.
+                // What was read whole is not in vain; a voter with bad data is another scenario.
                 ring.spoilt.remove(member);
                 ring.unsettled = 2;
             }

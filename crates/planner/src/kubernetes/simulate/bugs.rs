@@ -111,7 +111,7 @@ fn catches_restart_of_all_components() {
     let bug: super::Planner = |desired, observed| {
         let version = desired.version;
         let other = observed.nodes.iter().find_map(|(name, node)| {
-            let facts = node.seen().filter(|it| it.staged.contains(&version))?;
+            let facts = node.seen().filter(|it| it.installed.contains(&version))?;
             facts.part(Component::ApiServer).runs_other(version).then(|| name.clone())
         });
         let components = Component::ALL.to_vec();
@@ -143,12 +143,12 @@ fn catches_skipped_minor() {
         let version = desired.version;
         match next(desired, observed) {
             Next::Refuse(Refusal::Version(_)) => {
-                let facts = |node: &Node| node.seen().map(|it| it.staged.contains(&version));
+                let facts = |node: &Node| node.seen().map(|it| it.installed.contains(&version));
                 let mut seen =
                     observed.nodes.iter().filter_map(|(name, it)| Some((name, facts(it)?)));
-                let Some((host, is_staged)) = seen.next() else { return Next::Done };
+                let Some((host, is_installed)) = seen.next() else { return Next::Done };
                 let (host, components) = (host.clone(), vec![Component::ApiServer]);
-                Next::Act(if is_staged {
+                Next::Act(if is_installed {
                     Step::Reconfigure { host, components, version }
                 } else {
                     Step::InstallRelease { hosts: vec![host], version }

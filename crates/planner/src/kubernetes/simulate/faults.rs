@@ -156,7 +156,7 @@ impl World {
             let is_current = machine.facts.owner == Owner::Ours { is_current: true };
             ensure(is_current, "a record is not current")?;
             ensure(machine.before.is_none(), "something could be put back")?;
-            let is_kept = matches!(machine.facts.bundle, KeptBundle::Current(_));
+            let is_kept = matches!(machine.facts.bundle, StoredBundle::Current(_));
             ensure(is_kept, "a node keeps no bundle")?;
         }
         let left = self.past.iter().filter(|it| self.is_former(**it) && !self.is_wanted(it.1));

@@ -24,7 +24,7 @@ use crate::{Kind, Next, Step as _};
 const CASES: u64 = 20_000;
 
 /// Looks that a run has before its time is up.
-const LOOKS: usize = 150;
+const OBSERVATIONS: usize = 150;
 
 /// Looks in a row after which waiting is given up: all that comes automatically has come before.
 const WAITS: usize = 8;
@@ -39,7 +39,7 @@ type Planner = fn(&Desired, &Observed) -> Next<Step, Refusal>;
 enum End {
     Done,
     Refused(Refusal),
-    NotAnnounced,
+    NotApproved,
     NoEffect(String),
     TimedOut(String),
     Crashed,
@@ -97,7 +97,7 @@ fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     if !world.is_known && rng.one_in(20) {
         world.data = Some(KeysId("of others".to_owned()));
     }
-    // The bundle of what lies in etcd, whoever has put it there.
+    // The bundle of what is in etcd, whoever has put it there.
     if rng.one_in(3) {
         world.recovery.clone_from(&world.data);
         if world.is_known && rng.one_in(2) {
@@ -144,7 +144,7 @@ fn calm(
             End::Refused(refusal) => return Err(format!("refused without reason: {refusal}")),
             End::NoEffect(step) => ends.push(format!("no effect of: {step}")),
             End::TimedOut(reason) => ends.push(format!("out of time: {reason}")),
-            end @ (End::NotAnnounced | End::Crashed) => ends.push(format!("{end:?}")),
+            end @ (End::NotApproved | End::Crashed) => ends.push(format!("{end:?}")),
         }
     }
     if world.is_waiting() {
@@ -165,7 +165,7 @@ fn run(
     let mut approved = BTreeSet::new();
     let mut last: Option<Step> = None;
     let mut waits = 0;
-    for _ in 0..LOOKS {
+    for _ in 0..OBSERVATIONS {
         if 0 < *faults && rng.one_in(6) {
             *faults -= 1;
             world.break_something(rng);
@@ -196,7 +196,7 @@ fn run(
         }
         let is_fine = |it: &&str| approved.contains(&(step.kind(), (*it).to_owned()));
         if step.kind().is_destructive() && !step.hosts().iter().all(is_fine) {
-            return Ok(End::NotAnnounced);
+            return Ok(End::NotApproved);
         }
         let is_unlucky = 0 < *faults && rng.one_in(5);
         let outcome = match rng.below(3) {
@@ -247,7 +247,7 @@ fn predicts_same_steps_as_apply() {
             predict(&world.desired, &mut assumed, &step);
             predicted.push(step.to_string());
         }
-        for _ in 0..LOOKS {
+        for _ in 0..OBSERVATIONS {
             let observed = world.observe();
             match next(&world.desired, &observed) {
                 Next::Act(step) => {

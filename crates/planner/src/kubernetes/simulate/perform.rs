@@ -47,7 +47,7 @@ impl World {
                     self.clean(at);
                 }
             }
-            Step::Recover { .. } | Step::KeepBundle { .. } | Step::ForgetBundle { .. } => {
+            Step::Recover { .. } | Step::StoreBundle { .. } | Step::ForgetBundle { .. } => {
                 self.keep(step, hosts);
             }
             Step::IssueCertificates { hosts: names } => {
@@ -60,7 +60,7 @@ impl World {
             }
             Step::InstallRelease { hosts: names, version } => {
                 for at in hosts(self, names) {
-                    self.machines[at].facts.staged.insert(*version);
+                    self.machines[at].facts.installed.insert(*version);
                 }
             }
             Step::Prepare { hosts: names, version } => {
@@ -139,16 +139,16 @@ impl World {
                     self.machines[at].facts.keys.clone_from(&self.recovery);
                 }
             }
-            Step::KeepBundle { from, hosts } => {
+            Step::StoreBundle { from, hosts } => {
                 let from = from.as_ref().map(|it| self.machines[self.at(it)].facts.bundle.clone());
-                let bundle = from.unwrap_or_else(|| KeptBundle::Current(self.id().to_string()));
+                let bundle = from.unwrap_or_else(|| StoredBundle::Current(self.id().to_string()));
                 for at in seen(self, hosts) {
                     self.machines[at].facts.bundle = bundle.clone();
                 }
             }
             Step::ForgetBundle { hosts } => {
                 for at in seen(self, hosts) {
-                    self.machines[at].facts.bundle = KeptBundle::Absent;
+                    self.machines[at].facts.bundle = StoredBundle::Absent;
                 }
             }
             _ => {}
@@ -231,7 +231,7 @@ impl World {
             Step::Reconfigure { host, components, version } => {
                 let at = self.at(host);
                 let machine = &self.machines[at];
-                ensure(machine.facts.staged.contains(version), "has no program")?;
+                ensure(machine.facts.installed.contains(version), "has no program")?;
                 let runs = machine.processes.iter().filter_map(|it| it.running);
                 let is_lower = runs.into_iter().any(|it| *version < it.version);
                 let is_back = is_lower && components.contains(&Component::ApiServer);

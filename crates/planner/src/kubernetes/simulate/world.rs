@@ -302,9 +302,9 @@ impl World {
             self.stop(at, *component);
         }
         let machine = &mut self.machines[at];
-        let staged = machine.facts.staged.clone();
+        let installed = machine.facts.installed.clone();
         let id = machine.facts.machine.0.clone();
-        machine.facts = Facts { staged, ..fresh(&id) };
+        machine.facts = Facts { installed, ..fresh(&id) };
         (machine.processes, machine.before) = ([Process::default(); 3], None);
     }
 

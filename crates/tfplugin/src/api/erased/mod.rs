@@ -34,7 +34,7 @@ pub struct Saved {
 pub struct Written {
     /// The object, unless it is gone.
     pub saved: Option<Saved>,
-    /// What the user is told.
+    /// What the user is shown.
     pub diags: Diagnostics,
 }
 
@@ -47,7 +47,7 @@ pub struct Planned {
     pub replace: Vec<Path>,
     /// What an apply would do, one line for each step.
     pub steps: Vec<String>,
-    /// What the user is told.
+    /// What the user is shown.
     pub diags: Diagnostics,
 }
 

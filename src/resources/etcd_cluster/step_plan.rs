@@ -15,15 +15,15 @@ use super::spec::placement;
 use super::{EtcdCluster, PrivateState};
 use crate::engine::{ApprovedChanges, End, steps_of};
 use crate::resources::host::HostModel;
-use crate::resources::host_resource::{Forecast, may_be_others};
+use crate::resources::host_resource::{PlannedSteps, may_be_others};
 
-/// As if every host answered and every member served, but for what the last look found.
-pub(super) fn forecast(
+/// As if every host answered and every member served, but for what the last observation found.
+pub(super) fn step_plan(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     desired: &Desired,
     private: &PrivateState,
-) -> Forecast<Step, Refusal, Observed> {
+) -> PlannedSteps<Step, Refusal, Observed> {
     let degraded = &private.degraded;
     let begun = private.begun.parts();
     let observed = as_left(observed(prior, planned, desired), desired, private, &begun);
@@ -34,9 +34,9 @@ pub(super) fn forecast(
     if !degraded.is_empty()
         && degraded::are_repairable(degraded, prior.map_or(0, |it| members(it).count()))
     {
-        let (worse, keys) = with_ill(observed.clone(), degraded);
+        let (worse, keys) = with_degraded(observed.clone(), degraded);
         let worse = foretell(worse);
-        // What would stop it is told by the apply, which sees whether they are ill still.
+        // What would stop it is reported by the apply, which sees whether they are ill still.
         if !matches!(worse.end, End::Refused(_)) {
             found = worse;
         }
@@ -49,7 +49,7 @@ pub(super) fn forecast(
             approved.add(kind, [key.as_str()]);
         }
     }
-    Forecast { steps: found.steps, approved, refusal: found.end.refusal(), observed }
+    PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
 }
 
 /// The same with what an apply that was stopped has left, and with a quota that is used up.
@@ -113,7 +113,10 @@ pub(super) fn early(
 }
 
 /// The same with members whose data is gone or differs, and their keys.
-fn with_ill(mut observed: Observed, degraded: &degraded::Found) -> (Observed, BTreeSet<String>) {
+fn with_degraded(
+    mut observed: Observed,
+    degraded: &degraded::Found,
+) -> (Observed, BTreeSet<String>) {
     let Some(cluster) = &mut observed.cluster else { return (observed, BTreeSet::new()) };
     let mut keys = BTreeSet::new();
     for (key, degraded) in degraded {
@@ -230,7 +233,7 @@ fn serve(facts: &mut Facts, data: Data, settings: Settings) {
     facts.is_formed = true;
     facts.data = Some(data);
     facts.unit = Unit::Running;
-    facts.staged = BTreeSet::from([settings.version]);
+    facts.installed = BTreeSet::from([settings.version]);
     facts.reported = Some(settings.address);
     (facts.on_disk, facts.running) = (Some(settings), Some(settings));
     facts.certificates = Certificates::Good;

@@ -10,7 +10,7 @@ use super::EtcdCluster;
 use crate::engine::most_severe;
 
 impl EtcdCluster<'_> {
-    pub(super) async fn stage(
+    pub(super) async fn install_release(
         &mut self,
         keys: &BTreeSet<String>,
         version: Version,

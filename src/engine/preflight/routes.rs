@@ -13,7 +13,7 @@ use super::network::NetworkNeeds;
 
 /// What a host is to reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Way {
+pub(super) struct Route {
     to: String,
     pub(super) at: SocketAddr,
     need: Need,
@@ -68,12 +68,12 @@ pub(super) enum Firewall {
 
 impl NetworkNeeds {
     /// What each host is to try, by its key: all that it has to do with a new host, and a new one all that it needs.
-    pub(super) fn ways(&self, new: &BTreeSet<String>) -> BTreeMap<String, Vec<Way>> {
-        let mut ways: BTreeMap<String, Vec<Way>> = BTreeMap::new();
+    pub(super) fn routes(&self, new: &BTreeSet<String>) -> BTreeMap<String, Vec<Route>> {
+        let mut routes: BTreeMap<String, Vec<Route>> = BTreeMap::new();
         for from in self.hosts.keys() {
             let is_new = new.contains(from);
             let mut add = |to: &str, at, need| {
-                ways.entry(from.clone()).or_default().push(Way { to: to.to_owned(), at, need });
+                routes.entry(from.clone()).or_default().push(Route { to: to.to_owned(), at, need });
             };
             for (to, address) in &self.hosts {
                 if to == from || !is_new && !new.contains(to) {
@@ -88,7 +88,7 @@ impl NetworkNeeds {
                 add(to, *at, Need::One);
             }
         }
-        ways
+        routes
     }
 
     /// Where a port was opened for this.
@@ -121,7 +121,7 @@ impl NetworkNeeds {
 /// What is closed of these ways, by what the hosts have opened and found. None: nothing is.
 pub(super) fn closed(
     needs: &NetworkNeeds,
-    ways: &BTreeMap<String, Vec<Way>>,
+    routes: &BTreeMap<String, Vec<Route>>,
     seen: &BTreeMap<String, CheckNetworkReply>,
     dialled: &BTreeMap<String, Vec<Dialled>>,
 ) -> Option<ClosedWays> {
@@ -130,13 +130,13 @@ pub(super) fn closed(
     let mut rows: BTreeMap<(&str, SocketAddr, String), Vec<String>> = BTreeMap::new();
     for (from, found) in dialled {
         let (mut servers, mut closed_servers) = (0, 0);
-        for (way, found) in ways.get(from).into_iter().flatten().zip(found) {
+        for (route, found) in routes.get(from).into_iter().flatten().zip(found) {
             // Whatever is there is not that host.
-            if strays.iter().any(|it| it.address == way.at.ip()) {
+            if strays.iter().any(|it| it.address == route.at.ip()) {
                 continue;
             }
-            let fault = fault(found, opened.contains(&way.at));
-            match way.need {
+            let fault = fault(found, opened.contains(&route.at));
+            match route.need {
                 Need::Vital => is_vital |= fault.is_some(),
                 Need::Useful => {}
                 Need::One => {
@@ -145,7 +145,7 @@ pub(super) fn closed(
                 }
             }
             if let Some(fault) = fault {
-                rows.entry((way.to.as_str(), way.at, fault)).or_default().push(from.clone());
+                rows.entry((route.to.as_str(), route.at, fault)).or_default().push(from.clone());
             }
         }
         is_vital |= 0 < servers && servers == closed_servers;
@@ -289,10 +289,10 @@ mod tests {
             (key.clone(), CheckNetworkReply { ports, addresses, ..CheckNetworkReply::default() })
         };
         let seen = needs.hosts.keys().map(opened).collect();
-        let ways = needs.ways(&new);
-        let dial = |(from, ways): (&String, &Vec<Way>)| {
-            let one = |way: &Way| {
-                let begin = format!("{from} {} ", way.at);
+        let routes = needs.routes(&new);
+        let dial = |(from, routes): (&String, &Vec<Route>)| {
+            let one = |route: &Route| {
+                let begin = format!("{from} {} ", route.at);
                 let fault = faults.iter().find_map(|it| it.strip_prefix(&begin));
                 let outcome = match fault {
                     None => Outcome::Open,
@@ -302,18 +302,18 @@ mod tests {
                 let error = fault.unwrap_or_default().to_owned();
                 Dialled { outcome: outcome.into(), error, ..Dialled::default() }
             };
-            (from.clone(), ways.iter().map(one).collect())
+            (from.clone(), routes.iter().map(one).collect())
         };
-        let dialled = ways.iter().map(dial).collect();
-        closed(&needs, &ways, &seen, &dialled)
+        let dialled = routes.iter().map(dial).collect();
+        closed(&needs, &routes, &seen, &dialled)
     }
 
     #[test]
     fn tries_ways_of_new_hosts() {
         let count = |new: &[&str]| {
             let new = new.iter().map(|it| (*it).to_owned()).collect();
-            let ways = needs().ways(&new);
-            ways.into_iter().map(|(key, it)| format!("{key}{}", it.len())).collect::<Vec<_>>()
+            let routes = needs().routes(&new);
+            routes.into_iter().map(|(key, it)| format!("{key}{}", it.len())).collect::<Vec<_>>()
         };
         assert_eq!(count(&NEW), ["a6", "b6", "c6"]);
         assert_eq!(count(&["c"]), ["a2", "b2", "c6"]);

@@ -48,7 +48,7 @@ fn desired(
     Desired::new(which.made(&run_config.certificates), hosts).map_err(|it| it.to_string())
 }
 
-/// What lies on these hosts and on those that are ours. `keys`: what is on them is checked, whosever they are.
+/// What is on these hosts and on those that are ours. `keys`: what is on them is checked, whosever they are.
 fn observed(
     run_config: &RunConfig,
     which: Authority,
@@ -106,9 +106,9 @@ pub(super) fn drift(
 }
 
 impl ControlPlane<'_> {
-    pub(super) async fn certify(&mut self, hosts: &[Name]) -> Result<(), HostError> {
+    pub(super) async fn issue_certificates(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = Self::keys(hosts);
-        self.make_folders(&keys).await?;
+        self.make_directories(&keys).await?;
         for which in ALL {
             self.advance(which, &keys).await?;
         }
@@ -117,7 +117,10 @@ impl ControlPlane<'_> {
         Ok(())
     }
 
-    pub(super) async fn make_folders(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    pub(super) async fn make_directories(
+        &mut self,
+        keys: &BTreeSet<String>,
+    ) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let made = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];

@@ -1,4 +1,4 @@
-//! Why a call came to nothing, and how that is said to the client.
+//! Why a call came to nothing, and how that is reported to the client.
 
 use std::error::Error;
 use std::fmt::Write as _;

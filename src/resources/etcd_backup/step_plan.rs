@@ -10,17 +10,17 @@ use planner::name::Name;
 use super::drift::outdated_agent;
 use super::model::{EtcdBackupModel, hosts, needs_snapshot};
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::resources::host_resource::{Forecast, with_recorded};
+use crate::resources::host_resource::{PlannedSteps, with_recorded};
 use crate::resources::recorded::applied;
 
 /// As if every host answered and every member ran.
-pub(super) fn forecast(
+pub(super) fn step_plan(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
-) -> Forecast<Step, Refusal> {
+) -> PlannedSteps<Step, Refusal> {
     let found = steps_of(observed(prior, planned), next, predict);
     let approved = ApprovedChanges::by(&found.steps);
-    Forecast { approved, steps: found.steps, refusal: found.end.refusal(), observed: () }
+    PlannedSteps { approved, steps: found.steps, refusal: found.end.refusal(), observed: () }
 }
 
 fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Observed {

@@ -23,7 +23,7 @@ pub(super) struct StepPlan {
 }
 
 /// As if every host answered and every backend served.
-pub(super) fn forecast(
+pub(super) fn step_plan(
     prior: Option<&LoadBalancerModel>,
     planned: &LoadBalancerModel,
     desired: &Desired,
@@ -145,13 +145,13 @@ fn serving(fresh: Facts, before: &Desired, desired: &Desired, key: &Name, is_fir
     } else {
         (Process::Absent, Predecessor::Serving, FileState::Nothing)
     };
-    let lies = if is_same { FileState::Desired } else { other };
+    let on_disk = if is_same { FileState::Desired } else { other };
     let has_keepalived = before.virtual_ip.is_some();
     Facts {
         owner: Owner::Ours { is_current: is_same },
         has_programs: is_same_engine && (has_keepalived || desired.virtual_ip.is_none()),
-        on_disk: lies,
-        good: lies,
+        on_disk,
+        good: on_disk,
         proxy,
         predecessor,
         keepalived: if has_keepalived {

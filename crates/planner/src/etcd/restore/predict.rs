@@ -1,10 +1,10 @@
-//! What a step is expected to do, for the forecast of a plan. Apply never believes it: it looks again.
+//! What a step is expected to do, for the steps of a plan. Apply never believes it: it looks again.
 
 use super::{Begun, Found, Observed, Progress, Step, Wanted};
 use crate::etcd::observed::{ClusterId, Host, Owner, Token, Unit};
 use crate::etcd::{self, Desired, Name};
 
-/// Changes a look as if the step had done all that it is for.
+/// Changes an observation as if the step had done all that it is for.
 pub fn predict(desired: &Desired, wanted: &Wanted, observed: &mut Observed, step: &Step) {
     let begun = || Begun {
         generation: wanted.generation,

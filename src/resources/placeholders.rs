@@ -16,9 +16,9 @@ impl Placeholders {
     /// Each attribute that has a default, and it in place of what was left out or is not known.
     pub(super) fn defaults<M: Model>(&mut self, model: &mut M) {
         let mut object = model.encode_object();
-        self.0 &= fill(&M::attributes(), &mut object);
-        if let Ok(filled) = decode(&Datum::Map(object)) {
-            *model = filled;
+        self.0 &= set_defaults(&M::attributes(), &mut object);
+        if let Ok(complete) = decode(&Datum::Map(object)) {
+            *model = complete;
         }
     }
 
@@ -64,7 +64,7 @@ impl Placeholders {
 }
 
 /// Whether all was known that has a default or restarts something.
-fn fill(attributes: &[Attribute], object: &mut BTreeMap<String, Datum>) -> bool {
+fn set_defaults(attributes: &[Attribute], object: &mut BTreeMap<String, Datum>) -> bool {
     let mut is_whole = true;
     for attribute in attributes {
         let value = object.entry(attribute.name.to_owned()).or_insert(Datum::Null);
@@ -80,7 +80,7 @@ fn fill(attributes: &[Attribute], object: &mut BTreeMap<String, Datum>) -> bool 
             value.clone_from(default);
         }
         if let (Some((Nesting::Single, inside)), Datum::Map(object)) = (attribute.nested(), value) {
-            is_whole &= fill(inside, object);
+            is_whole &= set_defaults(inside, object);
         }
     }
     is_whole

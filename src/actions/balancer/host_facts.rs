@@ -1,4 +1,4 @@
-//! What is asked of a host in one look, and what follows from its answer by the names of files and units.
+//! What is asked of a host in one observation, and what follows from its answer by the names of files and units.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,8 @@ pub(super) enum State {
     Alive,
 }
 
-/// What a host has told.
-pub(super) struct Look<'a> {
+/// What a host has reported.
+pub(super) struct HostFacts<'a> {
     pub(super) layout: &'a HostLayout,
     pub(super) facts: &'a FactsReply,
     /// By path.
@@ -75,7 +75,7 @@ pub(super) fn versions(facts: &FactsReply) -> Versions {
     Versions { haproxy, nginx, keepalived }
 }
 
-impl Look<'_> {
+impl HostFacts<'_> {
     pub(super) fn has(&self, path: &str) -> bool {
         self.files.get(path).is_some_and(|it| it.kind() != file::Kind::Absent)
     }
@@ -96,7 +96,7 @@ impl Look<'_> {
         units.skip(1).find(|it| self.unit(it) != State::Alive)
     }
 
-    /// Our configuration of it lies there. A unit alone may be that of others.
+    /// Our configuration of it is there. A unit alone may be that of others.
     fn has_engine(&self, engine: Engine) -> bool {
         configs(self.layout, engine).iter().any(|it| self.has(it))
     }

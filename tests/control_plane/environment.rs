@@ -31,7 +31,7 @@ pub(crate) struct ControlPlaneEnv {
 }
 
 impl ControlPlaneEnv {
-    /// None: there are no programs, and that is said.
+    /// None: there are no programs, and that is reported.
     pub(crate) fn new(engine: Engine) -> Option<Self> {
         let (etcd, kubernetes) = (binaries("etcd", ETCD)?, binaries("kubernetes", VERSION)?);
         let at = Self { hosts: LocalHosts::new(engine, 192) };
@@ -141,7 +141,7 @@ impl ControlPlaneEnv {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// What lies in etcd as it lies there.
+    /// What is in etcd as it is there.
     pub(crate) fn raw(&self, key: &str) -> Vec<u8> {
         let keys = self.root("etcd").join("etc/etcd-store");
         let output = Command::new(self.path("programs/etcdctl"))

@@ -13,7 +13,7 @@ pub enum Unresolved {
     /// Known only after apply. A plan skips what needs it.
     Unknown(Unknown),
     /// Wrong, or missing.
-    Fault(Diagnostic),
+    Invalid(Diagnostic),
 }
 
 /// A value that is known only after apply.
@@ -22,7 +22,7 @@ pub enum Unknown {
     /// Of the provider block.
     Provider(Path),
     /// Of the resource at hand.
-    Own(Path),
+    Attribute(Path),
 }
 
 impl Unresolved {
@@ -30,7 +30,7 @@ impl Unresolved {
     pub fn into_error(self) -> Diagnostic {
         match self {
             Self::Unknown(unknown) => unknown.error(),
-            Self::Fault(fault) => fault,
+            Self::Invalid(fault) => fault,
         }
     }
 }
@@ -55,7 +55,7 @@ impl Unknown {
     fn pointed(&self, diagnostic: Diagnostic) -> Diagnostic {
         match self {
             Self::Provider(_) => diagnostic,
-            Self::Own(path) => diagnostic.at(path.clone()),
+            Self::Attribute(path) => diagnostic.at(path.clone()),
         }
     }
 }
@@ -64,7 +64,7 @@ impl fmt::Display for Unknown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Provider(path) => write!(f, "`{path}` of the provider block"),
-            Self::Own(path) => write!(f, "`{path}`"),
+            Self::Attribute(path) => write!(f, "`{path}`"),
         }
     }
 }
@@ -102,7 +102,7 @@ impl<T> Named<T> {
         let missing = Path::root(attribute).key(name);
         let detail = format!("The provider block has no `{missing}`. {others}");
         let hint = "Add it to the provider block, or name another.";
-        Err(Unresolved::Fault(Diagnostic::error(summary, detail).at(asked.clone()).hint(hint)))
+        Err(Unresolved::Invalid(Diagnostic::error(summary, detail).at(asked.clone()).hint(hint)))
     }
 }
 
@@ -127,6 +127,6 @@ mod tests {
         let key = Path::root("ssh").attribute("private_key");
         let name = "`ssh.private_key` of the provider block is";
         check(Unknown::Provider(key), name, Path::default());
-        check(Unknown::Own(host.clone()), "`members[\"a\"].address` is", host);
+        check(Unknown::Attribute(host.clone()), "`members[\"a\"].address` is", host);
     }
 }

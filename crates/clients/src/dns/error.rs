@@ -44,7 +44,7 @@ pub enum DnsError {
     /// It says no.
     #[error("it answered {0}")]
     Answered(Code),
-    /// It only passes on what others have told it.
+    /// It only passes on what others have reported it.
     #[error("it does not answer for the zone itself")]
     NotAuthoritative,
 }

@@ -9,8 +9,8 @@ use tfplugin::value::Value;
 use super::model::{ComponentModel, ControlPlaneModel, NodeModel, nodes};
 use crate::resources::checks::ip;
 use crate::resources::etcd_access::EtcdAccessModel;
-use crate::resources::filled::Placeholders;
 use crate::resources::hosts::written_address;
+use crate::resources::placeholders::Placeholders;
 
 /// Ranges and addresses that nobody else has: of the network 0, which is no place for hosts, and of the discard prefix of
 /// version 6 (RFC 6666).
@@ -37,68 +37,68 @@ const V6: Free = Free {
 
 /// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
 /// tells whether all is known.
-pub(super) fn filled(model: &ControlPlaneModel) -> (ControlPlaneModel, bool) {
+pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel, bool) {
     let mut it = model.clone();
-    let mut fill = Placeholders(true);
+    let mut placeholders = Placeholders(true);
     let free = if is_v6(model) { V6 } else { V4 };
     let one = |it: &str| vec![it.to_owned()];
     for (ranges, free) in [(&mut it.service_cidrs, free.services), (&mut it.pod_cidrs, free.pods)] {
         if ranges.is_unknown() {
-            (*ranges, fill.0) = (Value::Known(one(free)), false);
+            (*ranges, placeholders.0) = (Value::Known(one(free)), false);
         }
     }
     // What must fit to each other is judged together or not at all.
     if it.tls_min_version.is_unknown() || it.tls_cipher_suites.is_unknown() {
         (it.tls_min_version, it.tls_cipher_suites) = (Value::Null, Value::Null);
-        fill.0 = false;
+        placeholders.0 = false;
     }
-    whole(&mut it.authentication, &mut fill);
-    whole(&mut it.authorization, &mut fill);
-    whole(&mut it.admission, &mut fill);
+    whole(&mut it.authentication, &mut placeholders);
+    whole(&mut it.authorization, &mut placeholders);
+    whole(&mut it.admission, &mut placeholders);
     // They are judged on their own.
     it.certificates = Value::Null;
-    fill.defaults(&mut it);
-    fill.omit(&mut it.service_account_issuer);
-    fill.text(&mut it.name, "x");
-    fill.text(&mut it.version, "1.34.0");
-    fill.text(&mut it.endpoint, "api.invalid:6443");
+    placeholders.defaults(&mut it);
+    placeholders.omit(&mut it.service_account_issuer);
+    placeholders.text(&mut it.name, "x");
+    placeholders.text(&mut it.version, "1.34.0");
+    placeholders.text(&mut it.endpoint, "api.invalid:6443");
     for component in [&mut it.api_server, &mut it.controller_manager, &mut it.scheduler] {
         if let Value::Known(ComponentModel { environment_wo_version, .. }) = component
             && environment_wo_version.is_unknown()
         {
-            fill.value(environment_wo_version, 1);
+            placeholders.value(environment_wo_version, 1);
         }
     }
     if let Value::Known(audit) = &mut it.audit {
-        fill.omit(&mut audit.policy);
-        whole(&mut audit.webhook, &mut fill);
+        placeholders.omit(&mut audit.policy);
+        whole(&mut audit.webhook, &mut placeholders);
     }
-    etcd(&mut it.etcd, &mut fill, free.etcd);
+    etcd(&mut it.etcd, &mut placeholders, free.etcd);
     let alone = BTreeMap::from([("x".to_owned(), NodeModel::default())]);
-    fill.value(&mut it.nodes, alone);
+    placeholders.value(&mut it.nodes, alone);
     if let Value::Known(nodes) = &mut it.nodes {
         for (node, at) in nodes.values_mut().zip(1..) {
-            fill.placement(&mut node.host, &mut node.address, (free.node)(at));
+            placeholders.placement(&mut node.host, &mut node.address, (free.node)(at));
         }
     }
-    (it, fill.0)
+    (it, placeholders.0)
 }
 
 /// A value that is judged as a whole, or as if it was left out.
-fn whole<T: Typed>(value: &mut Value<T>, fill: &mut Placeholders) {
+fn whole<T: Typed>(value: &mut Value<T>, placeholders: &mut Placeholders) {
     if !value.encode().is_wholly_known() {
-        (*value, fill.0) = (Value::Null, false);
+        (*value, placeholders.0) = (Value::Null, false);
     }
 }
 
-fn etcd(etcd: &mut Value<EtcdAccessModel>, fill: &mut Placeholders, free: &str) {
-    fill.value(etcd, EtcdAccessModel::default());
+fn etcd(etcd: &mut Value<EtcdAccessModel>, placeholders: &mut Placeholders, free: &str) {
+    placeholders.value(etcd, EtcdAccessModel::default());
     let Value::Known(EtcdAccessModel { endpoints, generation, .. }) = etcd else { return };
-    fill.value(generation, 0);
+    placeholders.value(generation, 0);
     // Left out as a whole, it is not known either.
-    fill.value(endpoints, vec![Value::Known(free.to_owned())]);
+    placeholders.value(endpoints, vec![Value::Known(free.to_owned())]);
     for endpoint in endpoints.known_mut().into_iter().flatten() {
-        fill.text(endpoint, free);
+        placeholders.text(endpoint, free);
     }
 }
 

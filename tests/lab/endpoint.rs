@@ -28,11 +28,11 @@ pub(crate) const BOTH: [usize; 2] = [3, 4];
 /// An API server that starts, next to two that work, on two processors.
 const UP: Duration = Duration::from_mins(2);
 
-pub(crate) struct Door {
+pub(crate) struct EndpointEnv {
     pub(crate) plane: ControlPlaneEnv,
 }
 
-impl Door {
+impl EndpointEnv {
     /// None: a lab is impossible here, which was recorded.
     fn new(engine: Engine) -> Option<Self> {
         Some(Self::on(Lab::with_hosts(5)?, engine))
@@ -145,7 +145,7 @@ impl Door {
 
 #[test]
 fn serves_clients_through_load_balancer() {
-    let Some(on) = Door::new(Engine::Terraform) else { return };
+    let Some(on) = EndpointEnv::new(Engine::Terraform) else { return };
     on.spec("");
     on.plane.on.at.apply_until_clean();
     on.until_all_are_up();

@@ -7,47 +7,47 @@ use planner::etcd::Arguments;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, EtcdMemberModel};
-use crate::resources::filled::Placeholders;
+use crate::resources::placeholders::Placeholders;
 
 /// A version of each minor, first the one that takes most arguments.
 const VERSIONS: [(u16, &str); 3] = [(6, "3.6.16"), (7, "3.7.3"), (5, "3.5.35")];
 
 /// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
 /// tells whether all is known.
-pub(super) fn filled(model: &EtcdClusterModel) -> (EtcdClusterModel, bool) {
+pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, bool) {
     let mut it = model.clone();
-    let mut fill = Placeholders(true);
+    let mut placeholders = Placeholders(true);
     // What must fit to each other is judged together or not at all.
     if it.data_dir.is_unknown() || it.wal_dir.is_unknown() {
         (it.data_dir, it.wal_dir) = (Value::Null, Value::Null);
-        fill.0 = false;
+        placeholders.0 = false;
     }
     let ports = [&it.client_port, &it.peer_port, &it.metrics_port];
     if ports.iter().any(|it| it.is_unknown()) {
         (it.client_port, it.peer_port, it.metrics_port) = (Value::Null, Value::Null, Value::Null);
-        fill.0 = false;
+        placeholders.0 = false;
     }
     if it.heartbeat_interval.is_unknown() || it.election_timeout.is_unknown() {
         (it.heartbeat_interval, it.election_timeout) = (Value::Null, Value::Null);
-        fill.0 = false;
+        placeholders.0 = false;
     }
     if it.environment_wo_version.is_unknown() {
-        fill.value(&mut it.environment_wo_version, 1);
+        placeholders.value(&mut it.environment_wo_version, 1);
     }
     // They are judged on their own.
     it.certificates = Value::Null;
-    fill.defaults(&mut it);
-    fill.text(&mut it.name, "x");
-    fill.text(&mut it.version, version_for(&model.extra_args));
+    placeholders.defaults(&mut it);
+    placeholders.text(&mut it.name, "x");
+    placeholders.text(&mut it.version, version_for(&model.extra_args));
     let one = BTreeMap::from([("x".to_owned(), EtcdMemberModel::default())]);
-    fill.value(&mut it.members, one);
+    placeholders.value(&mut it.members, one);
     if let Value::Known(members) = &mut it.members {
         for (member, at) in members.values_mut().zip(1..) {
             let free = Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0, 0, 0, 0, at);
-            fill.placement(&mut member.host, &mut member.address, free.into());
+            placeholders.placement(&mut member.host, &mut member.address, free.into());
         }
     }
-    (it, fill.0)
+    (it, placeholders.0)
 }
 
 /// A version that takes these arguments, if there is one.

@@ -13,7 +13,7 @@ use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat, openat2};
 use rustix::io::Errno;
 
 use super::binaries;
-use super::fault::AgentError;
+use super::error::AgentError;
 
 /// Names that begin so are the agent's own.
 pub(super) const OWN: &str = ".ha-agent-";
@@ -142,11 +142,11 @@ impl Root {
     }
 
     /// The place that a path names. The directory above must be there.
-    pub(super) fn place(&self, path: &HostPath) -> Result<PathHandle, AgentError> {
-        let Some(place) = self.find(path)? else {
+    pub(super) fn handle(&self, path: &HostPath) -> Result<PathHandle, AgentError> {
+        let Some(handle) = self.find(path)? else {
             return Err(AgentError::Refused(format!("there is no directory above {path}")));
         };
-        Ok(place)
+        Ok(handle)
     }
 
     /// The same; None when the directory above is proven to be absent.
@@ -196,7 +196,7 @@ impl PathHandle {
         Ok(Self { parent, name: name.to_owned(), path: self.path.clone() })
     }
 
-    /// A name in the directory that lies here.
+    /// A name in the directory that is here.
     pub(super) fn below(&self, name: &str) -> Result<Self, AgentError> {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let parent = openat(self.parent(), &self.name, flags, Mode::empty());

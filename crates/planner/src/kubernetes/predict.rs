@@ -1,16 +1,16 @@
-//! What a step is expected to do, for the forecast of a plan. Apply never believes it: it looks again.
+//! What a step is expected to do, for the steps of a plan. Apply never believes it: it looks again.
 
 use super::arguments::Component;
 use super::desired::Desired;
 use super::observed::{
-    Data, Facts, KeptBundle, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
+    Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
 };
 use super::steps::Step;
 use super::version::Version;
 use crate::host::{Certificates, Owner, Unit};
 use crate::name::Name;
 
-/// Changes a look as if the step had done all that it is for, and its components had become ready.
+/// Changes an observation as if the step had done all that it is for, and its components had become ready.
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     match step {
         Step::TakeOwnership { hosts } => on(observed, hosts, |it| it.owner = Owner::Unfinished),
@@ -32,7 +32,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             });
         }
         Step::InstallRelease { hosts, version } => on(observed, hosts, |it| {
-            it.staged.insert(*version);
+            it.installed.insert(*version);
         }),
         Step::Prepare { hosts, version } => on(observed, hosts, |it| {
             put(it, Component::ALL, *version);
@@ -48,7 +48,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::BindAdmins { .. } => observed.has_admins = Some(true),
         Step::Start { hosts, components } => {
             on(observed, hosts, |it| run(it, components));
-            lead(observed, hosts, components);
+            elect_leaders(observed, hosts, components);
         }
         Step::Restart { host, component } => {
             on(observed, std::slice::from_ref(host), |it| run(it, &[*component]));
@@ -77,14 +77,14 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::Rewrite { hosts } => {
             on(observed, hosts, |it| put(it, Component::ALL, desired.version));
         }
-        Step::KeepBundle { from, hosts } => {
+        Step::StoreBundle { from, hosts } => {
             let from = from.as_ref().and_then(|it| observed.nodes.get(it)?.seen());
-            let fresh = KeptBundle::Current(String::new());
+            let fresh = StoredBundle::Current(String::new());
             let bundle = from.map_or(fresh, |it| it.bundle.clone());
             on(observed, hosts, |it| it.bundle.clone_from(&bundle));
         }
         Step::ForgetBundle { hosts } => {
-            on(observed, hosts, |it| it.bundle = KeptBundle::Absent);
+            on(observed, hosts, |it| it.bundle = StoredBundle::Absent);
         }
         Step::Record { hosts } => {
             on(observed, hosts, |it| it.owner = Owner::Ours { is_current: true });
@@ -116,7 +116,7 @@ fn clean(facts: &mut Facts) {
     facts.previous = None;
     facts.parts = [Part::ABSENT; 3];
     facts.certificates = Certificates::Missing;
-    facts.bundle = KeptBundle::Absent;
+    facts.bundle = StoredBundle::Absent;
 }
 
 fn put(facts: &mut Facts, components: &[Component], version: Version) {
@@ -138,7 +138,7 @@ fn begin(facts: &mut Facts) {
 }
 
 /// Where nobody led, whoever starts does.
-fn lead(observed: &mut Observed, hosts: &[Name], components: &[Component]) {
+fn elect_leaders(observed: &mut Observed, hosts: &[Name], components: &[Component]) {
     let Some(first) = hosts.first() else { return };
     let nobody = Leaders { controller_manager: Leader::Nobody, scheduler: Leader::Nobody };
     let leaders = observed.leaders.get_or_insert(nobody);

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_starting_host_from_denied_login() {
+    fn distinguishes_booting_host_from_denied_login() {
         let kind = |fault: SshError| {
             let error = ConnectError::from(At { hop: "ops@h".to_owned(), fault: fault.into() });
             match error {

@@ -1,4 +1,4 @@
-//! What a step is expected to do, for the forecast of a plan. Apply never believes it: it looks again.
+//! What a step is expected to do, for the steps of a plan. Apply never believes it: it looks again.
 
 use super::desired::{Desired, Name, Placement};
 use super::observed::{
@@ -8,7 +8,7 @@ use super::observed::{
 use super::steps::Step;
 use super::version::Version;
 
-/// Changes a look as if the step had done all that it is for, and its members had become ready.
+/// Changes an observation as if the step had done all that it is for, and its members had become ready.
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     let on = |observed: &mut Observed, hosts: &[Name], edit: &dyn Fn(&mut Facts)| {
         for name in hosts {
@@ -28,7 +28,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             on(observed, hosts, &|it| it.certificates = Certificates::Good);
         }
         Step::InstallRelease { hosts, version } => on(observed, hosts, &|it| {
-            it.staged.insert(*version);
+            it.installed.insert(*version);
         }),
         Step::Prepare { hosts, version } => {
             let is_formed = observed.cluster.is_some();
@@ -182,7 +182,7 @@ fn clean(facts: &mut Facts) {
         certificates: Certificates::Missing,
         machine: facts.machine.clone(),
         memory: facts.memory,
-        staged: std::mem::take(&mut facts.staged),
+        installed: std::mem::take(&mut facts.installed),
     };
 }
 

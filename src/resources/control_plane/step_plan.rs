@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::Kind;
 use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::kubernetes::{
-    Component, Data, Desired, Facts, KeptBundle, KeysId, Layout, Leader, Leaders, Node, Observed,
-    Part, Refusal, Settings, Step, UnmanagedEncryption, Version, VersionError, files, next,
+    Component, Data, Desired, Facts, KeysId, Layout, Leader, Leaders, Node, Observed, Part,
+    Refusal, Settings, Step, StoredBundle, UnmanagedEncryption, Version, VersionError, files, next,
     predict, read_at_start, service,
 };
 use planner::name::Name;
@@ -17,18 +17,18 @@ use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
 use crate::actions::kubernetes::is_binding_drift;
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::resources::host_resource::{Forecast, may_be_others};
+use crate::resources::host_resource::{PlannedSteps, may_be_others};
 
 /// As if every host answered and every component served. `is_lost`: but that none has the keys. `unmanaged`: what the last read
 /// found in encryption configurations, by the names of nodes.
-pub(super) fn forecast(
+pub(super) fn step_plan(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
     desired: &Desired,
     is_lost: bool,
     unmanaged: &BTreeMap<String, UnmanagedEncryption>,
     begun: &BTreeMap<String, NodeModel>,
-) -> Forecast<Step, Refusal, Observed> {
+) -> PlannedSteps<Step, Refusal, Observed> {
     let mut observed = observed(prior, planned, desired, is_lost, unmanaged);
     add_begun(&mut observed, begun);
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
@@ -38,7 +38,7 @@ pub(super) fn forecast(
     for key in others.iter().chain(begun.keys()) {
         approved.add(Kind::Remove, [key.as_str()]);
     }
-    Forecast { steps: found.steps, approved, refusal: found.end.refusal(), observed }
+    PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
 }
 
 /// Hosts on which an apply that was stopped has begun a node, unless they are wanted again.
@@ -88,10 +88,10 @@ fn observed(
             }
             facts.bundle = match prior.map(|it| &it.recovery_bundle) {
                 Some(Value::Known(_)) if before.recipients == desired.recipients => {
-                    KeptBundle::Current(String::new())
+                    StoredBundle::Current(String::new())
                 }
-                Some(Value::Known(_)) => KeptBundle::Stale,
-                _ => KeptBundle::Absent,
+                Some(Value::Known(_)) => StoredBundle::Stale,
+                _ => StoredBundle::Absent,
             };
             if is_lost {
                 facts.keys = None;
@@ -140,7 +140,7 @@ fn serving(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Name))
     facts.owner = Owner::Ours { is_current: true };
     facts.keys = Some(KeysId(String::new()));
     facts.is_begun = true;
-    facts.staged = BTreeSet::from([version]);
+    facts.installed = BTreeSet::from([version]);
     facts.certificates = Certificates::Good;
     let settings = |is_current| Some(Settings { version, is_current });
     let grown = now.0.nodes.get(now.1).and_then(|it| now.0.with_first_member(*it));

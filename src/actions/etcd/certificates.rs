@@ -45,7 +45,7 @@ pub(super) fn observed(
 }
 
 impl EtcdCluster<'_> {
-    pub(super) async fn certify(&mut self, on: &str) -> Result<(), HostError> {
+    pub(super) async fn issue_certificates(&mut self, on: &str) -> Result<(), HostError> {
         let host = self.layouts[on].host.clone();
         let refused = |reason: String| {
             let call = "certify".to_owned();
@@ -72,7 +72,7 @@ impl EtcdCluster<'_> {
                 let name = &desired.authority().common_name;
                 let made = self.fleet.one(on, async |key, host| {
                     let layout = &layouts[&key];
-                    make_folder(&host, layout).await?;
+                    make_directory_at(&host, layout).await?;
                     host.make_authority(&layout.authority(), name, days).await
                 });
                 made.await.map(drop)
@@ -84,7 +84,7 @@ impl EtcdCluster<'_> {
                     .fleet
                     .some(&hosts(leaves), async |key, host| {
                         let layout = &layouts[&key];
-                        make_folder(&host, layout).await?;
+                        make_directory_at(&host, layout).await?;
                         for leaf in leaves.iter().filter(|it| it.host == key) {
                             host.make_key(&layout.key(&leaf.name), (USER, USER)).await?;
                         }
@@ -112,7 +112,7 @@ impl EtcdCluster<'_> {
         let to = to.iter().cloned().collect();
         let put = self.fleet.some(&to, async |key, host| {
             let layout = &layouts[&key];
-            make_folder(&host, layout).await?;
+            make_directory_at(&host, layout).await?;
             host.make_directory(&layout.authority(), 0o755, ("", ""), false).await?;
             for (part, content) in parts.iter().zip(&contents) {
                 let path = format!("{}/ca.{part}", layout.authority());
@@ -183,7 +183,7 @@ impl EtcdCluster<'_> {
     }
 }
 
-async fn make_folder(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
+async fn make_directory_at(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     host.ensure_user(USER, USER, layout.data_dir()).await?;
     host.make_directory(&layout.certificates(), 0o755, ("", ""), true).await.map(drop)
 }

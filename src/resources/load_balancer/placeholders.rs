@@ -11,8 +11,8 @@ use super::model::{
     nodes,
 };
 use crate::resources::checks::ip;
-use crate::resources::filled::Placeholders;
 use crate::resources::hosts::written_address;
+use crate::resources::placeholders::Placeholders;
 
 /// Addresses that nothing else has: of the network 0, which is no place for hosts, and of the discard prefix of version 6
 /// (RFC 6666).
@@ -39,34 +39,34 @@ const V6: Free = Free {
 
 /// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
 /// tells whether all is known.
-pub(super) fn filled(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
+pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
     let mut it = model.clone();
     let free = if is_v6(model) { V6 } else { V4 };
-    let mut fill = Placeholders(true);
-    fill.text(&mut it.name, "x");
-    fill.text(&mut it.engine, "haproxy");
-    fill.value(&mut it.port, free_port(model));
-    fill.omit(&mut it.metrics_port);
-    fill.text(&mut it.balance, "leastconn");
-    fill.value(&mut it.max_connections, 8000);
-    fill.text(&mut it.install, "package");
-    fill.value(&mut it.lost_hosts, BTreeSet::new());
+    let mut placeholders = Placeholders(true);
+    placeholders.text(&mut it.name, "x");
+    placeholders.text(&mut it.engine, "haproxy");
+    placeholders.value(&mut it.port, free_port(model));
+    placeholders.omit(&mut it.metrics_port);
+    placeholders.text(&mut it.balance, "leastconn");
+    placeholders.value(&mut it.max_connections, 8000);
+    placeholders.text(&mut it.install, "package");
+    placeholders.value(&mut it.lost_hosts, BTreeSet::new());
     let one = BTreeMap::from([("x".to_owned(), free.backend.to_owned())]);
-    fill.value(&mut it.backends, one);
+    placeholders.value(&mut it.backends, one);
     // Without a bind address, the load balancer listens on the virtual IP.
     if it.bind_address.is_unknown() || it.bind_address.is_null() && it.virtual_ip.is_unknown() {
-        (it.bind_address, fill.0) = (free.bind_address.into(), false);
+        (it.bind_address, placeholders.0) = (free.bind_address.into(), false);
     }
     if it.virtual_ip.is_unknown() && it.additional_virtual_ips.is_known() {
         it.additional_virtual_ips = Value::Null;
     }
-    fill.omit(&mut it.virtual_ip);
-    fill.omit(&mut it.additional_virtual_ips);
+    placeholders.omit(&mut it.virtual_ip);
+    placeholders.omit(&mut it.additional_virtual_ips);
     if let Value::Known(all) = &mut it.additional_virtual_ips {
         // What is not known is judged once it is.
         let before = all.len();
         all.retain(|_, it| it.address.is_known() && !it.interface.is_unknown());
-        fill.0 &= all.len() == before;
+        placeholders.0 &= all.len() == before;
     }
     if let Value::Known(VirtualIpModel {
         address,
@@ -79,28 +79,28 @@ pub(super) fn filled(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
         if on_change.known().is_some_and(|it| it.command.is_unknown()) {
             *on_change = Value::Unknown;
         }
-        fill.omit(on_change);
-        fill.text(address, free.virtual_ip);
-        fill.value(router_id, 1);
-        fill.omit(interface);
-        fill.value(advertise_interval, Duration::from_millis(300));
+        placeholders.omit(on_change);
+        placeholders.text(address, free.virtual_ip);
+        placeholders.value(router_id, 1);
+        placeholders.omit(interface);
+        placeholders.value(advertise_interval, Duration::from_millis(300));
     }
-    health_check(&mut it.health_check, &mut fill);
-    fill.value(&mut it.proxy_timeouts, ProxyTimeoutsModel::default());
+    health_check(&mut it.health_check, &mut placeholders);
+    placeholders.value(&mut it.proxy_timeouts, ProxyTimeoutsModel::default());
     if let Value::Known(ProxyTimeoutsModel { connect, idle, tunnel, drain }) =
         &mut it.proxy_timeouts
     {
-        fill.value(connect, Duration::from_millis(300));
-        fill.value(idle, Duration::from_hours(1));
-        fill.value(tunnel, Duration::from_hours(4));
-        fill.value(drain, Duration::from_hours(1));
+        placeholders.value(connect, Duration::from_millis(300));
+        placeholders.value(idle, Duration::from_hours(1));
+        placeholders.value(tunnel, Duration::from_hours(4));
+        placeholders.value(drain, Duration::from_hours(1));
     }
     let two = ["x", "y"].map(|it| (it.to_owned(), BalancerNodeModel::default()));
-    fill.value(&mut it.nodes, BTreeMap::from(two));
+    placeholders.value(&mut it.nodes, BTreeMap::from(two));
     if let Value::Known(nodes) = &mut it.nodes {
         for (node, at) in nodes.values_mut().zip(1..) {
             let is_open = node.host.known().is_none_or(|it| it.is_local().is_none());
-            fill.placement(&mut node.host, &mut node.address, (free.node)(at));
+            placeholders.placement(&mut node.host, &mut node.address, (free.node)(at));
             if is_open
                 && it.virtual_ip.is_known()
                 && let Value::Known(host) = &mut node.host
@@ -108,28 +108,29 @@ pub(super) fn filled(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
                 // A local host cannot have a virtual IP.
                 host.transport = Value::Null;
             }
-            fill.omit(&mut node.interface);
-            fill.omit(&mut node.priority);
+            placeholders.omit(&mut node.interface);
+            placeholders.omit(&mut node.priority);
         }
     }
-    (it, fill.0)
+    (it, placeholders.0)
 }
 
-fn health_check(check: &mut Value<HealthCheckModel>, fill: &mut Placeholders) {
-    fill.value(check, HealthCheckModel { protocol: "tcp".into(), ..HealthCheckModel::default() });
+fn health_check(check: &mut Value<HealthCheckModel>, placeholders: &mut Placeholders) {
+    placeholders
+        .value(check, HealthCheckModel { protocol: "tcp".into(), ..HealthCheckModel::default() });
     let Value::Known(it) = check else { return };
     let is_tcp = it.protocol.known().is_some_and(|it| it == "tcp");
     if it.protocol.is_unknown() || !is_tcp && it.ca_certificate.is_unknown() {
-        (it.protocol, fill.0) = ("tcp".into(), false);
+        (it.protocol, placeholders.0) = ("tcp".into(), false);
     }
-    fill.text(&mut it.protocol, "https");
-    fill.text(&mut it.server_name, "kubernetes");
-    fill.text(&mut it.path, "/readyz");
-    fill.value(&mut it.interval, Duration::from_millis(500));
-    fill.value(&mut it.fast_interval, Duration::from_millis(250));
-    fill.value(&mut it.timeout, Duration::from_millis(300));
-    fill.value(&mut it.fall, 2);
-    fill.value(&mut it.rise, 2);
+    placeholders.text(&mut it.protocol, "https");
+    placeholders.text(&mut it.server_name, "kubernetes");
+    placeholders.text(&mut it.path, "/readyz");
+    placeholders.value(&mut it.interval, Duration::from_millis(500));
+    placeholders.value(&mut it.fast_interval, Duration::from_millis(250));
+    placeholders.value(&mut it.timeout, Duration::from_millis(300));
+    placeholders.value(&mut it.fall, 2);
+    placeholders.value(&mut it.rise, 2);
 }
 
 /// Neither that of a backend, which may be on a node, nor that of metrics.

@@ -10,7 +10,7 @@ use planner::etcd::{Member, Name, PeerUrl};
 use planner::pki::Profile;
 
 use super::EtcdCluster;
-use super::certify::desired;
+use super::certificates::desired;
 use super::run_config::{PEER, SERVER};
 use crate::actions::is_former;
 use crate::engine::{Fleet, most_severe};
@@ -44,13 +44,13 @@ impl EtcdCluster<'_> {
         let at = SocketAddr::new(self.layouts[new_member.as_str()].placement.address, port);
         let back = PeerRoute { to: new_member.to_string(), at, is_served: false };
         let others = self.layouts.keys().filter(|it| self.round.has(it));
-        let mut ways: Ways = others.map(|it| (it.clone(), vec![back.clone()])).collect();
-        ways.insert(new_member.to_string(), there.collect());
-        self.prove(&ways).await?;
+        let mut routes: Ways = others.map(|it| (it.clone(), vec![back.clone()])).collect();
+        routes.insert(new_member.to_string(), there.collect());
+        self.prove(&routes).await?;
         self.meet_from(new_member).await
     }
 
-    /// Those that the last look has told of, and where the others reach them.
+    /// Those that the last observation has reported, and where the others reach them.
     fn members(&self) -> impl Iterator<Item = (Member, SocketAddr)> + use<> {
         let address = |it: &PeerUrl| it.as_str().strip_prefix("https://")?.parse().ok();
         let members = self.round.cluster().into_iter().flat_map(|it| it.members);
@@ -69,7 +69,7 @@ impl EtcdCluster<'_> {
         let (labels, targets): (Vec<_>, Vec<_>) = there.unzip();
         let layout = &self.layouts[new_member.as_str()];
         let files = [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)];
-        let ask = async |_, host: Locked| host.meet(&targets, files.clone()).await;
+        let ask = async |_, host: Locked| host.dial_with_tls(&targets, files.clone()).await;
         let met = self.fleet.one(new_member.as_str(), ask).await?.unwrap_or_default();
         let unmet = met.into_iter().zip(labels).filter(|(it, _)| it.outcome() != Outcome::Open);
         let unmet = unmet.map(|(Dialled { target, error, .. }, to)| {
@@ -84,24 +84,24 @@ impl EtcdCluster<'_> {
         let wanted = || self.layouts.iter().filter(|(key, _)| !is_former(key));
         let from = |(key, _): (&String, _)| {
             let others = wanted().filter(|(it, _)| *it != key);
-            let ways = others.map(|(to, layout)| PeerRoute {
+            let routes = others.map(|(to, layout)| PeerRoute {
                 to: to.clone(),
                 at: SocketAddr::new(layout.placement.address, port),
                 is_served: false,
             });
-            (key.clone(), ways.collect())
+            (key.clone(), routes.collect())
         };
-        let ways: Ways = wanted().map(from).collect();
-        self.prove(&ways).await
+        let routes: Ways = wanted().map(from).collect();
+        self.prove(&routes).await
     }
 
-    async fn prove(&mut self, ways: &Ways) -> Result<(), HostError> {
+    async fn prove(&mut self, routes: &Ways) -> Result<(), HostError> {
         let called = &self.run_config.called;
         let leaves = desired(&self.run_config, &self.layouts, &self.observations);
         let leaves = leaves.map_err(|reason| failed(called, reason))?;
         let leaf = |key: &String| leaves.hosts().get(key)?.leaves.get(PEER).cloned();
-        let leaves = ways.keys().filter_map(|key| Some((key.clone(), leaf(key)?)));
-        prove(self.fleet, called, ways, &leaves.collect()).await
+        let leaves = routes.keys().filter_map(|key| Some((key.clone(), leaf(key)?)));
+        prove(self.fleet, called, routes, &leaves.collect()).await
     }
 }
 
@@ -115,18 +115,18 @@ fn is_accepted(leaf: &Profile, source: IpAddr) -> bool {
 async fn prove(
     fleet: &mut Fleet,
     called: &HostName,
-    ways: &Ways,
+    routes: &Ways,
     leaves: &BTreeMap<String, Profile>,
 ) -> Result<(), HostError> {
-    let keys: BTreeSet<String> = ways.keys().cloned().collect();
+    let keys: BTreeSet<String> = routes.keys().cloned().collect();
     let dial = async |key: String, host: host::Locked| {
-        let targets: Vec<_> = ways[&key].iter().map(|it| it.at).collect();
+        let targets: Vec<_> = routes[&key].iter().map(|it| it.at).collect();
         host.dial(&targets).await
     };
     let (mut blocked, mut unnamed) = (Vec::new(), Vec::new());
     for (key, dialled) in most_severe(fleet.some(&keys, dial).await)? {
-        for (way, found) in ways[&key].iter().zip(dialled) {
-            let PeerRoute { to, at, is_served } = way;
+        for (route, found) in routes[&key].iter().zip(dialled) {
+            let PeerRoute { to, at, is_served } = route;
             if let Some(leaf) = leaves.get(&key)
                 && let Ok(source) = found.source.parse()
                 && !is_accepted(leaf, source)
@@ -201,24 +201,27 @@ mod tests {
             let name = format!("{fake:?}").replace("FakeHost(\"", "").replace("\")", "");
             (
                 name.clone(),
-                Target { name: name.parse().unwrap(), way: To::Custom(Arc::new(fake.clone())) },
+                Target {
+                    name: name.parse().unwrap(),
+                    transport: To::Custom(Arc::new(fake.clone())),
+                },
             )
         };
         let targets = fakes.iter().map(target).collect();
         let hosts = Arc::new(Hosts::new("anna".to_owned(), None));
         let mut fleet = Fleet::new(hosts, targets, "etcd_cluster-prod");
         fleet.lock(&BTreeSet::new(), Instant::now()).await.unwrap();
-        let way = |to: &str, at: &str| {
+        let route = |to: &str, at: &str| {
             vec![PeerRoute { to: to.to_owned(), at: at.parse().unwrap(), is_served: false }]
         };
-        let ways = Ways::from([
-            ("a".to_owned(), way("b", "192.0.2.2:2380")),
-            ("b".to_owned(), way("a", "192.0.2.1:2380")),
+        let routes = Ways::from([
+            ("a".to_owned(), route("b", "192.0.2.2:2380")),
+            ("b".to_owned(), route("a", "192.0.2.1:2380")),
         ]);
         let called = "etcd-prod".parse().unwrap();
-        prove(&mut fleet, &called, &ways, &BTreeMap::new()).await.unwrap();
+        prove(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap();
         fakes[1].wall_off("192.0.2.1:2380");
-        let error = prove(&mut fleet, &called, &ways, &BTreeMap::new()).await.unwrap_err();
+        let error = prove(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap_err();
         assert_eq!(
             error.to_string(),
             "etcd-prod: cannot connect the members: b does not reach a at 192.0.2.1:2380 (timed out). Members speak to each other on that port: open it between their hosts, in both directions"

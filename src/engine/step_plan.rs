@@ -13,16 +13,16 @@ pub struct StepPlan<S, R> {
     pub end: End<R>,
 }
 
-/// How a forecast ends.
+/// How a step plan ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End<R> {
     /// All is as desired.
     Done,
-    /// The planner waits for something that the forecast cannot know.
+    /// The planner waits for something that the step plan cannot know.
     Waits(String),
     /// The planner refuses to continue.
     Refused(R),
-    /// A step is needed again and again: planner and forecast disagree about what it does.
+    /// A step is needed again and again: planner and step plan disagree about what it does.
     Endless,
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use crate::engine::fake::Step::{Join, Prepare};
     use crate::engine::fake::{Fleet, Foreign, Step, next};
 
-    fn forecast(fleet: &str) -> StepPlan<Step, Foreign> {
+    fn step_plan(fleet: &str) -> StepPlan<Step, Foreign> {
         let fleet = Fleet::parse(fleet);
         steps_of(
             fleet.hosts.clone(),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     fn check(fleet: &str, steps: &[&str], end: &End<Foreign>) {
-        let found = forecast(fleet);
+        let found = step_plan(fleet);
         let texts: Vec<_> = found.steps.iter().map(ToString::to_string).collect();
         assert_eq!(texts, steps, "{fleet}");
         assert_eq!(found.end, *end, "{fleet}");
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn detects_steps_that_undo_each_other() {
         let count = |fleet| {
-            let found = forecast(fleet);
+            let found = step_plan(fleet);
             assert_eq!(found.end, End::Endless);
             found.steps.len()
         };
