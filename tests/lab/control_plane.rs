@@ -104,6 +104,9 @@ fn runs_under_systemd() {
             assert_eq!(on.shown(host, component, "NRestarts"), "0");
             assert_eq!(on.shown(host, component, "UnitFileState"), "enabled");
             assert_eq!(on.shown(host, component, "NoNewPrivileges"), "yes");
+            let unit = format!("stat -c '%a %U:%G' /etc/systemd/system/{component}-prod.service");
+            assert_eq!(on.on.lab.ssh(host, &unit), "600 root:root\n");
+            on.on.lab.assert_confined(host, &[&format!("{component}-prod")]);
         }
         let list =
             "cd /etc/kubernetes-prod && find . -name '*.key' -printf '%m %u %p\\n' | sort -k3";
@@ -112,6 +115,8 @@ fn runs_under_systemd() {
         assert!(keys.contains("600 kube-apiserver ./pki/sa.key"), "{keys}");
         assert!(keys.lines().all(|it| it.starts_with("600 ")), "{keys}");
     }
+
+    takes_snapshot_in_sandbox(&on);
 
     // One at a time, by the name of its host the leader last, and as graceful as it is meant to be.
     let pids = on.pids(1);
@@ -145,6 +150,25 @@ fn runs_under_systemd() {
     for (host, before) in before.iter().enumerate() {
         crate::examples::leaves_what_is_documented(&on.on.lab, host, before);
     }
+}
+
+/// The service takes one by its schedule: those of an apply are taken outside it.
+fn takes_snapshot_in_sandbox(on: &ControlPlaneEnv) {
+    let backup = r#"resource "ha_etcd_backup" "this" {
+      name       = "x"
+      cluster    = ha_etcd_cluster.this.access
+      schedule   = "* * * * *"
+      retention  = { last = 2 }
+      directory  = "/srv/etcd"
+      on_destroy = "purge"
+    }"#;
+    fs::write(on.on.at.path("backup.tf"), backup).unwrap();
+    on.on.at.apply();
+    on.on.lab.assert_confined(0, &["etcd-store", "etcd-backup-store_x"]);
+    on.on.lab.ssh(0, "rm /srv/etcd/*; systemctl restart etcd-backup-store_x");
+    let has_one = || on.on.lab.ssh(0, "ls /srv/etcd").contains(".json").then_some(());
+    until_within(LIMIT, "a snapshot", has_one);
+    fs::remove_file(on.on.at.path("backup.tf")).unwrap();
 }
 
 /// Nothing runs, and no key is where it was.

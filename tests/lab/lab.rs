@@ -189,6 +189,19 @@ impl Lab {
         own.filter_map(|it| it.trim().strip_suffix(" kB")?.parse::<u64>().ok()).sum()
     }
 
+    /// Each of these units runs, and systemd rates its exposure with 4 of 10 at most.
+    #[track_caller]
+    pub(crate) fn assert_confined(&self, host: usize, units: &[&str]) {
+        for unit in units {
+            let command = format!("systemctl is-active {unit} && systemd-analyze security {unit}");
+            let report = self.ssh(host, &command);
+            let (_, rating) = report.rsplit_once(".service: ").unwrap();
+            let exposure: f32 = rating.split(' ').next().unwrap().parse().unwrap();
+            eprintln!("exposure of {unit}: {exposure}");
+            assert!(exposure <= 4.0, "{report}");
+        }
+    }
+
     /// Whether root can log in now.
     pub(crate) fn is_reachable(&self, host: usize) -> bool {
         self.ssh_as("root", host, "true").status.success()

@@ -181,12 +181,16 @@ impl HostLayout {
         if root.is_empty() {
             it.after = vec!["network-online.target".to_owned(), run_config.member_unit()];
             it.wants = vec!["network-online.target".to_owned()];
-            it.hardening = [Hardening::Privileges].into();
+            // The directory may be anywhere, and on a disk that is mounted later: no path is hidden or read-only.
+            it.hardening = [Hardening::Privileges, Hardening::Memory].into();
+            // To read the key of the member, and to write where another user owns the directory.
+            let capabilities = ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER"];
+            it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
         } else {
             it.arguments.extend(["--root", root].map(str::to_owned));
         }
-        // What units have got since, the agent does itself.
-        let unit = service::render_released(&Definition::new(it).ok()?);
+        // The agent turns core dumps off itself.
+        let unit = service::render_inline(&Definition::new(it).ok()?);
         Some([
             file(run_config.settings_path(), settings.print().ok()?, 0o600),
             file(run_config.unit_path(), unit, 0o644),

@@ -175,8 +175,7 @@ impl HostLayout {
         let unit = |service: Service| {
             let definition = Definition::new(service).ok()?;
             let path = format!("/etc/systemd/system/{}", definition.unit());
-            // What units have got since is for services that hold keys.
-            Some(file(path, service::render_released(&definition)))
+            Some(file(path, service::render_inline(&definition)))
         };
         let proxy = proxy(desired, &self.placement, versions, &self.reported);
         let authority = match &desired.check.protocol {

@@ -303,7 +303,8 @@ impl HostLayout {
         let environment = service::render_environment(&definition, &desired.secrets);
         Ok([
             file(self.environment_path(), environment, 0o600),
-            file(self.unit_path(), service::render(&definition), 0o644),
+            // CIS 1.1.7.
+            file(self.unit_path(), service::render(&definition), 0o600),
         ])
     }
 

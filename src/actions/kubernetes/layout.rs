@@ -236,7 +236,8 @@ impl HostLayout {
         let unit = File {
             path: self.unit_path(component),
             content: render(&definition).into_bytes(),
-            mode: 0o644,
+            // CIS 1.1.1, 1.1.3 and 1.1.5.
+            mode: 0o600,
             ..File::default()
         };
         let environment = File {

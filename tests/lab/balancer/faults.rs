@@ -29,6 +29,7 @@ fn survives_faults_of_hosts() {
     on.spec(&LBS, &[0, 1, 2], "");
     on.apply_until_clean("bring-up");
     on.settled_on(&BOTH);
+    on.lab.assert_confined(0, &["haproxy-api", "keepalived-api"]);
     let load = Load::start(on.to(), &on.trust);
     load.runs_on();
 

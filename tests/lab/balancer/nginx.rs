@@ -23,6 +23,7 @@ fn moves_virtual_ip_with_nginx() {
     on.spec_with(&LBS, &[0, 1], &more("nginx"));
     on.apply_until_clean("bring-up with Nginx");
     let (holder, _) = on.settled_on(&BOTH);
+    on.lab.assert_confined(0, &["nginx-api", "backend-checks-api"]);
     for host in BOTH {
         let site = on.lab.ssh(host, "systemctl is-active nginx; systemctl is-enabled nginx; true");
         assert_eq!(site, "inactive\ndisabled\n", "the site of the distribution on h{host}");

@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use super::environment::{is_in_file, parse_environment};
-use super::{
-    Definition, DefinitionError, Hardening, Restart, Service, Signal, Start, render,
-    render_released,
-};
+use super::render::Edition;
+use super::sandbox;
+use super::{Definition, DefinitionError, Hardening, Restart, Service, Signal, Start, render};
 
 /// Why a unit is not run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,13 +31,15 @@ pub enum ParseError {
 /// Reads the unit of the service `name`, and the file with its environment. Empty: there is none, or it does not matter.
 ///
 /// # Guarantees
-/// `render` or `render_released` writes the result as exactly this text.
+/// This provider or an earlier one writes the result as exactly this text.
 ///
 /// # Errors
 /// Any other text.
 pub fn parse(name: &str, text: &str, environment: &str) -> Result<Definition, ParseError> {
     let mut service = Service::new(name, "", "");
-    for (line, number) in text.lines().zip(1..) {
+    // The rest follows from these lines, and is compared below.
+    let lines = text.lines().take_while(|it| *it != sandbox::HEADING);
+    for (line, number) in lines.zip(1..) {
         if line.is_empty() || line.starts_with(['#', '[']) {
             continue;
         }
@@ -51,7 +52,9 @@ pub fn parse(name: &str, text: &str, environment: &str) -> Result<Definition, Pa
     }
     let definition = Definition::new(service).map_err(ParseError::Invalid)?;
     let ours = render(&definition);
-    if ours == text || render_released(&definition) == text {
+    let has_sandbox = text.lines().any(|it| it == sandbox::HEADING);
+    let edition = |is_released| render::text(&definition, Edition { is_released, has_sandbox });
+    if edition(false) == text || edition(true) == text {
         return Ok(definition);
     }
     let same = ours.lines().zip(text.lines()).take_while(|(ours, theirs)| ours == theirs).count();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::environment::{environment_path, is_in_file};
+use super::sandbox;
 use super::{Definition, Restart, Start};
 
 /// What `on-failure` takes for a clean end in addition to status 0: signals that ask to end (`is_clean_exit` in systemd's
@@ -11,16 +12,32 @@ const ASKS_TO_END: &str = "SIGHUP SIGINT SIGTERM SIGPIPE";
 
 /// The unit as a file.
 pub fn render(definition: &Definition) -> String {
-    text(definition, false)
+    text(definition, Edition { is_released: false, has_sandbox: true })
+}
+
+/// The unit of a service that has no file with its environment.
+pub fn render_inline(definition: &Definition) -> String {
+    text(definition, Edition { is_released: true, has_sandbox: true })
 }
 
 /// The same unit as the first release wrote it. Stamps of what was started stand for this text, so that nothing restarts for what
 /// units have got since.
 pub fn render_released(definition: &Definition) -> String {
-    text(definition, true)
+    text(definition, Edition { is_released: true, has_sandbox: false })
 }
 
-fn text(definition: &Definition, is_released: bool) -> String {
+/// Which of the later additions a unit has.
+#[derive(Clone, Copy)]
+pub(super) struct Edition {
+    /// It has its environment in itself, and no settings for core dumps and signals.
+    pub(super) is_released: bool,
+    pub(super) has_sandbox: bool,
+}
+
+pub(super) fn text(
+    definition: &Definition,
+    Edition { is_released, has_sandbox }: Edition,
+) -> String {
     let it = definition;
     let mut unit = Text(
         "# Written by terraform-provider-ha. The next apply undoes changes.\n[Unit]\n".to_owned(),
@@ -98,6 +115,9 @@ fn text(definition: &Definition, is_released: bool) -> String {
         unit.set("CapabilityBoundingSet", &names.join(" "));
         unit.set("AmbientCapabilities", &names.join(" "));
     }
+    if has_sandbox {
+        unit.sandbox(&sandbox::settings(it));
+    }
 
     unit.section("Install");
     unit.set("WantedBy", "multi-user.target");
@@ -107,6 +127,15 @@ fn text(definition: &Definition, is_released: bool) -> String {
 struct Text(String);
 
 impl Text {
+    fn sandbox(&mut self, settings: &[(&str, String)]) {
+        if !settings.is_empty() {
+            self.0.extend([sandbox::HEADING, "\n"]);
+        }
+        for (name, value) in settings {
+            self.set(name, value);
+        }
+    }
+
     fn section(&mut self, name: &str) {
         self.0.extend(["\n[", name, "]\n"]);
     }

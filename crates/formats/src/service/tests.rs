@@ -42,6 +42,22 @@ ProtectSystem=strict
 ReadWritePaths="/var/lib/a b"
 CapabilityBoundingSet=CAP_NET_BIND_SERVICE
 AmbientCapabilities=CAP_NET_BIND_SERVICE
+# Sandbox
+LockPersonality=yes
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+RestrictNamespaces=yes
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallErrorNumber=ENOSYS
 
 [Install]
 WantedBy=multi-user.target
@@ -92,6 +108,13 @@ fn escapes_special_characters() {
     assert_eq!(render(&definition), FULL);
     assert_eq!(render_environment(&definition, &Secrets::default()), ENVIRONMENT);
     assert_eq!(parse("etcd", FULL, ENVIRONMENT), Ok(definition));
+}
+
+#[test]
+fn reads_unit_without_sandbox() {
+    let (begin, end) = (FULL.find("# Sandbox").unwrap(), FULL.find("\n[Install]").unwrap());
+    let earlier = [&FULL[..begin], &FULL[end..]].concat();
+    assert_eq!(*parse("etcd", &earlier, ENVIRONMENT).unwrap(), full());
 }
 
 #[test]
@@ -194,7 +217,8 @@ fn refuses_edited_unit() {
         "--name=a;b",
         "line 16 of the unit holds what only systemd understands",
     );
-    check("\nWantedBy=multi-user.target\n", "\nWantedBy=multi-user.target", &changed(38));
+    check("\nWantedBy=multi-user.target\n", "\nWantedBy=multi-user.target", &changed(54));
+    check("PrivateDevices=yes", "PrivateDevices=no", &changed(37));
     check("User=etcd", "User=Root", "the unit holds no service");
     assert_eq!(parse("etcd", "", "").unwrap_err().to_string(), "the unit holds no service");
 }

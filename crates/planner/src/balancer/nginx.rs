@@ -136,7 +136,8 @@ pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
         let capabilities = ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
         it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
         // It writes into a directory that each start of Nginx makes again, which only one that may write anywhere can follow.
-        checker.hardening = [Hardening::Privileges, Hardening::Home].into();
+        checker.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
+        checker.capabilities = Some(Vec::new());
     }
     [it, checker].map(|it| files.connecting(it))
 }

@@ -246,7 +246,10 @@ pub fn keepalived(
     let proxy = proxy_unit(desired.engine, &files.name);
     it.after = ["network-online.target", &format!("{proxy}.service")].map(str::to_owned).to_vec();
     it.wants = vec!["network-online.target".to_owned()];
-    it.hardening = [Hardening::Privileges, Hardening::Home].into();
+    it.hardening = Hardening::ALL.iter().copied().collect();
+    // To set and announce addresses, and to run and end the probe as another user.
+    let capabilities = ["CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
+    it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
     let additional = virtual_ip.additional.values();
     let additional = additional.map(|it| (it.address, it.interface.as_ref().unwrap_or(interface)));
     let all = [(virtual_ip.address, interface)].into_iter().chain(additional);
