@@ -92,6 +92,7 @@ resource "ha_control_plane" "this" {
   feature_gates             = var.feature_gates
   enable_admission_plugins  = var.enable_admission_plugins
   disable_admission_plugins = var.disable_admission_plugins
+  metrics                   = var.metrics
   shutdown_delay            = var.shutdown_delay
 
   audit_log          = var.audit_log

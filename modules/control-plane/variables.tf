@@ -406,6 +406,12 @@ variable "tls_cipher_suites" {
   default     = null
 }
 
+variable "metrics" {
+  description = "Where controller managers and schedulers serve metrics: `loopback`, or `node` for the address of each node. Default: `loopback`."
+  type        = string
+  default     = null
+}
+
 variable "shutdown_delay" {
   description = "How long an API server that stops still accepts connections while it reports not ready, so that load balancers notice. Default: `5s`."
   type        = string

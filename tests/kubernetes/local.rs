@@ -11,7 +11,7 @@ use host::{Hosts, Target, Transport};
 use planner::Kind;
 use planner::artifacts::{Project, Source};
 use planner::etcd as etcd_domain;
-use planner::host::Placement;
+use planner::host::{Metrics, Placement};
 use planner::kubernetes::{
     Admission, Audit, Desired, Encryption, Etcd, Extras, Observed, Spec, Step, TlsVersion,
 };
@@ -435,6 +435,7 @@ fn spec() -> Spec {
         authorizers: Vec::new(),
         tls_min_version: TlsVersion::V12,
         tls_cipher_suites: None,
+        metrics: Metrics::Loopback,
         shutdown_delay: Duration::from_secs(1),
         recipients: BTreeSet::new(),
         lost_hosts: BTreeSet::new(),

@@ -1,7 +1,7 @@
 //! What planners know of a host whatever runs there: where and which it is, whose, and how its service and certificates
 //! are.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Where hosts keep binaries, unless the provider is told another directory.
 pub const BINARIES: &str = "/usr/local/lib/ha";
@@ -13,6 +13,30 @@ pub struct Placement {
     pub address: IpAddr,
     /// Whether its host is this machine itself.
     pub is_local: bool,
+}
+
+/// From where metrics can be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Metrics {
+    /// The host itself.
+    Loopback,
+    /// Wherever the address of the host is reached.
+    Node,
+}
+
+impl Metrics {
+    /// By the value of the attribute `metrics`.
+    pub fn named(name: Option<&String>) -> Self {
+        if name.is_some_and(|it| it == "node") { Self::Node } else { Self::Loopback }
+    }
+
+    /// Where they are served. Local hosts would share 127.0.0.1, so each uses its address.
+    pub fn address(self, placement: Placement) -> IpAddr {
+        if placement.is_local || self == Self::Node {
+            return placement.address;
+        }
+        Ipv4Addr::LOCALHOST.into()
+    }
 }
 
 /// Which machine it is: its machine id, with the id in its `root` for a local host. Never a name or an address.

@@ -1,6 +1,6 @@
 //! Where things lie on a host, and what its components are to have there.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::host::Placement;
@@ -207,8 +207,7 @@ impl HostLayout {
             };
             chosen.filter_map(number).next_back().unwrap_or(usual)
         };
-        let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
-        let address = if self.placement.is_local { self.placement.address } else { loopback };
+        let address = desired.metrics.address(self.placement);
         match component {
             Component::ApiServer => desired.socket(self.placement),
             Component::ControllerManager => SocketAddr::new(address, port(10257)),

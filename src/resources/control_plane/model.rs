@@ -91,6 +91,9 @@ model! {
         authorization: Value<AuthorizationModel> = optional().restarts(API_SERVER),
         /// Settings of admission plugins.
         admission: Value<AdmissionModel> = optional().restarts(API_SERVER),
+        /// Where controller managers (port 10257) and schedulers (10259) serve metrics: `loopback`, or `node` for the address of each
+        /// node. Clients need a token or a certificate that may read `/metrics`. Default: `loopback`.
+        metrics: Value<String> = optional().restarts("controller manager and scheduler").check(one_of(&["loopback", "node"])),
         /// Lowest version of TLS that components accept: `1.2` or `1.3`.
         tls_min_version: Value<String> = optional().default("1.2").restarts(EVERYTHING).check(one_of(&["1.2", "1.3"])),
         /// Cipher suites for TLS 1.2, as Go names them. Default: those with authenticated encryption.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use planner::host::Placement;
+use planner::host::{Metrics, Placement};
 use planner::kubernetes::{
     Arguments, Audit, Component, Desired, Encryption, Environment, Etcd, Extras, Refusal, Spec,
     Subject, TlsVersion, Word,
@@ -126,6 +126,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
             _ => TlsVersion::V12,
         },
         tls_cipher_suites: suites,
+        metrics: Metrics::named(model.metrics.known()),
         shutdown_delay: *model.shutdown_delay.known()?,
         recipients: recipients.into_iter().collect(),
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| name(it)).collect(),

@@ -76,8 +76,8 @@ fn observed(
         .filter_map(|(key, it)| Some((name(key)?, it.host.known()?.machine())))
         .collect();
     let sans = |it: &ControlPlaneModel| it.certificates.known().map(|it| it.extra_sans.clone());
-    let has_same_sans =
-        prior.is_some_and(|it| sans(it) == sans(planned) && it.endpoint == planned.endpoint);
+    let has_same_sans = before.as_ref().is_some_and(|it| it.metrics == desired.metrics)
+        && prior.is_some_and(|it| sans(it) == sans(planned) && it.endpoint == planned.endpoint);
     let facts = |key: &Name, machine: MachineId| {
         let was = old.iter().find(|it| it.1 == machine).map(|it| &it.0);
         let mut facts = Facts::new(machine);

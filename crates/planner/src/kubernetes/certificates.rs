@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::desired::Desired;
-use crate::host::Placement;
+use crate::host::{Metrics, Placement};
 use crate::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 /// Who signs.
@@ -58,12 +58,22 @@ impl Authority {
             let none: [&str; 0] = [];
             Profile::new((common_name, None), none, [Usage::Client], certificates.validity)
         };
+        // Without the address of the node, with which it could pass for the API server.
+        let controller = |program: &str| {
+            let (user, usages) = (format!("system:{program}"), [Usage::Client, Usage::Server]);
+            match desired.metrics {
+                Metrics::Loopback => client(&user),
+                Metrics::Node => {
+                    Profile::new((&user, None), [program], usages, certificates.validity)
+                }
+            }
+        };
         let leaves = match self {
             Self::Cluster => vec![
                 ("apiserver", server(desired, certificates, placement)?),
                 ("apiserver-kubelet-client", client(KUBELET_CLIENT)?),
-                ("controller-manager", client("system:kube-controller-manager")?),
-                ("scheduler", client("system:kube-scheduler")?),
+                ("controller-manager", controller("kube-controller-manager")?),
+                ("scheduler", controller("kube-scheduler")?),
             ],
             Self::FrontProxy => vec![("front-proxy-client", client("front-proxy-client")?)],
             Self::Etcd => vec![("apiserver-etcd-client", client("kube-apiserver-etcd-client")?)],

@@ -19,7 +19,7 @@ use super::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word,
 };
 use super::version::Version;
-use crate::host::Placement;
+use crate::host::{Metrics, Placement};
 use crate::name::{ClusterName, Name, OnDestroy};
 
 /// Where the objects are kept.
@@ -148,6 +148,8 @@ pub struct Spec {
     pub tls_cipher_suites: Option<Vec<Suite>>,
     /// From the moment that an API server says it is not ready until it takes no more connections.
     pub shutdown_delay: Duration,
+    /// Of controller managers and schedulers.
+    pub metrics: Metrics,
     /// Who can open the recovery bundle. Empty: there is none.
     pub recipients: BTreeSet<Recipient>,
     /// Nodes whose machines are gone permanently.

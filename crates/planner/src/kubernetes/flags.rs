@@ -7,7 +7,7 @@ use super::desired::{Audit, Desired, Encryption, TlsVersion};
 use super::layout::Layout;
 use super::text::Word;
 use super::{admission, authentication};
-use crate::host::Placement;
+use crate::host::{Metrics, Placement};
 
 /// Authenticated encryption alone, for TLS 1.2; the suites of 1.3 are all of that kind.
 const SUITES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,\
@@ -30,7 +30,7 @@ pub fn flags(
     let mut lines = match component {
         Component::ApiServer => api_server(desired, placement, at),
         Component::ControllerManager => controller_manager(desired, placement, at),
-        Component::Scheduler => scheduler(placement, at),
+        Component::Scheduler => controller(desired, component, placement, at),
     };
     lines.extend(tls(desired));
     if !desired.feature_gates.is_empty() {
@@ -185,12 +185,16 @@ fn audit(desired: &Desired, audit: &Audit, at: &Layout) -> Vec<String> {
     lines
 }
 
-/// What both have that talk to the API server of their node. On a local host there are several on one loopback address.
-fn controller(component: Component, placement: Placement, at: &Layout) -> Vec<String> {
+/// What both have that talk to the API server of their node.
+fn controller(
+    desired: &Desired,
+    component: Component,
+    placement: Placement,
+    at: &Layout,
+) -> Vec<String> {
     let file = at.kubeconfig(component);
-    let loopback = std::net::Ipv4Addr::LOCALHOST.into();
-    let address = if placement.is_local { placement.address } else { loopback };
-    vec![
+    let address = desired.metrics.address(placement);
+    let mut lines = vec![
         format!("--kubeconfig={file}"),
         format!("--authentication-kubeconfig={file}"),
         format!("--authorization-kubeconfig={file}"),
@@ -198,11 +202,18 @@ fn controller(component: Component, placement: Placement, at: &Layout) -> Vec<St
         "--leader-elect=true".to_owned(),
         format!("--client-ca-file={}", at.pki("ca.crt")),
         format!("--requestheader-client-ca-file={}", at.pki("front-proxy-ca.crt")),
-    ]
+    ];
+    // Otherwise it signs one itself, which no client can verify before it sends a token.
+    if desired.metrics == Metrics::Node {
+        let leaf = at.pki(component.program().trim_start_matches("kube-"));
+        lines.push(format!("--tls-cert-file={leaf}.crt"));
+        lines.push(format!("--tls-private-key-file={leaf}.key"));
+    }
+    lines
 }
 
 fn controller_manager(desired: &Desired, placement: Placement, at: &Layout) -> Vec<String> {
-    let mut lines = controller(Component::ControllerManager, placement, at);
+    let mut lines = controller(desired, Component::ControllerManager, placement, at);
     lines.extend([
         format!("--cluster-name={}", desired.name),
         format!("--cluster-cidr={}", join(&desired.pod_cidrs)),
@@ -215,10 +226,6 @@ fn controller_manager(desired: &Desired, placement: Placement, at: &Layout) -> V
         "--use-service-account-credentials=true".to_owned(),
     ]);
     lines
-}
-
-fn scheduler(placement: Placement, at: &Layout) -> Vec<String> {
-    controller(Component::Scheduler, placement, at)
 }
 
 fn tls(desired: &Desired) -> Vec<String> {

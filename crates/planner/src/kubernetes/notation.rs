@@ -11,7 +11,7 @@ use formats::recovery::Recipient;
 use super::*;
 use crate::Next;
 use crate::cases::{Case, Words, apply, letter};
-use crate::host::{Certificates, MachineId, Owner, Placement, Unit};
+use crate::host::{Certificates, MachineId, Metrics, Owner, Placement, Unit};
 use crate::name::OnDestroy;
 
 /// A spec for these nodes, with defaults for the rest.
@@ -58,6 +58,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         authorizers: Vec::new(),
         tls_min_version: TlsVersion::V12,
         tls_cipher_suites: None,
+        metrics: Metrics::Loopback,
         shutdown_delay: Duration::from_secs(5),
         recipients: BTreeSet::new(),
         lost_hosts: BTreeSet::new(),
