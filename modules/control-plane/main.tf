@@ -19,6 +19,7 @@ resource "ha_etcd_cluster" "this" {
 
   client_port  = var.etcd_client_port
   peer_port    = var.etcd_peer_port
+  metrics      = var.etcd_metrics
   metrics_port = var.etcd_metrics_port
 
   data_dir                  = var.etcd_data_dir

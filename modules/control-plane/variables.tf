@@ -105,8 +105,14 @@ variable "etcd_peer_port" {
   default     = null
 }
 
+variable "etcd_metrics" {
+  description = "Where etcd serves metrics, without authentication: `loopback`, or `node` for the address of each member too. Default: `loopback`."
+  type        = string
+  default     = null
+}
+
 variable "etcd_metrics_port" {
-  description = "Port of etcd for metrics, plain HTTP on loopback. Default: 2381. It cannot change."
+  description = "Port of etcd for metrics, plain HTTP. Default: 2381. It cannot change."
   type        = number
   default     = null
 }

@@ -137,6 +137,7 @@ impl Local {
             timing: etcd_domain::Timing::new(Duration::from_millis(100), Duration::from_secs(1))
                 .unwrap(),
             quota: 2 << 30,
+            metrics: Metrics::Loopback,
             auto_compaction: None,
             arguments: etcd_domain::Arguments::default(),
             environment: etcd_domain::Environment::default(),

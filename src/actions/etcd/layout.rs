@@ -8,7 +8,7 @@ use planner::etcd::{
     Desired, DirPath, Files, Name, PeerUrl, Placement, Settings, TextError, Token, Version,
     initial_cluster, render,
 };
-use planner::host::BINARIES;
+use planner::host::{BINARIES, Metrics};
 use sha256::{Sha256, hex};
 
 use host::messages::FactsRequest;
@@ -244,11 +244,7 @@ impl HostLayout {
 
     /// Where that port is.
     pub(super) fn metrics_address(&self) -> IpAddr {
-        if self.placement.is_local {
-            self.placement.address
-        } else {
-            std::net::Ipv4Addr::LOCALHOST.into()
-        }
+        Metrics::Loopback.address(self.placement)
     }
 
     /// What runs there, but for what a first start reads.

@@ -9,6 +9,7 @@ use clients::http::{Proxy, Route};
 use host::{Hosts, Target, Transport, WaitPolicy};
 use planner::artifacts::{Project, Source};
 use planner::etcd::{Arguments, Desired, Environment, OnDestroy, Placement, Ports, Spec, Timing};
+use planner::host::Metrics;
 use planner::pki::CertificateSpec;
 use serde_json::Map;
 use testkit::hosts::FakeHost;
@@ -35,6 +36,7 @@ pub(super) fn desired() -> Desired {
         wal_dir: None,
         timing: Timing::default(),
         quota: 2 << 30,
+        metrics: Metrics::Loopback,
         auto_compaction: None,
         arguments: Arguments::default(),
         environment: Environment::default(),

@@ -38,8 +38,11 @@ model! {
         client_port: Value<u16> = optional().default(2379).refuses_change(),
         /// Port for members.
         peer_port: Value<u16> = optional().default(2380).refuses_change(),
-        /// Port for metrics, plain HTTP on loopback; on a local host on its address.
+        /// Port for metrics, plain HTTP.
         metrics_port: Value<u16> = optional().default(2381).refuses_change(),
+        /// Where `metrics_port` is open: `loopback`, or `node` for the address of each member too. It serves `/metrics` and health
+        /// checks without authentication, and no data. A local host always uses its address. Default: `loopback`.
+        metrics: Value<String> = optional().restarts("etcd").check(one_of(&["loopback", "node"])),
         /// Directory with the data. Default: `/var/lib/etcd/<name>`. systemd hides what is below `/home`, `/root` and `/tmp` from
         /// etcd.
         data_dir: Value<String> = optional().refuses_change().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),

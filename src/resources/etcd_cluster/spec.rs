@@ -6,6 +6,7 @@ use std::time::Duration;
 use planner::etcd::{
     Arguments, Desired, Environment, OnDestroy, Placement, Ports, Refusal, Spec, Subject, Timing,
 };
+use planner::host::Metrics;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -96,6 +97,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         wal_dir: model.wal_dir.known().and_then(|it| it.parse().ok()),
         timing,
         quota: *model.quota_backend_bytes.known()?,
+        metrics: Metrics::named(model.metrics.known()),
         auto_compaction: (auto_compaction != Duration::ZERO).then_some(auto_compaction),
         arguments,
         environment,

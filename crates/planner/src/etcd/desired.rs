@@ -12,6 +12,7 @@ use super::arguments::{Arguments, Environment};
 use super::refusal::{Refusal, Subject};
 use super::timing::Timing;
 use super::version::Version;
+use crate::host::Metrics;
 pub use crate::host::Placement;
 pub use crate::name::{ClusterName, DirPath, Name, OnDestroy, TextError};
 
@@ -62,6 +63,8 @@ pub struct Spec {
     pub quota: u64,
     /// None: clients compact.
     pub auto_compaction: Option<Duration>,
+    /// Where their port is open, in addition to loopback.
+    pub metrics: Metrics,
     /// For all members.
     pub arguments: Arguments,
     /// For all members.

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use super::*;
 use crate::Next;
 use crate::cases::{Case, Words, apply, letter};
+use crate::host::Metrics;
 
 const ID: ClusterId = ClusterId(0xc1);
 
@@ -28,6 +29,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         wal_dir: None,
         timing: Timing::default(),
         quota: 2 << 30,
+        metrics: Metrics::Loopback,
         auto_compaction: None,
         arguments: Arguments::default(),
         environment: Environment::default(),

@@ -3,6 +3,7 @@
 use super::desired::{ClusterName, Desired, DirPath, Name, PeerUrl, Placement};
 use super::observed::Token;
 use super::version::Version;
+use crate::host::Metrics;
 
 /// Where a host keeps what etcd reads. The directory of a local host has its `root` in front.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +45,16 @@ pub fn render(
         format!("{scheme}://{}", std::net::SocketAddr::new(placement.address, port))
     };
     let (peer, client) = (desired.peer_url(placement), url("https", desired.ports.client));
-    let loopback = || format!("http://127.0.0.1:{}", desired.ports.metrics);
-    let metrics = if placement.is_local { url("http", desired.ports.metrics) } else { loopback() };
+    let listener = |it: Metrics| {
+        format!(
+            "http://{}",
+            std::net::SocketAddr::new(it.address(placement), desired.ports.metrics)
+        )
+    };
+    // The provider asks on loopback, also while this setting changes.
+    let mut metrics = vec![listener(Metrics::Loopback), listener(desired.metrics)];
+    metrics.dedup();
+    let metrics = metrics.join(",");
     let mut lines = vec![
         format!("--name={name}"),
         format!("--data-dir={}", files.data_dir),
