@@ -205,13 +205,13 @@ variable "api_server_port" {
 }
 
 variable "service_cidrs" {
-  description = "IP ranges of services: one, or one of each family. Default: `10.96.0.0/12`. They cannot change."
+  description = "IP ranges of services: one, or one of each family. Default: `10.96.0.0/12`. The second can be appended later; nothing else can change."
   type        = list(string)
   default     = null
 }
 
 variable "pod_cidrs" {
-  description = "IP ranges of pods: one, or one of each family. Default: `10.244.0.0/16`. They cannot change."
+  description = "IP ranges of pods: one, or one of each family. Default: `10.244.0.0/16`. The second can be appended later; nothing else can change."
   type        = list(string)
   default     = null
 }

@@ -8,6 +8,7 @@ mod lifecycle;
 mod model;
 mod options;
 mod placeholders;
+mod ranges;
 mod recovery;
 #[cfg(test)]
 mod removal;

@@ -112,6 +112,7 @@ impl HostResource for ControlPlane {
         complete(planned);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         found.extend(prior.and_then(|it| other_authority(it, planned)));
+        found.extend(prior.map(|it| super::ranges::check_change(it, planned)).unwrap_or_default());
         found.extend(too_short::<Self>(prior, &planned.timeouts));
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));

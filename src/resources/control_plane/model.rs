@@ -23,6 +23,7 @@ use crate::resources::hosts::written_address;
 
 const EVERYTHING: &str = "all three components";
 const API_SERVER: &str = "API server";
+const APPENDED: &str = "a range of the other family can be appended, for which components restart; any other change is refused";
 
 model! {
     /// A Kubernetes control plane on hosts that exist already: API server, controller manager and scheduler on each node, with an
@@ -58,9 +59,9 @@ model! {
         /// Port of the API servers, bound to the address of each node.
         port: Value<u16> = optional().default(6443).refuses_change(),
         /// Addresses of services: one range, or one of each family. They overlap neither `pod_cidrs` nor the nodes.
-        service_cidrs: Value<Vec<String>> = optional().default(texts(&["10.96.0.0/12"])).refuses_change(),
+        service_cidrs: Value<Vec<String>> = optional().default(texts(&["10.96.0.0/12"])).changes(APPENDED),
         /// Addresses of pods: one range, or one of each family.
-        pod_cidrs: Value<Vec<String>> = optional().default(texts(&["10.244.0.0/16"])).refuses_change(),
+        pod_cidrs: Value<Vec<String>> = optional().default(texts(&["10.244.0.0/16"])).changes(APPENDED),
         /// Domain of services.
         cluster_domain: Value<String> = optional().default("cluster.local").refuses_change().check(text("labels of lower-case letters, digits and `-`, such as `cluster.local`", |it| it.parse::<Domain>().is_ok())),
         /// Issuer of the tokens of service accounts. Default: `https://kubernetes.default.svc.<cluster_domain>`.
