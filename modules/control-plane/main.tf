@@ -185,14 +185,35 @@ resource "ha_load_balancer" "this" {
   timeouts   = var.load_balancer_timeouts
 }
 
+data "ha_load_balancer_status" "this" {
+  count = var.dns_omit_failed ? length(ha_load_balancer.this) : 0
+
+  load_balancer = ha_load_balancer.this[0].access
+}
+
+locals {
+  # As /32 or /128, so that each address has one spelling.
+  failed_addresses = [
+    for address in flatten([
+      for status in data.ha_load_balancer_status.this : [
+        for name, node in status.nodes : lookup(var.addresses, name, var.hosts[name].address) if !node.serving
+      ]
+    ]) : cidrhost("${address}/${strcontains(address, ":") ? 128 : 32}", 0)
+  ]
+}
+
 resource "ha_dns_record" "this" {
   count = var.dns_zone == null ? 0 : 1
 
-  zone    = var.dns_zone
-  name    = local.endpoint_host == local.dns_zone ? "@" : trimsuffix(local.endpoint_host, ".${local.dns_zone}")
-  type    = anytrue([for it in local.addresses : strcontains(it, ":")]) ? "AAAA" : "A"
-  ttl     = var.dns_ttl
-  records = local.addresses
+  zone = var.dns_zone
+  name = local.endpoint_host == local.dns_zone ? "@" : trimsuffix(local.endpoint_host, ".${local.dns_zone}")
+  type = anytrue([for it in local.addresses : strcontains(it, ":")]) ? "AAAA" : "A"
+  ttl  = var.dns_ttl
+  # If none serves, the fault may be on the way from here.
+  records = [
+    for it in local.addresses : it
+    if !contains(local.failed_addresses, it) || length(local.failed_addresses) == length(var.load_balancer_nodes)
+  ]
 
   on_conflict = var.dns_on_conflict
   wait_for    = var.dns_wait_for

@@ -612,6 +612,13 @@ variable "dns_zone" {
   }
 }
 
+variable "dns_omit_failed" {
+  description = "Without a virtual IP: each apply leaves load balancers out of the DNS record that do not serve, unless none does."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "dns_addresses" {
   description = "IP addresses in the DNS record, all of one family. Default: those of the load balancer; set it for one that this module does not manage."
   type        = set(string)
