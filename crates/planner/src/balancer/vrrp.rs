@@ -39,6 +39,7 @@ pub fn vrrp(
     enable_script_security
     script_user nobody
     vrrp_version 3
+    vrrp_check_unicast_src
 }}
 
 vrrp_script alive {{
@@ -129,6 +130,7 @@ global_defs {
     enable_script_security
     script_user nobody
     vrrp_version 3
+    vrrp_check_unicast_src
 }
 
 vrrp_script alive {
