@@ -28,6 +28,39 @@ output "ca_certificate" {
   value       = ha_control_plane.this.ca_certificate
 }
 
+output "oidc_kubeconfigs" {
+  description = "A kubeconfig for `kubectl oidc-login` by the URL of each issuer in `authentication.jwt`. It holds no secret."
+  value = {
+    for it in try(coalesce(var.authentication.jwt, []), []) : it.issuer.url => yamlencode({
+      apiVersion      = "v1"
+      kind            = "Config"
+      current-context = "oidc@${var.name}"
+      contexts        = [{ name = "oidc@${var.name}", context = { cluster = var.name, user = "oidc@${var.name}" } }]
+
+      clusters = [{
+        name    = var.name
+        cluster = { server = "https://${var.endpoint}", certificate-authority-data = base64encode(ha_control_plane.this.ca_certificate) }
+      }]
+
+      users = [{
+        name = "oidc@${var.name}"
+        user = {
+          exec = {
+            apiVersion      = "client.authentication.k8s.io/v1"
+            interactiveMode = "IfAvailable"
+            command         = "kubectl"
+            args = concat(
+              ["oidc-login", "get-token", "--oidc-issuer-url=${it.issuer.url}", "--oidc-client-id=${it.issuer.audiences[0]}"],
+              [for scope in var.oidc_scopes : "--oidc-extra-scope=${scope}"],
+              [for pem in compact([it.issuer.certificate_authority]) : "--certificate-authority-data=${base64encode(pem)}"],
+            )
+          }
+        }
+      }]
+    })
+  }
+}
+
 output "recovery_bundle" {
   description = "The keys of the control plane, encrypted to `recovery_recipients`; null without any. Keep a copy elsewhere."
   value       = ha_control_plane.this.recovery_bundle

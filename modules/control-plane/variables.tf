@@ -355,6 +355,13 @@ variable "authentication" {
   default = null
 }
 
+variable "oidc_scopes" {
+  description = "Scopes that `oidc_kubeconfigs` request in addition to `openid`. Some issuers, such as Dex, need `groups` too."
+  type        = list(string)
+  default     = ["email", "profile"]
+  nullable    = false
+}
+
 variable "authorization" {
   description = "Webhooks that API servers ask about what neither Node nor RBAC allows, in the terms of Kubernetes' `AuthorizationConfiguration`. Their kubeconfigs are in `webhook_kubeconfigs_wo`."
   type = object({

@@ -113,3 +113,20 @@ fn status(pid: u32) -> Option<Status> {
     let is_zombie = fields.next()? == "Z";
     Some(Status { parent: fields.next()?.parse().ok()?, is_zombie })
 }
+
+/// A server that is killed when this is dropped.
+pub(crate) struct Daemon(Child);
+
+impl Daemon {
+    pub(crate) fn start(command: &mut std::process::Command) -> Self {
+        Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

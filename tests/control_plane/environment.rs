@@ -107,6 +107,7 @@ impl ControlPlaneEnv {
             .arg("--request-timeout=10s")
             .args(arguments)
             .env("HOME", self.path("home"))
+            .env("PATH", self.path("programs"))
             .output()
             .unwrap()
     }

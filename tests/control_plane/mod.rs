@@ -6,8 +6,11 @@
 
 mod environment;
 
+mod company;
 mod credentials;
 mod lifecycle;
+mod login;
+mod monitoring;
 mod nodes;
 mod one_node;
 mod published;

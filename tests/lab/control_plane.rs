@@ -54,7 +54,7 @@ impl ControlPlaneEnv {
         let nodes: String = nodes.iter().map(element).collect();
         self.on.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
-             deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\
+             deletion_protection = false\n  metrics = \"node\"\n  members = {{\n{member}  }}\n}}\n\
              resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
              endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
              deletion_protection = false\n  {more}\n  nodes = {{\n{nodes}  }}\n}}\n"
@@ -116,6 +116,8 @@ fn runs_under_systemd() {
         assert!(keys.lines().all(|it| it.starts_with("600 ")), "{keys}");
     }
 
+    let metrics = format!("curl -sf http://{}:2381/metrics", on.on.lab.address(0));
+    assert!(on.on.lab.ssh(1, &metrics).contains("etcd_server_has_leader 1"));
     takes_snapshot_in_sandbox(&on);
 
     // One at a time, by the name of its host the leader last, and as graceful as it is meant to be.
@@ -124,7 +126,7 @@ fn runs_under_systemd() {
     on.on.at.apply_until_clean();
     let after = on.pids(1);
     assert_eq!((&pids[..2], pids[2] == after[2]), (&after[..2], false));
-    on.spec(&[("a", 0), ("b", 1)], "shutdown_delay = \"2s\"");
+    on.spec(&[("a", 0), ("b", 1)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
     thread::scope(|scope| {
         let applied = scope.spawn(|| on.on.at.apply_until_clean());
         while !applied.is_finished() {
@@ -133,13 +135,18 @@ fn runs_under_systemd() {
         }
     });
 
+    for port in [10257, 10259] {
+        let metrics = format!("curl -sk https://{}:{port}/metrics", on.on.lab.address(0));
+        assert!(on.on.lab.ssh(1, &metrics).contains("Forbidden"), "open, and not anonymously");
+    }
+
     // What systemd starts needs nobody.
     on.on.lab.cut_power(1);
     on.on.lab.start(1);
     on.until_ready(1);
     on.on.at.apply_until_clean();
 
-    on.spec(&[("b", 1), ("c", 2)], "shutdown_delay = \"2s\"");
+    on.spec(&[("b", 1), ("c", 2)], "shutdown_delay = \"2s\"\nmetrics = \"node\"");
     on.on.at.apply_until_clean();
     is_bare(&on, 0);
     on.until_ready(2);

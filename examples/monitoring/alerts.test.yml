@@ -1,0 +1,31 @@
+# promtool test rules alerts.test.yml
+# Each series is made up: healthy for 20 minutes, then faulty for 20.
+rule_files: [alerts.yml]
+
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="etcd"}', values: 1x19 0x20 }
+      - { series: 'etcd_server_has_leader', values: 1x19 0x20 }
+      - { series: 'etcd_mvcc_db_total_size_in_bytes', values: 70x19 90x20 }
+      - { series: 'etcd_server_quota_backend_bytes', values: 100x40 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="0.008"}', values: 0+10x19 190x20 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="1.024"}', values: 0+10x40 }
+      - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"}', values: 0+10x40 }
+      - { series: 'apiserver_request_total{code="200"}', values: 0+90x40 }
+      - { series: 'apiserver_request_total{code="500"}', values: 0x19 10+10x20 }
+      - { series: 'leader_election_master_status{job="kube-scheduler",instance="a"}', values: 1x19 0x20 }
+      - { series: 'leader_election_master_status{job="kube-scheduler",instance="b"}', values: 0x40 }
+      - { series: 'haproxy_server_status{state="UP"}', values: 1x19 0x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 19m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 39m
+        exp_samples:
+          - { labels: '{alertname="ControlPlaneComponentDown"}', value: 1 }
+          - { labels: '{alertname="EtcdNoLeader"}', value: 1 }
+          - { labels: '{alertname="EtcdNearlyFull"}', value: 1 }
+          - { labels: '{alertname="EtcdSlowDisk"}', value: 1 }
+          - { labels: '{alertname="ApiServerErrors"}', value: 1 }
+          - { labels: '{alertname="ControllerNoLeader"}', value: 1 }
+          - { labels: '{alertname="LoadBalancerNoBackend"}', value: 1 }

@@ -1,0 +1,35 @@
+# Prometheus outside the cluster. docs/guides/monitoring.md says how to get `token` and `ca.crt`.
+global:
+  scrape_interval: 15s
+
+rule_files: [alerts.yml]
+
+scrape_configs:
+  - job_name: kube-apiserver
+    scheme: https
+    authorization: { credentials_file: token }
+    tls_config: { ca_file: ca.crt, server_name: kubernetes }
+    static_configs:
+      - targets: ["10.0.0.11:6443", "10.0.0.12:6443", "10.0.0.13:6443"]
+
+  - job_name: kube-controller-manager
+    scheme: https
+    authorization: { credentials_file: token }
+    tls_config: { ca_file: ca.crt, server_name: kube-controller-manager }
+    static_configs:
+      - targets: ["10.0.0.11:10257", "10.0.0.12:10257", "10.0.0.13:10257"]
+
+  - job_name: kube-scheduler
+    scheme: https
+    authorization: { credentials_file: token }
+    tls_config: { ca_file: ca.crt, server_name: kube-scheduler }
+    static_configs:
+      - targets: ["10.0.0.11:10259", "10.0.0.12:10259", "10.0.0.13:10259"]
+
+  - job_name: etcd
+    static_configs:
+      - targets: ["10.0.0.11:2381", "10.0.0.12:2381", "10.0.0.13:2381"]
+
+  - job_name: haproxy
+    static_configs:
+      - targets: ["10.0.0.11:8405", "10.0.0.12:8405"]

@@ -1,0 +1,86 @@
+//! A login with a token of Dex, over TLS.
+
+use std::fs;
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::binaries::binaries;
+use crate::control_plane::environment::ControlPlaneEnv;
+use crate::processes::{Daemon, until, until_within};
+
+/// It ends when this is dropped.
+pub(super) struct Dex {
+    url: String,
+    _process: Daemon,
+}
+
+impl Dex {
+    pub(super) fn start(on: &ControlPlaneEnv) -> Option<Self> {
+        let made = rcgen::generate_simple_self_signed([on.number(40).to_string()]).unwrap();
+        fs::write(on.path("dex.crt"), made.cert.pem()).unwrap();
+        fs::write(on.path("dex.key"), made.signing_key.serialize_pem()).unwrap();
+        let address = format!("{}:5556", on.number(40));
+        let mut command = Command::new(binaries("dex", "2.13.0")?.join("dex"));
+        command.args([&address, "dex.crt", "dex.key"]).current_dir(on.path(""));
+        let dex = Self { url: format!("https://{address}"), _process: Daemon::start(&mut command) };
+        until("Dex listens", || TcpStream::connect(&address).ok());
+        Some(dex)
+    }
+
+    /// The argument that makes API servers trust it.
+    pub(super) fn authentication(&self) -> String {
+        format!(
+            r#"authentication = {{ jwt = [{{
+              issuer         = {{ url = "{}", audiences = ["kubernetes"], certificate_authority = file("dex.crt") }}
+              claim_mappings = {{ username = {{ claim = "email", prefix = "" }}, groups = {{ claim = "groups", prefix = "oidc:" }} }}
+            }}] }}"#,
+            self.url
+        )
+    }
+
+    /// By the authorization code flow, with curl as the browser.
+    fn token(&self, on: &ControlPlaneEnv) -> Value {
+        let curl = |arguments: &[&str]| {
+            let mut command = Command::new("curl");
+            command.args(["-sL", "--noproxy", "*", "--cacert"]).arg(on.path("dex.crt"));
+            String::from_utf8(command.args(arguments).output().unwrap().stdout).unwrap()
+        };
+        let url = &self.url;
+        let client = format!("client_id=kubernetes&redirect_uri={url}/done");
+        let login = format!("{url}/auth?{client}&response_type=code&scope=openid+email+groups");
+        let end = curl(&["-o", "/dev/null", "-w", "%{url_effective}", &login]);
+        let (_, code) = end.split_once("/done?").expect(&end);
+        let form = format!("{client}&client_secret=secret&grant_type=authorization_code&{code}");
+        let answer = curl(&["-d", &form, &format!("{url}/token")]);
+        serde_json::from_str::<Value>(&answer).expect(&answer)["id_token"].take()
+    }
+
+    /// With the kubeconfig of the module. The plugin of kubectl is a stand-in that hands the token over.
+    pub(super) fn grants_rights_of_group(&self, on: &ControlPlaneEnv) {
+        let credential = json!({
+            "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",
+            "status": {"token": self.token(on)},
+        });
+        let plugin = on.path("programs/kubectl-oidc_login");
+        let check = format!("[ \"$2\" = --oidc-issuer-url={} ]", self.url);
+        fs::write(&plugin, format!("#!/bin/sh\n{check} && echo '{credential}'\n")).unwrap();
+        fs::set_permissions(plugin, fs::Permissions::from_mode(0o755)).unwrap();
+        let kubeconfig = on.state()["outputs"]["login"]["value"].take();
+        fs::write(on.path("login"), kubeconfig.as_str().unwrap()).unwrap();
+
+        on.kubectl("a", &["create", "role", "it", "--verb=list", "--resource=services"]);
+        on.kubectl("a", &["create", "rolebinding", "it", "--role=it", "--group=oidc:authors"]);
+        let list = |kind| {
+            let output = on.ask_by("login", "a", &["get", kind, "-o", "name"]);
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+        };
+        let is_in = || (list("services") == "service/kubernetes\n").then_some(());
+        until_within(Duration::from_mins(2), "the token is accepted", is_in);
+        let refusal = list("secrets");
+        assert!(refusal.contains("Forbidden"), "{refusal}");
+    }
+}

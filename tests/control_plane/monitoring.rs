@@ -1,0 +1,60 @@
+//! `examples/monitoring` with a real Prometheus.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::control_plane::environment::ControlPlaneEnv;
+use crate::processes::{Daemon, until_within};
+
+const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/monitoring");
+const ALERTS: &str = include_str!("../../examples/monitoring/alerts.yml");
+
+/// A controller manager has to win an election first.
+const LIMIT: Duration = Duration::from_mins(1);
+
+#[test]
+fn fires_each_alert() {
+    let file = format!("{EXAMPLE}/alerts.test.yml");
+    let output = Command::new("promtool").args(["test", "rules", &file]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let expected = fs::read_to_string(file).unwrap().matches("alertname=").count();
+    assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
+}
+
+/// All components are on the node `a`. Each metric that an alert needs is there.
+pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
+    on.kubectl("a", &["apply", "-f", &format!("{EXAMPLE}/rbac.yml")]);
+    for file in ["token", "ca.crt"] {
+        let template = format!("go-template={{{{index .data {file:?} | base64decode}}}}");
+        let get = ["-n", "kube-system", "get", "secret", "prometheus", "-o", &template];
+        let found =
+            until_within(LIMIT, file, || Some(on.ask("a", &get)).filter(|it| it.status.success()));
+        fs::write(on.path(file), found.stdout).unwrap();
+    }
+    let mut config = fs::read_to_string(format!("{EXAMPLE}/prometheus.yml")).unwrap();
+    for address in ["10.0.0.11", "10.0.0.12", "10.0.0.13"] {
+        config = config.replace(address, &on.address("a"));
+    }
+    assert!(!config.contains("\"10."), "a target is not of this test: {config}");
+    fs::write(on.path("prometheus.yml"), config.replace("15s", "3s")).unwrap();
+    fs::write(on.path("alerts.yml"), ALERTS).unwrap();
+    let address = format!("{}:9090", on.number(42));
+    let _prometheus = Daemon::start(
+        Command::new("prometheus")
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=tsdb", "--log.level=warn"])
+            .arg(format!("--web.listen-address={address}"))
+            .current_dir(on.path("")),
+    );
+
+    let expressions = ALERTS.lines().filter_map(|it| it.trim().strip_prefix("expr: "));
+    let words = expressions.flat_map(|it| it.split([' ', '(', ')', '{', '[']));
+    let metrics = words.filter(|it| it.contains('_') && *it != "histogram_quantile");
+    for query in ["sum(up) == 5"].into_iter().chain(metrics) {
+        until_within(LIMIT, query, || {
+            let arguments = ["query", "instant", &format!("http://{address}"), query];
+            let output = Command::new("promtool").args(arguments).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains("=>").then_some(())
+        });
+    }
+}
