@@ -34,9 +34,10 @@ module "control_plane" {
   endpoint = "${split("/", var.virtual_ip)[0]}:6443"
 
   # By default, etcd and API servers run on all hosts.
-  hosts               = { for name, address in var.hosts : name => { address = address } }
-  load_balancer_nodes = keys(var.hosts)
-  virtual_ip          = { address = var.virtual_ip, router_id = var.router_id }
+  hosts                = { for name, address in var.hosts : name => { address = address } }
+  load_balancer_nodes  = keys(var.hosts)
+  load_balancer_engine = var.load_balancer_engine
+  virtual_ip           = { address = var.virtual_ip, router_id = var.router_id }
 
   deletion_protection = var.deletion_protection
 }

@@ -19,6 +19,12 @@ variable "router_id" {
   default     = 71
 }
 
+variable "load_balancer_engine" {
+  description = "`haproxy` or `nginx`."
+  type        = string
+  default     = "haproxy"
+}
+
 variable "ssh_user" {
   description = "SSH user: root, or one with sudo."
   type        = string

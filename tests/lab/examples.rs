@@ -104,9 +104,9 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
 }
 
 /// The life of the module on three hosts with a suite of Debian: it is created, the host with the virtual IP loses its power and
-/// is replaced by another one, and all of it is destroyed.
+/// is replaced by another one, Nginx replaces HAProxy, and all of it is destroyed.
 fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
-    let Some(lab) = Lab::with_hosts_of(suite, 4) else { return };
+    let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
     let on = EndpointEnv::on(lab, engine);
     let mut example = example(&on, "examples/stacked", &HOSTS[..3]);
     let began = Instant::now();
@@ -137,8 +137,13 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     let lap = during(&load, "another host takes its place", || drop(example.apply_until_clean()));
     eprintln!("another host: {:?}", began.elapsed());
     assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
+    on.lab().ssh(3, "systemctl is-active etcd-stacked && pgrep -x kube-apiserver && systemctl is-active haproxy-stacked");
+
+    example.variables.insert("load_balancer_engine", "nginx".to_owned());
+    let lap = during(&load, "Nginx replaces HAProxy", || drop(example.apply_until_clean()));
+    assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
+    on.lab().ssh(3, "systemctl is-active nginx-stacked");
     drop(load);
-    on.lab().ssh(3, "pgrep -x etcd && pgrep -x kube-apiserver && pgrep -x haproxy");
     example.run_on_state("destroy", &["-auto-approve"]).succeeds();
 }
 

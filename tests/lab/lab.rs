@@ -33,17 +33,17 @@ pub(crate) struct Lab {
 impl Lab {
     /// Hosts with HAProxy and keepalived installed, ready for SSH. `None`: impossible here, which was recorded.
     pub(crate) fn with_hosts(count: usize) -> Option<Self> {
-        Self::with_hosts_of(SUITE, count)
-    }
-
-    /// The same with another suite of Debian.
-    pub(crate) fn with_hosts_of(suite: &'static str, count: usize) -> Option<Self> {
-        or_skip(Self::new(suite, count, &["balancers", "base"]))
+        or_skip(Self::new(SUITE, count, &["balancers", "base"]))
     }
 
     /// Hosts without HAProxy and keepalived that can install them.
     pub(crate) fn with_packages(count: usize) -> Option<Self> {
-        or_skip(Self::new(SUITE, count, &["packages", "base"]))
+        Self::with_packages_of(SUITE, count)
+    }
+
+    /// The same with another suite of Debian.
+    pub(crate) fn with_packages_of(suite: &'static str, count: usize) -> Option<Self> {
+        or_skip(Self::new(suite, count, &["packages", "base"]))
     }
 
     /// Hosts with the package managers of other distributions, and what makes packages for these.
