@@ -366,3 +366,16 @@ fn cleans_up_killed_labs() {
     assert_eq!(traces(&name, Path::new(&directory)), [""; 0]);
     assert!(own.is_reachable(0));
 }
+
+/// Three hosts for trying something by hand, until the file that it names is deleted.
+#[test]
+#[ignore = "waits for a person"]
+fn offers_hosts_for_manual_use() {
+    let Some(lab) = Lab::with_packages(3) else { return };
+    let (key, addresses) = (lab.key(), [0, 1, 2].map(|it| lab.address(it)));
+    eprintln!("hosts: {addresses:?}, free address: {}", lab.virtual_ip());
+    eprintln!("host keys: {}", lab.known_hosts().display());
+    eprintln!("key of root; delete it to end the hosts: {}", key.display());
+    let is_over = || (!key.exists()).then_some(());
+    crate::processes::until_within(Duration::from_hours(8), "the key is deleted", is_over);
+}

@@ -3,6 +3,7 @@
 
 mod fault_injection;
 pub(crate) mod faults;
+mod floating_ip;
 mod front;
 mod ipv6;
 mod life;
