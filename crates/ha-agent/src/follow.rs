@@ -3,13 +3,11 @@
 //! keepalived does not wait for it, nor know of it. It begins again whenever the address comes, when the service starts, and from time
 //! to time.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -17,6 +15,7 @@ use super::error::{AgentError, chain};
 use super::facts::network;
 use super::options::Follow;
 use super::program::{self, Call};
+use crate::daemon::{self, log};
 
 /// How soon it is seen that the address came or left. It takes keepalived longer to move it.
 const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
@@ -31,17 +30,7 @@ const AGAIN: Duration = Duration::from_mins(1);
 
 /// Stays until somebody ends the process.
 pub(super) fn follow(args: &Follow) -> io::Result<()> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let is_here = || is_here(args.address);
-        tokio::select! {
-            () = live(args, (OBSERVATION_LIMIT, AGAIN), is_here) => Ok(()),
-            _ = terminate.recv() => Ok(()),
-        }
-    });
-    runtime.shutdown_background();
-    ended
+    daemon::run(live(args, (OBSERVATION_LIMIT, AGAIN), || is_here(args.address)))
 }
 
 /// Whatever `ip_nonlocal_bind` allows: the addresses of the interfaces. While they cannot be listed, nobody is told anything.
@@ -107,14 +96,6 @@ async fn run(
     let ended = ended.success(&format!("run {}", args.program.display()))?;
     log(&String::from_utf8_lossy(&ended.stderr));
     Ok(())
-}
-
-/// For the journal of the service.
-pub(super) fn log(text: &str) {
-    if !text.trim().is_empty() {
-        // Where standard error is closed, a line is lost.
-        let _ = writeln!(io::stderr(), "{}", text.trim());
-    }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod backup;
 mod binaries;
 mod change;
 mod clock;
+mod daemon;
 mod dial;
 mod error;
 mod facts;

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use clients::etcd::CoverKey;
 use formats::backup::{Schedule, Settings, SlotDecision, UnixSeconds, slot_decision};
-use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::snapshot_dir::SnapshotDir;
-use super::take::{Outcome, ask, blocking, log_line, take};
+use super::take::{Outcome, ask, blocking, take};
 use super::upload::upload;
 use crate::clock;
+use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::options::BackupDaemon;
 use crate::path_handle::{HostPath, Root};
@@ -45,7 +44,6 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
     let text = std::fs::read(&args.settings)?;
     let (settings, schedule) = Settings::parse(&text)
         .map_err(|fault| io::Error::other(format!("the settings: {}", chain(&fault))))?;
-    let runtime = Builder::new_current_thread().enable_all().build()?;
     let root = Arc::new(root);
     let backup_loop = BackupLoop {
         root: &root,
@@ -55,16 +53,8 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
         again: None,
         printed: String::new(),
     };
-    let ended = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
-        tokio::select! {
-            () = live(backup_loop) => Ok(()),
-            // What is not whole is swept the next time.
-            _ = terminate.recv() => Ok(()),
-        }
-    });
-    runtime.shutdown_background();
-    ended
+    // A snapshot that is cut off is removed with the next one.
+    daemon::run(live(backup_loop))
 }
 
 async fn live(mut backup_loop: BackupLoop<'_>) {
@@ -138,12 +128,9 @@ impl BackupLoop<'_> {
         if !self.has_waiting(slot).await? {
             match take(self.root, self.settings, self.schedule, Some(slot), None).await? {
                 Outcome::Stored(it) => {
-                    log_line(&format!(
-                        "kept {}: {} bytes, revision {}",
-                        it.name, it.size, it.revision
-                    ));
+                    log(&format!("kept {}: {} bytes, revision {}", it.name, it.size, it.revision));
                 }
-                Outcome::OnOtherHost => log_line("another host has the snapshot of this slot"),
+                Outcome::OnOtherHost => log("another host has the snapshot of this slot"),
             }
         }
         // Whatever the cluster says of it.
@@ -170,7 +157,7 @@ impl BackupLoop<'_> {
     fn complain(&mut self, fault: &AgentError) {
         let text = chain(fault);
         if text != self.printed {
-            log_line(&text);
+            log(&text);
             self.printed = text;
         }
     }

@@ -18,6 +18,7 @@ use tokio::task::spawn_blocking;
 
 use super::snapshot_dir::{SnapshotDir, note_disk};
 use crate::clock;
+use crate::daemon::log;
 use crate::error::{AgentError, chain};
 use crate::forward;
 use crate::part::Part;
@@ -164,7 +165,7 @@ async fn encryption_keys(
 /// no note of counts all the same: one too many is better than none.
 pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
     cover(root, settings, manifest.covers()).await.unwrap_or_else(|fault| {
-        log_line(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&fault)));
+        log(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&fault)));
         true
     })
 }
@@ -293,12 +294,6 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
 ) -> Result<T, AgentError> {
     spawn_blocking(work).await.map_err(AgentError::failed("finish the work"))?
-}
-
-/// For the log of the service.
-pub(super) fn log_line(text: &str) {
-    // There is nobody else to tell.
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
 }
 
 #[cfg(test)]

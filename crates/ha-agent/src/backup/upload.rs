@@ -6,7 +6,8 @@ use formats::backup::{Found, Keys, Schedule, Selection, Settings, surplus};
 
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
-use super::take::{blocking, log_line, note};
+use super::take::{blocking, note};
+use crate::daemon::log;
 use crate::error::{AgentError, chain};
 use crate::files::observe;
 use crate::path_handle::{HostPath, Root};
@@ -62,14 +63,14 @@ async fn bring(
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
         match store.bring(data, &manifest).await {
             Ok(Brought::Stored) => {
-                log_line(&format!("the store has {}", manifest.name));
+                log(&format!("the store has {}", manifest.name));
                 // One of an earlier cluster covers nothing of this one.
                 if manifest.cluster_resource == settings.cluster.resource {
                     note(root, settings, &manifest).await;
                 }
             }
             Ok(Brought::OnOtherHost) => {
-                log_line(&format!("the store has {} from another host", manifest.name));
+                log(&format!("the store has {} from another host", manifest.name));
                 elsewhere.push(manifest.name);
             }
             // That is of this one alone.
@@ -84,7 +85,7 @@ async fn bring(
     }
     // Keys that may not remove anything are no fault: what is more than is specified stays.
     if let Err(fault) = tidy(&store, settings, schedule).await {
-        log_line(&format!("surplus snapshots stay: {}", chain(&fault)));
+        log(&format!("surplus snapshots stay: {}", chain(&fault)));
     }
     refused.map_or(Ok(elsewhere), Err)
 }

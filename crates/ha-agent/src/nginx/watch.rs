@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use formats::nginx::{Checks, backends, mark, marked};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::check::Checker;
 use super::health::Health;
 use super::running;
-use crate::follow::log;
+use crate::daemon::{self, log};
 use crate::options::Nginx;
 
 /// What the service knows.
@@ -38,18 +36,9 @@ pub(crate) fn watch(args: &Nginx) -> io::Result<()> {
     let checks = Checks::of(&source)
         .ok_or_else(|| io::Error::other("the configuration says nothing of health checks"))?;
     let checker = Checker::new(&checks)?;
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut watch = Watch::new(source, checks, args.run.clone());
-        watch.apply();
-        tokio::select! {
-            () = watch.live(&checker) => Ok(()),
-            _ = terminate.recv() => Ok(()),
-        }
-    });
-    runtime.shutdown_background();
-    ended
+    let mut watch = Watch::new(source, checks, args.run.clone());
+    watch.apply();
+    daemon::run(watch.live(&checker))
 }
 
 impl Watch {
