@@ -153,6 +153,7 @@ variable "etcd_certificates" {
   type = object({
     validity      = optional(string)
     extra_sans    = optional(list(string))
+    auto_renew    = optional(bool)
     ca_validity   = optional(string)
     key_algorithm = optional(string)
   })
@@ -443,6 +444,7 @@ variable "control_plane_certificates" {
   type = object({
     validity      = optional(string)
     extra_sans    = optional(list(string), [])
+    auto_renew    = optional(bool)
     ca_validity   = optional(string)
     key_algorithm = optional(string)
   })

@@ -17,6 +17,7 @@ mod own;
 mod own_files;
 mod ownership;
 pub mod programs;
+mod renewal;
 mod services;
 mod signing;
 

@@ -19,6 +19,9 @@ model! {
         validity: Value<Duration> = optional().default("8760h").same_when(same_duration).changes_online(),
         /// Names and addresses of servers in addition to those of their hosts, such as virtual IPs.
         extra_sans: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).changes_online(),
+        /// Whether a service on each host renews its certificates between applies, before two thirds of their lifetime are over.
+        /// Default: `true`, on local hosts `false`.
+        auto_renew: Value<bool> = optional().changes_online(),
         /// Lifetime of the CA.
         ca_validity: Value<Duration> = optional().default("87600h").same_when(same_duration).refuses_change(),
         /// Algorithm of all keys.
@@ -28,11 +31,12 @@ model! {
 
 /// How they are to be made. None while it is not known.
 pub(super) fn certificate_spec(model: &Value<CertificatesModel>) -> Option<CertificateSpec> {
-    let CertificatesModel { validity, extra_sans, ca_validity, .. } = model.known()?;
+    let CertificatesModel { validity, extra_sans, ca_validity, auto_renew, .. } = model.known()?;
     let lifetime = |it: &Value<Duration>| time::Duration::try_from(*it.known()?).ok();
     Some(CertificateSpec {
         validity: lifetime(validity)?,
         ca_validity: lifetime(ca_validity)?,
+        auto_renew: auto_renew.known().copied(),
         extra_sans: extra_sans.known()?.clone(),
     })
 }

@@ -153,6 +153,7 @@ impl Local {
             desired: desired.clone(),
             certificates: CertificateSpec {
                 validity: time::Duration::days(365),
+                auto_renew: None,
                 ca_validity: time::Duration::days(3650),
                 extra_sans: Vec::new(),
             },
@@ -160,6 +161,7 @@ impl Local {
             known: None,
             generation: 0,
             last: BTreeMap::new(),
+            hosts: Arc::clone(&self.hosts),
             programs: self.programs(Project::Etcd),
         };
         let root = self.root("etcd");
@@ -201,11 +203,13 @@ impl Local {
             own: OwnedResource::new(KIND, "prod", ID, !self.is_known, applied),
             certificates: CertificateSpec {
                 validity: time::Duration::days(365),
+                auto_renew: None,
                 ca_validity: time::Duration::days(3650),
                 extra_sans: self.extra_sans.clone(),
             },
             is_known: self.is_known,
             last: BTreeMap::new(),
+            hosts: Arc::clone(&self.hosts),
             programs: self.programs(Project::Kubernetes),
             recovery: None,
             etcd: self.etcd.clone(),

@@ -66,7 +66,7 @@ impl ControlPlaneEnv {
         self.on.lab.ssh(host, &command).trim().to_owned()
     }
 
-    fn pids(&self, host: usize) -> [String; 3] {
+    pub(crate) fn pids(&self, host: usize) -> [String; 3] {
         COMPONENTS.map(|it| self.shown(host, it, "MainPID"))
     }
 

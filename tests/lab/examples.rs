@@ -98,7 +98,7 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
     let records = "/var/lib/ha-agent/records/";
     assert!(!left.iter().any(|it| it.starts_with(records)), "h{host} has records: {left:?}");
     // HAProxy and keepalived of the distribution are not ours.
-    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' || true";
+    let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' || true";
     // The agent of the run that has just ended may be at its end.
     until("nothing runs", || lab.ssh(host, running).is_empty().then_some(()));
 }

@@ -7,4 +7,5 @@ pub mod consumers;
 pub mod disk;
 pub mod nginx;
 pub mod recovery;
+pub mod renewal;
 pub mod service;

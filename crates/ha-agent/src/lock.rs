@@ -149,6 +149,16 @@ impl Locks {
     }
 }
 
+/// Keeps runs out while the file is open, for a change of milliseconds. None: one is at work.
+pub(super) fn try_hold(root: &Root, lock: &str) -> Result<Option<File>, AgentError> {
+    let file = open(root, lock)?;
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(Some(file)),
+        Err(Errno::WOULDBLOCK) => Ok(None),
+        Err(error) => Err(AgentError::failed(format!("lock {lock}"))(error)),
+    }
+}
+
 fn open(root: &Root, lock: &str) -> Result<File, AgentError> {
     let handle = state::handle(root, DIRECTORY, &format!("{lock}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;

@@ -21,6 +21,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent nginx --config PATH --run DIRECTORY
        ha-agent check-backends --config PATH --run DIRECTORY
        ha-agent backup --settings PATH [--root DIRECTORY]
+       ha-agent renew-certificates SETTINGS [ROOT]
        ha-agent --version
 
 The provider starts it; there is nothing in it for people.
@@ -41,6 +42,8 @@ pub(super) enum Subcommand {
     /// Check its backends.
     CheckBackends(Nginx),
     Backup(BackupDaemon),
+    /// Renew certificates, below this root.
+    Renew(formats::renewal::Settings, Option<PathBuf>),
     Version,
 }
 
@@ -129,6 +132,12 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
         "nginx" => return nginx(arguments).map(Subcommand::Nginx),
         "check-backends" => return nginx(arguments).map(Subcommand::CheckBackends),
         "backup" => return backup_daemon(arguments).map(Subcommand::Backup),
+        "renew-certificates" => {
+            let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
+            let root = arguments.next().map(PathBuf::from);
+            let is_valid = is_root(root.as_ref()) && arguments.next().is_none();
+            return is_valid.then_some(Subcommand::Renew(settings, root));
+        }
         "launch" => {
             let mut number = || arguments.next()?.into_string().ok();
             let (parent, open_files) = (number()?.parse().ok()?, number()?.parse().ok()?);

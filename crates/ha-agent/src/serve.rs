@@ -44,6 +44,9 @@ pub(super) fn run() -> ExitCode {
         Some(Subcommand::Nginx(args)) => Err(nginx::start(&args)),
         Some(Subcommand::CheckBackends(args)) => nginx::watch(&args),
         Some(Subcommand::Backup(args)) => backup::stay(&args),
+        Some(Subcommand::Renew(settings, root)) => {
+            crate::pki::renew_certificates(&settings, root.as_deref())
+        }
         Some(Subcommand::Version) => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
         }

@@ -106,16 +106,19 @@ pub(super) async fn send(
 
 /// Whom to believe, what to show, and its key: files in PEM.
 pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials, AgentError> {
-    let read = |path: &[u8]| {
-        let path = HostPath::parse(path)?;
-        let handle = root.find(&path)?;
-        let content = handle.map(|it| observe::read(&it, MOST_PEM)).transpose()?;
-        let content = content.map(|it| it.1).unwrap_or_default();
-        String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not PEM")))
-    };
+    let read = |path| read_pem(root, path);
     let [authority, certificate, key] = paths;
     Credentials::new(&read(authority)?, &read(certificate)?, &read(key)?)
         .map_err(|it| AgentError::Refused(format!("there is nothing to ask the member with: {it}")))
+}
+
+/// Empty: there is no such file.
+pub(super) fn read_pem(root: &Root, path: &[u8]) -> Result<String, AgentError> {
+    let path = HostPath::parse(path)?;
+    let handle = root.find(&path)?;
+    let content = handle.map(|it| observe::read(&it, MOST_PEM)).transpose()?;
+    let content = content.map(|it| it.1).unwrap_or_default();
+    String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not PEM")))
 }
 
 /// Writes what comes until there is no more, and proves that it is a snapshot with this revision at least: its size with

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::{File, HostError, Locked};
 use planner::Next;
-use planner::pki::{self, Desired, Leaf, Spec, Step};
+use planner::host::Certificates;
+use planner::pki::{self, Desired, Found, Leaf, Pair, Profile, Reason, Seen, Spec, Step};
 
 use super::layout::{HostLayout, USER};
 use super::observation::now;
@@ -169,7 +170,7 @@ impl EtcdCluster<'_> {
         most_severe(put).map(drop)
     }
 
-    /// The CA's certificate, next to the leaves, where members look for it.
+    /// The CA's certificate, next to the leaves, where members look for it; then the service that renews them.
     async fn copy_certificates(&mut self) -> Result<(), HostError> {
         let (layouts, observations) = (&self.layouts, &self.observations);
         let wanted = observations.keys().filter(|it| !is_former(it)).cloned().collect();
@@ -177,7 +178,11 @@ impl EtcdCluster<'_> {
             let Some(pem) = observations[&key].authority() else { return Ok(()) };
             let path = layouts[&key].certificate("ca");
             let content = pem.into_bytes();
-            host.put(File { path, content, mode: 0o644, ..File::default() }).await.map(drop)
+            host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+            if observations[&key].facts.is_ours() {
+                observations[&key].renewal.perform(&host).await?;
+            }
+            Ok(())
         });
         most_severe(put.await).map(drop)
     }
@@ -190,4 +195,30 @@ async fn make_directory_at(host: &Locked, layout: &HostLayout) -> Result<(), Hos
 
 fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
     leaves.iter().map(|it| it.host.clone()).collect()
+}
+
+/// What the planner sees of the certificates of one host.
+pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certificates {
+    let Pair { key: Found::Is(_), certificate: Found::Is(authority) } = &seen.authority else {
+        return Certificates::Missing;
+    };
+    let mut worst = Certificates::Good;
+    for (name, profile) in specs {
+        let Some(Pair { key: Found::Is(key), certificate: Found::Is(leaf) }) =
+            seen.leaves.get(name)
+        else {
+            return Certificates::Missing;
+        };
+        match pki::due(profile, Some(leaf), authority, key, now()) {
+            Some(Reason::RenewalDue(_)) if worst == Certificates::Good => {
+                worst = Certificates::Due;
+            }
+            None | Some(Reason::RenewalDue(_)) => {}
+            Some(Reason::NamesDiffer { .. } | Reason::SubjectDiffers | Reason::UsagesDiffer) => {
+                worst = Certificates::OtherNames;
+            }
+            Some(_) => return Certificates::Invalid,
+        }
+    }
+    worst
 }

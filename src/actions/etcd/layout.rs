@@ -81,7 +81,7 @@ pub struct HostLayout {
     /// The log is in `wal_dir` itself, where a restore by an earlier version has put it.
     is_log_in_place: bool,
     files: Files,
-    binaries: String,
+    pub(super) binaries: String,
 }
 
 /// What the log is called in `wal_dir`. Empty where it has always been `wal_dir` itself: the parent directory is the member's own

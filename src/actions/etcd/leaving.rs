@@ -77,6 +77,8 @@ impl EtcdCluster<'_> {
             let name = &self.run_config.desired.name;
             let cleaned = self.fleet.some(&turn, async |key, host| {
                 let layout = &layouts[&key];
+                crate::actions::remove_service(&host, &self.run_config.renewal(layout).unit())
+                    .await?;
                 crate::actions::remove_service(&host, &layout.unit()).await?;
                 let member =
                     observations.get(&key).and_then(|it| it.host_state.member).unwrap_or_default();

@@ -12,16 +12,18 @@ use planner::etcd::restore::{Progress, mark};
 use planner::etcd::{
     Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, Unit, Version,
 };
-use planner::pki::{self, Found, Pair, Profile, Reason, Seen};
+use planner::pki::{self, Found, Pair, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
+use super::certificates::judge;
 use super::consumers::Consumers;
 use super::host_state::{HostState, Restoring};
 use super::layout::{HostLayout, Initial, UnitOnDisk};
 use super::run_config::{PEER, RunConfig, SERVER};
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::{actual, installed};
+use crate::actions::renewal::Change;
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
@@ -32,6 +34,7 @@ pub struct HostObservation {
     pub(super) facts: Facts,
     pub(super) pki: Seen,
     pub(super) host_state: HostState,
+    pub(super) renewal: Change,
     pub(super) initial: Initial,
     pub(super) architecture: Option<Architecture>,
     /// Who lives off the cluster, by the record.
@@ -184,6 +187,7 @@ impl HostObservation {
         } else if self.is_unit_released {
             found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
         }
+        found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
             found.push(format!("{name}: its record is not up to date"));
         }
@@ -205,19 +209,6 @@ pub(super) async fn observe(
     layout: &HostLayout,
     run_config: &RunConfig,
 ) -> Result<HostObservation, HostError> {
-    let bytes = |it: String| it.into();
-    let authority = format!("{}/ca", layout.authority());
-    let [placed, beside, inside] = layout.marks();
-    let files = [layout.member_path(), layout.certificate("ca"), placed, beside, inside].map(bytes);
-    let keys = [format!("{authority}.key"), layout.key(SERVER), layout.key(PEER)].map(bytes);
-    let request = FactsRequest {
-        disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
-        units: vec![layout.unit()],
-        files: files.to_vec(),
-        keys: keys.to_vec(),
-        projects: vec!["etcd".to_owned()],
-        ..FactsRequest::default()
-    };
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Consumers::name(claim)];
     let certificate = async |path: String| {
@@ -225,12 +216,13 @@ pub(super) async fn observe(
         let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
         Ok::<_, HostError>(Found::parse(is_there.then_some(&read.content[..])))
     };
-    let (facts, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
-        host.facts(request),
+    let (facts, renewal, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
+        host.facts(request(layout)),
+        async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
         async { host.records(&[&names[0], &names[1], &names[2]]).await },
         async { host.read(&layout.unit_path(), 1 << 20).await },
         async { host.read(&layout.environment_path(), 1 << 20).await },
-        certificate(format!("{authority}.crt")),
+        certificate(format!("{}/ca.crt", layout.authority())),
         certificate(layout.certificate("ca")),
         certificate(layout.certificate(SERVER)),
         certificate(layout.certificate(PEER)),
@@ -285,7 +277,11 @@ pub(super) async fn observe(
         running: (!unit.is_down())
             .then(|| running(&host_state, layout, run_config, runs_version))
             .flatten(),
-        certificates: if has_copy { judge(&pki, &specs) } else { Certificates::Missing },
+        certificates: if has_copy {
+            renewal.judge(judge(&pki, &specs))
+        } else {
+            Certificates::Missing
+        },
     };
     Ok(HostObservation {
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
@@ -294,6 +290,7 @@ pub(super) async fn observe(
         mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
         marker: Marker::of(&records, &run_config.own.claim),
         facts: facts_of,
+        renewal,
         pki,
         host_state,
         initial,
@@ -307,6 +304,22 @@ pub(super) async fn observe(
         missing_disk,
         host_key: host.key().map(str::to_owned),
     })
+}
+
+fn request(layout: &HostLayout) -> FactsRequest {
+    let [in_place, next_to, inside] = layout.marks();
+    let files =
+        [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
+    let keys = [format!("{}/ca.key", layout.authority()), layout.key(SERVER), layout.key(PEER)]
+        .map(Into::into);
+    FactsRequest {
+        disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
+        units: vec![layout.unit()],
+        files: files.to_vec(),
+        keys: keys.to_vec(),
+        projects: vec!["etcd".to_owned()],
+        ..FactsRequest::default()
+    }
 }
 
 /// What the unit starts, by the binary that is there, and whether it lacks only what units have got since.
@@ -372,29 +385,4 @@ fn running(
     let version = started.version.parse().ok()?;
     let is_current = started.stamp == layout.stamp(&run_config.desired, version);
     Some(Settings { version, address: started.address, is_current }.with_actual(actual))
-}
-
-fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certificates {
-    let Pair { key: Found::Is(_), certificate: Found::Is(authority) } = &seen.authority else {
-        return Certificates::Missing;
-    };
-    let mut worst = Certificates::Good;
-    for (name, profile) in specs {
-        let Some(Pair { key: Found::Is(key), certificate: Found::Is(leaf) }) =
-            seen.leaves.get(name)
-        else {
-            return Certificates::Missing;
-        };
-        match pki::due(profile, Some(leaf), authority, key, now()) {
-            Some(Reason::RenewalDue(_)) if worst == Certificates::Good => {
-                worst = Certificates::Due;
-            }
-            None | Some(Reason::RenewalDue(_)) => {}
-            Some(Reason::NamesDiffer { .. } | Reason::SubjectDiffers | Reason::UsagesDiffer) => {
-                worst = Certificates::OtherNames;
-            }
-            Some(_) => return Certificates::Invalid,
-        }
-    }
-    worst
 }

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use host::HostName;
+use formats::renewal;
+use host::{HostName, Hosts};
 use planner::etcd::{ClusterId, Desired, Settings};
 use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 use super::layout::HostLayout;
 use crate::actions::OwnedResource;
 use crate::actions::programs::Programs;
+use crate::actions::record_name;
+use crate::actions::renewal::Renewal;
 
 /// The spec, and what stands around it.
 #[derive(Clone, Debug)]
@@ -31,6 +34,8 @@ pub struct RunConfig {
     pub last: BTreeMap<String, Settings>,
     /// Where the program comes from.
     pub programs: Arc<Programs>,
+    /// Who has the agents.
+    pub hosts: Arc<Hosts>,
 }
 
 /// The names of the leaves, as in paths and for people.
@@ -38,6 +43,23 @@ pub(super) const SERVER: &str = "server";
 pub(super) const PEER: &str = "peer";
 
 impl RunConfig {
+    /// What renews the certificates of a host, and those of API servers that ask for it.
+    pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
+        let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
+        let settings = lifetime.map(|lifetime| renewal::Settings {
+            lock: record_name(&self.own.claim),
+            lifetime,
+            certificates: [SERVER, PEER]
+                .map(|it| (layout.certificate(it), layout.authority()))
+                .into(),
+            endpoints: vec![(layout.placement.address, self.desired.ports.client).into()],
+            credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
+            signs_with: Some(layout.authority()),
+        });
+        let of = format!("etcd-{}", self.desired.name);
+        Renewal { of, root: &layout.root, binaries: &layout.binaries, settings }
+    }
+
     /// What a host is to have of certificates. `runs`: where its member listens until it is restarted, if that is not where
     /// it is to be: until then it is reached there.
     ///

@@ -61,6 +61,7 @@ fn run_config() -> RunConfig {
         desired: desired(),
         certificates: CertificateSpec {
             validity: time::Duration::days(365),
+            auto_renew: Some(false),
             ca_validity: time::Duration::days(3650),
             extra_sans: Vec::new(),
         },
@@ -68,6 +69,7 @@ fn run_config() -> RunConfig {
         known: None,
         generation: 0,
         last: BTreeMap::new(),
+        hosts: Arc::new(Hosts::new("anna".to_owned(), None)),
         programs: Arc::new(Programs {
             source: Source::upstream(Project::Etcd),
             by: By::Here(Downloads::default()),

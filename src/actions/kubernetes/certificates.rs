@@ -114,7 +114,11 @@ impl ControlPlane<'_> {
         }
         let secret = self.share_keys(&keys).await?;
         self.report_to_etcd(secret.as_ref()).await;
-        Ok(())
+        let done = self.fleet.some(&keys, async |key, host| match self.observations.get(&key) {
+            Some(observation) => observation.renewal.perform(&host).await,
+            None => Ok(()),
+        });
+        most_severe(done.await).map(drop)
     }
 
     pub(super) async fn make_directories(

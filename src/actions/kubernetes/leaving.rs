@@ -47,6 +47,7 @@ impl ControlPlane<'_> {
         let (layouts, claim) = (&self.layouts, &self.run_config.own.claim);
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
+            remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
             // The API server last: the others give back what they hold.
             for component in Component::ALL.iter().rev() {
                 remove_service(&host, &layout.unit(*component)).await?;

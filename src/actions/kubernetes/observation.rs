@@ -27,6 +27,7 @@ use super::recovery::Sealed;
 use super::run_config::RunConfig;
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::installed;
+use crate::actions::renewal::Change;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// Every leaf of a node.
@@ -54,6 +55,7 @@ pub struct HostObservation {
     pub(super) encryption: (String, Result<EncryptionFile, String>),
     pub(super) copies: Copies,
     pub(super) host_state: HostState,
+    pub(super) renewal: Change,
     pub(super) architecture: Option<Architecture>,
     /// As its kernel calls it: what components name themselves after.
     pub(super) hostname: String,
@@ -187,6 +189,7 @@ impl HostObservation {
         if !is_sealed && self.facts.keys.is_some() {
             found.push(format!("{name}: its recovery bundle is not up to date"));
         }
+        found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
             found.push(format!("{name}: its record is not up to date"));
         }
@@ -226,8 +229,9 @@ pub(super) async fn observe(
         .collect();
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Sealed::name(claim)];
-    let (facts, records, contents) = tokio::try_join!(
+    let (facts, renewal, records, contents) = tokio::try_join!(
         host.facts(request(layout, run_config)?),
+        async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
         async { host.records(&names.each_ref().map(String::as_str)).await },
         try_join_all(paths.iter().map(|it| content(host, it))),
     )?;
@@ -244,7 +248,12 @@ pub(super) async fn observe(
         return Err(incomplete("its notes about the node cannot be read".to_owned()));
     };
     let contents: BTreeMap<String, Option<Vec<u8>>> = paths.into_iter().zip(contents).collect();
-    assemble(&Raw { layout, run_config, facts: &facts, contents, host_state }, &records, host.key())
+    assemble(
+        &Raw { layout, run_config, facts: &facts, contents, host_state },
+        &records,
+        host.key(),
+        renewal,
+    )
 }
 
 /// What a regular file holds. None: there is none.
@@ -284,6 +293,7 @@ fn assemble(
     raw: &Raw<'_>,
     records: &[messages::Record],
     host_key: Option<&str>,
+    renewal: Change,
 ) -> Result<HostObservation, HostError> {
     let (layout, run_config) = (raw.layout, raw.run_config);
     let all = [Authority::Cluster, Authority::FrontProxy, Authority::Etcd];
@@ -325,7 +335,7 @@ fn assemble(
         installed: installed(&raw.facts.projects, &binaries),
         parts: parts.try_into().unwrap_or([Part::ABSENT; 3]),
         previous: raw.host_state.previous(),
-        certificates: raw.judge(&pki, copies),
+        certificates: renewal.judge(raw.judge(&pki, copies)),
     };
     let accounts = raw.key(&layout.pki("sa.key"));
     Ok(HostObservation {
@@ -337,6 +347,7 @@ fn assemble(
         encryption: (layout.encryption(), raw.encryption()),
         copies,
         host_state: raw.host_state.clone(),
+        renewal,
         architecture: Architecture::of_kernel(&raw.facts.architecture),
         hostname: raw.facts.hostname.clone(),
         on_disk,

@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use host::HostName;
+use formats::renewal;
+use host::{HostName, Hosts};
 use planner::host::Placement;
 use planner::kubernetes::{Authority, Desired, Settings};
 use planner::pki::{CertificateSpec, ProfileError};
 use time::OffsetDateTime;
 
-use super::observation::now;
+use super::HostLayout;
+use super::observation::{LEAVES, now};
 use super::recovery::Recovery;
 use crate::actions::programs::Programs;
+use crate::actions::record_name;
+use crate::actions::renewal::Renewal;
 use crate::actions::{OwnedResource, etcd};
 
 /// The spec, and what stands around it.
@@ -31,6 +35,8 @@ pub struct RunConfig {
     pub last: BTreeMap<String, Settings>,
     /// Where the programs come from.
     pub programs: Arc<Programs>,
+    /// Who has the agents.
+    pub hosts: Arc<Hosts>,
     /// Keys from a bundle. None: there is none, or nobody needs it.
     pub recovery: Option<Recovery>,
     /// The cluster that holds the objects.
@@ -38,6 +44,28 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
+    /// What renews the certificates of a node.
+    pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
+        let ca = |which| match which {
+            Authority::Etcd => etcd::authority(self.etcd.name.as_str()),
+            own => layout.authority(own),
+        };
+        let credentials = ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
+        let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
+        let settings = lifetime.map(|lifetime| renewal::Settings {
+            lock: record_name(&self.own.claim),
+            lifetime,
+            certificates: LEAVES
+                .map(|(leaf, of)| (layout.pki(&format!("{leaf}.crt")), ca(of)))
+                .into(),
+            endpoints: self.etcd.members.values().copied().collect(),
+            credentials: credentials.map(|it| layout.pki(it)),
+            signs_with: None,
+        });
+        let of = format!("kubernetes-{}", self.desired.name);
+        Renewal { of, root: &layout.root, binaries: layout.reported().binaries(), settings }
+    }
+
     /// Whether a node at this place can have its certificates.
     ///
     /// # Errors

@@ -235,6 +235,7 @@ impl HostResource for ControlPlane {
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             is_known: !is_new,
             last: last.collect(),
+            hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,
             etcd: access,

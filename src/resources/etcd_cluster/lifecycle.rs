@@ -237,6 +237,7 @@ impl HostResource for EtcdCluster {
             known: known_id.map(ClusterId),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
             last: last.collect(),
+            hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Etcd)?),
             desired,
         };

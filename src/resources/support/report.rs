@@ -86,10 +86,16 @@ fn read<M: Model>(access: &Json) -> Result<Value<M>, Diagnostics> {
 /// The units of an object, and the projects whose installed versions are asked for.
 fn services(resource: &str, name: &str) -> (Vec<String>, Vec<String>) {
     let (programs, project): (&[&str], _) = match resource {
-        "ha_etcd_cluster" => (&["etcd"], Some("etcd")),
-        "ha_control_plane" => {
-            (&["kube-apiserver", "kube-controller-manager", "kube-scheduler"], Some("kubernetes"))
-        }
+        "ha_etcd_cluster" => (&["etcd", "renew-certificates-etcd"], Some("etcd")),
+        "ha_control_plane" => (
+            &[
+                "kube-apiserver",
+                "kube-controller-manager",
+                "kube-scheduler",
+                "renew-certificates-kubernetes",
+            ],
+            Some("kubernetes"),
+        ),
         _ => (&["haproxy", "nginx", "backend-checks", "keepalived", "address-change"], None),
     };
     let units = programs.iter().map(|it| format!("{it}-{name}.service"));

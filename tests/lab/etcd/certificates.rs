@@ -21,6 +21,8 @@ pub(crate) enum Wrong {
 
 /// Spoils the certificate that a member shows to its clients. It reads it again with each connection.
 pub(crate) fn spoil(on: &Cluster, host: usize, wrong: Wrong) {
+    // It would renew one that has expired before a plan sees it.
+    on.lab.ssh(host, "systemctl stop renew-certificates-etcd-prod");
     let home = on.lab.hosts[host].root().join("etc/etcd-prod");
     let read = |name: &str| fs::read_to_string(home.join(name)).unwrap();
     let key = KeyPair::from_pem(&read("server.key")).unwrap();

@@ -10,6 +10,7 @@ pub mod fake;
 mod health;
 mod metrics;
 mod plain;
+mod renewals;
 
 use std::fmt;
 use std::net::IpAddr;

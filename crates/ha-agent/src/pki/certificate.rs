@@ -30,6 +30,16 @@ pub(super) fn sign(
     let key = public_key(request.csr.as_bytes()).ok_or_else(|| {
         AgentError::Invalid("the CSR is none for a key of ECDSA P-256".to_owned())
     })?;
+    sign_key(authority, &key, request, now)
+}
+
+/// The same for this key, whatever CSR the request has.
+pub(super) fn sign_key(
+    authority: &Authority,
+    key: &SubjectPublicKeyInfo,
+    request: &SignRequest,
+    now: i64,
+) -> Result<String, AgentError> {
     let mut params = subject::params(request.subject.as_ref())?;
     let now = subject::begin(&mut params, now)?;
     if request.lifetime == 0 {
@@ -62,7 +72,7 @@ pub(super) fn sign(
         ));
     }
     let issuer = Issuer::from_ca_cert_der(&authority.der.as_slice().into(), &authority.key);
-    let signed = issuer.and_then(|it| params.signed_by(&key, &it));
+    let signed = issuer.and_then(|it| params.signed_by(key, &it));
     Ok(signed.map_err(failed("sign a certificate"))?.pem())
 }
 

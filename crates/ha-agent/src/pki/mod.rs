@@ -5,6 +5,8 @@
 mod authority;
 mod certificate;
 mod key;
+mod leaf;
+mod renewal;
 mod subject;
 
 use agent_api::{
@@ -21,6 +23,7 @@ use super::files::owner::Owner;
 use super::path_handle::{HostPath, Root};
 
 pub(super) use self::key::describe;
+pub(super) use self::renewal::renew_certificates;
 
 /// Makes sure that there is a key.
 pub(super) fn make_key(

@@ -14,7 +14,7 @@ const LONGEST_NAME: usize = 64;
 /// Of a DNS name, RFC 1035.
 const LONGEST_DNS_NAME: usize = 253;
 /// Clocks of other hosts may be behind by so much.
-const BACKDATED: Duration = Duration::minutes(5);
+pub(super) const BACKDATED: Duration = Duration::minutes(5);
 
 /// A certificate for a subject, with nothing else said.
 pub(super) fn params(subject: Option<&Subject>) -> Result<CertificateParams, AgentError> {

@@ -76,7 +76,7 @@ impl Authority {
                 ("scheduler", controller("kube-scheduler")?),
             ],
             Self::FrontProxy => vec![("front-proxy-client", client("front-proxy-client")?)],
-            Self::Etcd => vec![("apiserver-etcd-client", client("kube-apiserver-etcd-client")?)],
+            Self::Etcd => vec![("apiserver-etcd-client", client(formats::renewal::ETCD_CLIENT)?)],
         };
         Ok(leaves.into_iter().map(|(name, profile)| (name.to_owned(), profile)).collect())
     }
@@ -109,6 +109,7 @@ mod tests {
     fn certificates(extra_sans: &[&str]) -> CertificateSpec {
         CertificateSpec {
             validity: Duration::days(365),
+            auto_renew: None,
             ca_validity: Duration::days(3650),
             extra_sans: extra_sans.iter().map(|it| (*it).to_owned()).collect(),
         }

@@ -45,6 +45,11 @@ impl Layout {
         Self { binaries: binaries.to_owned(), ..self }
     }
 
+    /// Where the host keeps binaries.
+    pub fn binaries(&self) -> &str {
+        &self.binaries
+    }
+
     /// Where the programs of this version lie.
     pub fn programs(&self, version: Version) -> String {
         format!("{}{}/kubernetes/{version}", self.root, self.binaries)

@@ -16,6 +16,16 @@ pub struct CertificateSpec {
     pub ca_validity: Duration,
     /// Names and addresses in addition to those that follow from the cluster.
     pub extra_sans: Vec<String>,
+    /// Whether hosts renew them between applies. None: all but local ones.
+    pub auto_renew: Option<bool>,
+}
+
+impl CertificateSpec {
+    /// For how many seconds a host renews its certificates. None: it does not.
+    pub fn renewal_lifetime(&self, is_local: bool) -> Option<u32> {
+        let seconds = self.validity.whole_seconds().try_into().unwrap_or(u32::MAX);
+        self.auto_renew.unwrap_or(!is_local).then_some(seconds)
+    }
 }
 
 /// A certificate as it is wanted. Names and addresses have one spelling.

@@ -1,0 +1,25 @@
+//! What the service that renews certificates is started with. Paths are those of the host, without any root.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// The common name that API servers have as clients of etcd.
+pub const ETCD_CLIENT: &str = "kube-apiserver-etcd-client";
+
+/// One argument of its unit, in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings {
+    /// What an apply holds while it changes these certificates.
+    pub lock: String,
+    /// Of a new certificate, in seconds.
+    pub lifetime: u32,
+    /// The file of each certificate, and the directory of its CA. Where the host does not have that, the hosts of etcd are asked.
+    pub certificates: Vec<(String, String)>,
+    /// Members of etcd.
+    pub endpoints: Vec<SocketAddr>,
+    /// The files to ask them with: CA, certificate and key.
+    pub credentials: [String; 3],
+    /// The directory of the CA with which this host answers the requests of nodes. None: it is not a host of etcd.
+    pub signs_with: Option<String>,
+}

@@ -1,0 +1,176 @@
+//! A certificate of a service as it was found, and the same with a later end. Times are nanoseconds since 1970.
+
+use std::net::IpAddr;
+
+use agent_api::{SignRequest, Subject};
+use rcgen::SubjectPublicKeyInfo;
+use sha256::{Sha256, hex};
+use x509_parser::extensions::GeneralName;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::x509::AttributeTypeAndValue;
+
+use super::authority::Authority;
+use super::{certificate, failed, subject};
+use crate::error::AgentError;
+
+const SECOND: i64 = 1_000_000_000;
+
+/// One that a known CA has signed.
+pub(super) struct Leaf {
+    /// What it says, but for its times.
+    request: SignRequest,
+    public_key: Vec<u8>,
+    /// In seconds since 1970.
+    valid: std::ops::Range<i64>,
+    /// The end of its CA, likewise.
+    latest_end: i64,
+}
+
+impl Leaf {
+    /// Both are PEM. None: it is not a certificate of this CA.
+    pub(super) fn parse(pem: &str, ca: &str) -> Option<Self> {
+        let [own, ca] = [pem, ca].map(|it| parse_x509_pem(it.as_bytes()).ok());
+        let (own, ca) = (own?.1, ca?.1);
+        let (own, ca) = (own.parse_x509().ok()?, ca.parse_x509().ok()?);
+        own.verify_signature(Some(ca.public_key())).ok()?;
+        let text = |it: Option<&AttributeTypeAndValue>| {
+            it.and_then(|it| it.as_str().ok()).unwrap_or_default().to_owned()
+        };
+        let mut subject = Subject {
+            common_name: text(own.subject().iter_common_name().next()),
+            organization: text(own.subject().iter_organization().next()),
+            ..Subject::default()
+        };
+        for name in
+            own.subject_alternative_name().ok()?.iter().flat_map(|it| &it.value.general_names)
+        {
+            match name {
+                GeneralName::DNSName(it) => subject.dns_names.push((*it).to_owned()),
+                GeneralName::IPAddress(it) => subject.addresses.push(address(it)?.to_string()),
+                _ => return None,
+            }
+        }
+        let usage = own.extended_key_usage().ok()??.value;
+        let (server, client) = (usage.server_auth, usage.client_auth);
+        Some(Self {
+            request: SignRequest {
+                subject: Some(subject),
+                server,
+                client,
+                ..SignRequest::default()
+            },
+            public_key: own.public_key().raw.to_vec(),
+            valid: own.validity().not_before.timestamp()..own.validity().not_after.timestamp(),
+            latest_end: ca.validity().not_after.timestamp(),
+        })
+    }
+
+    /// Stands for its key.
+    pub(super) fn id(&self) -> String {
+        hex(&Sha256::digest(&self.public_key))
+    }
+
+    /// With two fifths of its time left, so that no plan sees the last third. One that a wrong clock has dated ahead is due too;
+    /// one that ends with its CA is not.
+    pub(super) fn is_due(&self, now: i64) -> bool {
+        let (now, begins, ends) = (now / SECOND, self.valid.start, self.valid.end);
+        now < begins || (ends - now) * 5 < (ends - begins) * 2 && ends < self.latest_end
+    }
+
+    /// Whether it says the same as an earlier one, is valid, and ends later.
+    pub(super) fn succeeds(&self, earlier: &Self, now: i64) -> bool {
+        (&self.request, &self.public_key) == (&earlier.request, &earlier.public_key)
+            && self.valid.contains(&(now / SECOND))
+            && earlier.valid.end < self.valid.end
+    }
+
+    /// For how many seconds it is renewed when another host asks: as many as before. None: not at all, as it is not that of an API
+    /// server, is not due, or has expired.
+    pub(super) fn lifetime_on_request(&self, now: i64) -> Option<u32> {
+        let is_granted = self.request.subject.as_ref()?.common_name
+            == formats::renewal::ETCD_CLIENT
+            && self.valid.contains(&(now / SECOND))
+            && self.is_due(now);
+        let seconds = self.valid.end - self.valid.start - subject::BACKDATED.whole_seconds();
+        seconds.try_into().ok().filter(|_| is_granted)
+    }
+
+    /// The same for `lifetime` seconds from now, in PEM.
+    pub(super) fn renew(
+        &self,
+        ca: &Authority,
+        lifetime: u32,
+        now: i64,
+    ) -> Result<String, AgentError> {
+        let key = SubjectPublicKeyInfo::from_der(&self.public_key)
+            .map_err(failed("read a public key"))?;
+        certificate::sign_key(ca, &key, &SignRequest { lifetime, ..self.request.clone() }, now)
+    }
+}
+
+fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use formats::renewal::ETCD_CLIENT;
+    use rcgen::PublicKeyData as _;
+
+    use super::*;
+
+    const TEN_DAYS: u32 = 10 * 86_400;
+
+    fn day(number: i64) -> i64 {
+        (20_000 + number) * 86_400 * SECOND
+    }
+
+    /// A CA for 100 days from day 0, and a certificate of it for ten days from this one.
+    fn issue(common_name: &str, from: i64) -> (Authority, Leaf) {
+        let ca = Authority::generate("ca", 100, day(0)).unwrap();
+        let subject = Some(Subject {
+            common_name: common_name.to_owned(),
+            organization: "group".to_owned(),
+            dns_names: vec!["a.test".to_owned()],
+            addresses: vec!["192.0.2.1".to_owned(), "2001:db8::1".to_owned()],
+        });
+        let request = SignRequest { subject, client: true, ..SignRequest::default() };
+        let public_key = rcgen::KeyPair::generate().unwrap().subject_public_key_info();
+        let draft = Leaf { request, public_key, valid: 0..0, latest_end: 0 };
+        let pem = draft.renew(&ca, TEN_DAYS, day(from)).unwrap();
+        let other = Authority::generate("ca", 100, day(0)).unwrap();
+        assert!(Leaf::parse(&pem, &other.certificate).is_none());
+        let leaf = Leaf::parse(&pem, &ca.certificate).unwrap();
+        assert!(leaf.succeeds(&draft, day(from)));
+        (ca, leaf)
+    }
+
+    #[test]
+    fn renews_before_last_third() {
+        let (_, leaf) = issue("a", 10);
+        assert_eq!(
+            [9, 10, 15, 16, 30].map(|it| leaf.is_due(day(it))),
+            [true, false, false, true, true]
+        );
+        assert!(!issue("a", 95).1.is_due(day(99)), "another would end on the same day");
+    }
+
+    #[test]
+    fn grants_only_valid_api_server() {
+        let (_, leaf) = issue(ETCD_CLIENT, 10);
+        let granted = [9, 11, 17, 21].map(|it| leaf.lifetime_on_request(day(it)));
+        assert_eq!(granted, [None, None, Some(TEN_DAYS), None]);
+        assert_eq!(issue("etcd-peer", 10).1.lifetime_on_request(day(17)), None);
+    }
+
+    #[test]
+    fn rejects_other_key_and_wrong_clock() {
+        let (ca, leaf) = issue("a", 10);
+        let of_day = |it| {
+            Leaf::parse(&leaf.renew(&ca, TEN_DAYS, day(it)).unwrap(), &ca.certificate).unwrap()
+        };
+        assert_eq!([9, 17, 18].map(|it| of_day(it).succeeds(&leaf, day(17))), [false, true, false]);
+        assert!(!issue("a", 17).1.succeeds(&leaf, day(17)));
+    }
+}

@@ -1,0 +1,146 @@
+//! The service that renews certificates between applies (ADR 0023). Their users read the files again, so nothing restarts.
+#![expect(clippy::disallowed_methods, reason = "connects to members of etcd")]
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use clients::etcd::{Api, CallError};
+use formats::renewal::Settings;
+use rustix::fs::Mode;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::authority::Authority;
+use super::leaf::Leaf;
+use crate::daemon::{self, log};
+use crate::error::{AgentError, chain};
+use crate::files::owner::Owner;
+use crate::files::put::{Wanted, put};
+use crate::path_handle::{HostPath, Root};
+use crate::snapshot::{credentials, read_pem, unasked};
+use crate::{clock, lock};
+
+/// After this the next member is asked.
+const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+
+struct Renewal<'a> {
+    root: Root,
+    settings: &'a Settings,
+}
+
+/// Runs until the process is ended.
+pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io::Result<()> {
+    let renewal = Renewal { root: Root::open(root).map_err(io::Error::other)?, settings };
+    // A request takes three pauses, which have to fit between two fifths and a third of the lifetime.
+    let pause = Duration::from_secs((settings.lifetime / 300).clamp(1, 30).into());
+    daemon::run(async {
+        let mut logged = Vec::new();
+        loop {
+            sleep(pause).await;
+            let errors = renewal.pass().await;
+            errors.iter().filter(|it| !logged.contains(*it)).for_each(|it| log(it));
+            logged = errors;
+        }
+    })
+}
+
+impl Renewal<'_> {
+    /// What has failed. One certificate does not hold up another.
+    async fn pass(&self) -> Vec<String> {
+        let mut errors = Vec::new();
+        for (path, ca) in &self.settings.certificates {
+            let error = self.renew(path, ca).await.err();
+            errors.extend(error.map(|it| format!("{path} is not renewed: {}", chain(&it))));
+        }
+        if let Some(ca) = &self.settings.signs_with {
+            errors.extend(self.answer_requests(ca).await.err().map(|it| chain(&it)));
+        }
+        errors
+    }
+
+    async fn renew(&self, path: &str, ca: &str) -> Result<(), AgentError> {
+        let (present, now) = (read_pem(&self.root, path.as_bytes())?, clock::now());
+        let ca = Authority::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
+        let renewed = match ca.and_then(|it| Some((Leaf::parse(&present, &it.certificate)?, it))) {
+            Some((leaf, ca)) if leaf.is_due(now) => {
+                Some(leaf.renew(&ca, self.settings.lifetime, now)?)
+            }
+            Some(_) => None,
+            None => self.request(&present).await?,
+        };
+        let Some(renewed) = renewed else { return Ok(()) };
+        // An apply may be giving it other names, or have done so meanwhile.
+        let Some(_lock) = lock::try_hold(&self.root, &self.settings.lock)? else { return Ok(()) };
+        if read_pem(&self.root, path.as_bytes())? == present {
+            let mode = Mode::from_raw_mode(0o644);
+            let wanted = Wanted { content: renewed.as_bytes(), mode, owner: Owner::of_agent() };
+            put(&self.root.handle(&HostPath::parse(path.as_bytes())?)?, wanted)?;
+            log(&format!("renewed {path}"));
+        }
+        Ok(())
+    }
+
+    /// Leaves a certificate that is due in etcd, or collects the answer.
+    async fn request(&self, present: &str) -> Result<Option<String>, AgentError> {
+        let ca = read_pem(&self.root, self.settings.credentials[0].as_bytes())?;
+        let leaf = Leaf::parse(present, &ca).ok_or_else(|| {
+            AgentError::Refused("it is missing, or of another CA: run `terraform apply`".to_owned())
+        })?;
+        if !leaf.is_due(clock::now()) {
+            return Ok(None);
+        }
+        let (id, leaf) = (&leaf.id(), &leaf);
+        let exchange = async |api: &Api| {
+            let found = api.renewals().await?.remove(id);
+            let answer = found.as_ref().and_then(|it| Leaf::parse(it, &ca));
+            if answer.is_some_and(|it| it.succeeds(leaf, clock::now())) {
+                return api.set_renewal(id, None).await.map(|()| found);
+            }
+            if found.as_deref() != Some(present) {
+                api.set_renewal(id, Some(present)).await?;
+                log("asked the hosts of etcd for a new certificate");
+            }
+            Ok(None)
+        };
+        self.with_etcd(exchange).await
+    }
+
+    async fn answer_requests(&self, ca: &str) -> Result<(), AgentError> {
+        let ca = super::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
+        for (id, pem) in self.with_etcd(async |api| api.renewals().await).await? {
+            let Some(leaf) = Leaf::parse(&pem, &ca.certificate) else { continue };
+            let Some(lifetime) = leaf.lifetime_on_request(clock::now()) else { continue };
+            let renewed = leaf.renew(&ca, lifetime, clock::now())?;
+            self.with_etcd(async |api| api.set_renewal(&id, Some(&renewed)).await).await?;
+            log(&format!("renewed the certificate of the API server with the key {}", leaf.id()));
+        }
+        Ok(())
+    }
+
+    /// With the first member that answers.
+    async fn with_etcd<T>(
+        &self,
+        call: impl AsyncFn(&Api) -> Result<T, CallError>,
+    ) -> Result<T, AgentError> {
+        let files = self.settings.credentials.each_ref().map(String::as_bytes);
+        let credentials = credentials(&self.root, files)?;
+        let mut answer = Err(AgentError::Invalid("no member of etcd is known".to_owned()));
+        for address in &self.settings.endpoints {
+            let endpoint = address.to_string();
+            let attempt = async {
+                let stream = async { timeout(CONNECT_LIMIT, TcpStream::connect(address)).await? };
+                let stream =
+                    stream.await.map_err(AgentError::failed(format!("connect to {endpoint}")))?;
+                let called =
+                    async { call(&Api::open(stream, address.ip(), &credentials).await?).await };
+                called.await.map_err(|it| unasked(&endpoint, it))
+            };
+            answer = attempt.await;
+            if answer.is_ok() {
+                break;
+            }
+        }
+        answer
+    }
+}

@@ -1,0 +1,124 @@
+//! The service that renews the certificates of a resource on one host between applies.
+
+use std::time::Duration;
+
+use formats::renewal::Settings;
+use formats::service::{Definition, Hardening, Service, render_inline};
+use host::messages::FactsRequest;
+use host::messages::service_request::Action;
+use host::{File, Host, HostError, Hosts, Locked};
+use planner::host::Certificates;
+use sha256::Sha256;
+
+use super::{Act, Running, remove_service, run_service, stamp, stamp_path};
+
+/// How it is to be.
+pub(super) struct Renewal<'a> {
+    /// `etcd-prod`
+    pub(super) of: String,
+    /// What stands before each path of a local host.
+    pub(super) root: &'a str,
+    /// Where the host keeps binaries.
+    pub(super) binaries: &'a str,
+    /// None: there is to be no such service.
+    pub(super) settings: Option<Settings>,
+}
+
+/// What a host needs for it.
+#[derive(Clone, Debug)]
+pub(super) enum Change {
+    None,
+    Install { unit: String, file: File, program: String, stamp: [u8; 32] },
+    Remove { unit: String },
+}
+
+impl Renewal<'_> {
+    fn name(&self) -> String {
+        format!("renew-certificates-{}", self.of)
+    }
+
+    pub(super) fn unit(&self) -> String {
+        format!("{}.service", self.name())
+    }
+
+    fn render(&self, program: &str, settings: &Settings) -> Result<String, String> {
+        let about = format!("Renewal of the certificates of {}", self.of);
+        let mut it = Service::new(&self.name(), &about, &format!("{}{program}", self.root));
+        let settings = serde_json::to_string(settings).map_err(|it| it.to_string())?;
+        it.arguments = vec!["renew-certificates".to_owned(), settings];
+        it.stop_timeout = Duration::from_secs(2);
+        if self.root.is_empty() {
+            it.after = vec!["time-sync.target".to_owned()];
+            it.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
+            // To read the key that it asks etcd with.
+            it.capabilities = Some(vec!["CAP_DAC_READ_SEARCH".to_owned()]);
+        } else {
+            it.arguments.push(self.root.to_owned());
+        }
+        Definition::new(it).map(|it| render_inline(&it)).map_err(|it| it.to_string())
+    }
+
+    /// It is as it is to be while it runs with these settings, and with the agent of this provider.
+    pub(super) async fn observe(&self, host: &Host, hosts: &Hosts) -> Result<Change, HostError> {
+        let unit = self.unit();
+        let path = format!("/etc/systemd/system/{unit}");
+        let files = vec![path.clone().into(), stamp_path(&unit).into()];
+        let request = FactsRequest { units: vec![unit.clone()], files, ..FactsRequest::default() };
+        let facts = host.facts(request).await?;
+        let Some(settings) = &self.settings else {
+            let is_gone = facts.files.iter().all(|it| it.digest.is_empty());
+            return Ok(if is_gone { Change::None } else { Change::Remove { unit } });
+        };
+        let failed = |reason| HostError::Failed {
+            host: host.name().clone(),
+            call: format!("write {unit}"),
+            reason,
+        };
+        let program = format!("{}/renewal/ha-agent", self.binaries);
+        let content = self.render(&program, settings).map_err(failed)?.into_bytes();
+        let is_written =
+            facts.files.first().is_some_and(|it| *it.digest == Sha256::digest(&content));
+        let file = File { path, content, mode: 0o644, ..File::default() };
+        let agent = hosts.agent_digest(&facts.architecture).map_err(failed)?;
+        let stamp = stamp(&[file.clone(), File { content: agent.to_vec(), ..File::default() }]);
+        let running = Running::of(&facts, &unit, &stamp);
+        if is_written && running.runs && running.is_current {
+            return Ok(Change::None);
+        }
+        Ok(Change::Install { unit, file, program, stamp })
+    }
+}
+
+impl Change {
+    /// The service belongs to the certificates: the step that renews them sets it up.
+    pub(super) fn judge(&self, certificates: Certificates) -> Certificates {
+        match (self, certificates) {
+            (Self::Install { .. } | Self::Remove { .. }, Certificates::Good) => Certificates::Due,
+            _ => certificates,
+        }
+    }
+
+    /// As the end of a sentence of `drift`.
+    pub(super) fn drift(&self) -> Option<String> {
+        match self {
+            Self::None => None,
+            Self::Install { unit, .. } => Some(format!("{unit} does not run, or is outdated")),
+            Self::Remove { unit } => Some(format!("{unit} is not wanted")),
+        }
+    }
+
+    pub(super) async fn perform(&self, host: &Locked) -> Result<(), HostError> {
+        match self {
+            Self::None => Ok(()),
+            Self::Remove { unit } => remove_service(host, unit).await,
+            Self::Install { unit, file, program, stamp } => {
+                host.place_agent(program).await?;
+                host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
+                host.put(file.clone()).await?;
+                host.service(Action::ReadUnits, "").await?;
+                host.service(Action::Enable, unit).await?;
+                run_service(host, unit, Act::Restart, stamp).await
+            }
+        }
+    }
+}
