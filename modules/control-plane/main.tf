@@ -103,6 +103,10 @@ resource "ha_control_plane" "this" {
   tls_min_version    = var.tls_min_version
   tls_cipher_suites  = var.tls_cipher_suites
 
+  kms                                = var.kms
+  rotations                          = var.rotations
+  trust_previous_service_account_key = var.trust_previous_service_account_key
+
   # Always an object: Terraform makes up all of one that is left out in a test with a mocked provider, also what is write-only.
   audit = merge(var.audit, {
     webhook = try([

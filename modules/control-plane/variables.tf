@@ -317,8 +317,26 @@ variable "audit" {
 }
 
 variable "encryption_at_rest" {
-  description = "How Secrets are encrypted in etcd: `secretbox` or `none`. Default: `secretbox`. It cannot change."
+  description = "How Secrets are encrypted in etcd: `secretbox`, `kms` or `none`. Default: `secretbox`. It cannot change from or to `none`."
   type        = string
+  default     = null
+}
+
+variable "kms" {
+  description = "A plugin of KMS v2 that you run on each node: the path of its socket, and how long a call may take."
+  type        = object({ socket = string, timeout = optional(string) })
+  default     = null
+}
+
+variable "rotations" {
+  description = "Generations of keys: raise a number to replace that key. Default: 1 each."
+  type        = object({ encryption_key = optional(number), service_account_key = optional(number) })
+  default     = null
+}
+
+variable "trust_previous_service_account_key" {
+  description = "Whether tokens of earlier service account keys stay valid. Default: `true`."
+  type        = bool
   default     = null
 }
 

@@ -12,6 +12,7 @@ mod ranges;
 mod recovery;
 #[cfg(test)]
 mod removal;
+mod rotations;
 mod spec;
 mod step_plan;
 #[cfg(test)]
@@ -22,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::kubernetes::UnmanagedEncryption;
 use serde::{Deserialize, Serialize};
-use tfplugin::diagnostics::Diagnostic;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use self::model::ControlPlaneModel;
@@ -67,6 +68,14 @@ struct Last {
     version: String,
     /// As the state of that time specified it.
     is_current: bool,
+}
+
+/// Changes that are refused, whatever the hosts have.
+fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
+    let mut errors = ranges::check_change(prior, planned);
+    errors.extend(rotations::check_change(prior, planned));
+    errors.extend(other_authority(prior, planned));
+    errors
 }
 
 /// The data of another cluster, or of one that began again, is not what the API servers know.

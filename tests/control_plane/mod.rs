@@ -16,4 +16,5 @@ mod one_node;
 mod published;
 mod recovery;
 mod restores;
+mod rotations;
 mod versions;

@@ -96,6 +96,19 @@ async fn serves_during_minor_upgrade() {
     assert_eq!(at.converge(false).await.steps.len(), 0, "it is as specified");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "each API server restarts three times; `make soak` runs it"]
+async fn serves_during_rotation_of_keys() {
+    let Some(mut at) = served().await else { return };
+    let load = Load::begin(&at).await;
+    (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
+    let done = at.converge(false).await;
+    load.end().await.is_flawless(500);
+    // API servers for three phases, controller managers for two.
+    assert_eq!(restarts(&Local::steps(&done)), 15);
+    assert_eq!(at.drift().await, Vec::<String>::new());
+}
+
 fn restarts(steps: &[String]) -> usize {
     steps.iter().filter(|it| it.starts_with("restart ")).count()
 }

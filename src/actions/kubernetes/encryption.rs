@@ -3,16 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use planner::kubernetes::{EncryptionKey, UnmanagedEncryption};
+use planner::kubernetes::{EncryptionKey, Keyring, Kms, UnmanagedEncryption};
 use planner::yaml::{self, Node};
 
 use super::HostObservation;
+use super::Recovery;
 
 /// What a file holds. Its texts have no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EncryptionFile {
-    /// Keys that may be the one of the control plane: those with its provider and name.
-    candidates: Vec<EncryptionKey>,
+    /// Keys that may be of the control plane: those of its provider, with their names.
+    candidates: Vec<(String, EncryptionKey)>,
     /// Everything else that objects may be encrypted with.
     others: Vec<String>,
 }
@@ -57,6 +58,10 @@ impl EncryptionFile {
     fn read_provider(&mut self, provider: &str, settings: &Node) -> Result<(), String> {
         match provider {
             "identity" => {}
+            "kms"
+                if settings
+                    .field("name")
+                    .is_some_and(|it| text(it).as_deref() == Ok(Kms::NAME)) => {}
             "secretbox" | "aescbc" | "aesgcm" => {
                 let [keys] = fields(settings, ["keys"])?;
                 for key in list(keys, "keys")? {
@@ -65,8 +70,8 @@ impl EncryptionFile {
                     let secret = secret.map(text).transpose()?.unwrap_or_default();
                     let secret: String = secret.split_whitespace().collect();
                     match EncryptionKey::new(&secret) {
-                        Some(key) if provider == "secretbox" && name == EncryptionKey::NAME => {
-                            self.candidates.push(key);
+                        Some(key) if provider == "secretbox" => {
+                            self.candidates.push((name, key));
                         }
                         _ => self.others.push(format!("{provider} key {name:?}")),
                     }
@@ -82,21 +87,28 @@ impl EncryptionFile {
     }
 
     /// `ours` are the keys that hosts of the control plane have. Without any it cannot be determined which is its own.
-    fn unmanaged(&self, ours: &[EncryptionKey]) -> Vec<String> {
-        let is_other = |it: &&EncryptionKey| !ours.is_empty() && !ours.contains(it);
-        let same_name = self
-            .candidates
-            .iter()
-            .filter(is_other)
-            .map(|_| format!("secretbox key {:?} with another secret", EncryptionKey::NAME));
-        same_name.chain(self.others.iter().cloned()).collect()
+    fn unmanaged(&self, ours: &[(String, EncryptionKey)]) -> Vec<String> {
+        let is_first =
+            |name: &String| *name == EncryptionKey::name(1) && ours.iter().all(|it| it.0 != *name);
+        let unknown = self.candidates.iter().filter(|it| !is_first(&it.0) && !ours.contains(it));
+        let describe = |(name, _): &(String, _)| {
+            let more =
+                if ours.iter().any(|it| it.0 == *name) { " with another secret" } else { "" };
+            format!("secretbox key {name:?}{more}")
+        };
+        unknown.map(describe).chain(self.others.iter().cloned()).collect()
     }
 }
 
 /// Tells in the facts of each host what its file holds in addition to the key that any of them has.
-pub(super) fn judge(observations: &mut BTreeMap<String, HostObservation>) {
-    let ours: Vec<_> =
-        observations.values().filter(|it| it.is_ours()).filter_map(|it| it.key.clone()).collect();
+pub(super) fn judge(
+    observations: &mut BTreeMap<String, HostObservation>,
+    recovery: Option<&Recovery>,
+) {
+    let keyrings = observations.values().filter(|it| it.is_ours()).map(|it| &it.keyring);
+    let ours =
+        keyrings.chain(recovery.and_then(Recovery::keyring)).flat_map(Keyring::all_encryption_keys);
+    let ours: Vec<_> = ours.map(|(it, key)| (EncryptionKey::name(it), key.clone())).collect();
     for observation in observations.values_mut() {
         let (path, file) = &observation.encryption;
         let path = path.clone();
@@ -157,7 +169,7 @@ mod tests {
 
     #[track_caller]
     fn check(content: &str, expected: &[&str]) {
-        let ours = [EncryptionKey::new(OURS).unwrap()];
+        let ours = [(EncryptionKey::name(1), EncryptionKey::new(OURS).unwrap())];
         let found = EncryptionFile::parse(content.as_bytes()).map(|it| it.unmanaged(&ours));
         let shown = format!("{found:?}");
         assert!(![OURS, OTHER].iter().any(|it| shown.contains(it)), "{shown}");

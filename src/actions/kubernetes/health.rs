@@ -186,7 +186,11 @@ impl Server {
         Self { at, identity: service.unwrap_or(at.ip()) }
     }
 
-    async fn open(self, host: &Host, credentials: &Credentials) -> Option<Result<Api, CallError>> {
+    pub(super) async fn open(
+        self,
+        host: &Host,
+        credentials: &Credentials,
+    ) -> Option<Result<Api, CallError>> {
         let stream = host.forward(&self.at.to_string()).await.ok()?;
         Some(Api::open(stream, self.identity, credentials).await)
     }
@@ -409,6 +413,7 @@ mod tests {
             previous: None,
             certificates: planner::host::Certificates::Good,
             bundle: planner::kubernetes::StoredBundle::Absent,
+            rotation: planner::kubernetes::Rotation::default(),
             unmanaged: None,
         };
         round.judge("a", &mut facts);

@@ -85,7 +85,7 @@ pub(super) fn keys_id(
     }
     let Found::Is(accounts) = raw.key(&raw.layout.pki("sa.key")) else { return None };
     let secret = match raw.run_config.desired.encryption {
-        Encryption::Secretbox => Some(key?),
+        Encryption::Secretbox | Encryption::Kms => Some(key?),
         Encryption::None => None,
     };
     Some(Shared { authorities, accounts, secret }.id())
@@ -169,7 +169,7 @@ impl ControlPlane<'_> {
     }
 
     /// The key of service accounts in PEM.
-    async fn accounts(&mut self, keys: &BTreeSet<String>) -> Result<Vec<u8>, HostError> {
+    pub(super) async fn accounts(&mut self, keys: &BTreeSet<String>) -> Result<Vec<u8>, HostError> {
         let from = if let Some(key) = self.source(|it| it.has_accounts) {
             key
         } else {
@@ -195,19 +195,19 @@ impl ControlPlane<'_> {
         if self.run_config.desired.encryption == Encryption::None {
             return Ok(None);
         }
-        let from = self.source(|it| it.key.is_some());
-        let found = from.and_then(|it| self.observations[&it].key.clone());
+        let from = self.source(|it| it.keyring.first.is_some());
+        let found = from.and_then(|it| self.observations[&it].keyring.first.clone());
         found.map_or_else(|| fresh().map_err(|it| self.no_keys(it)), Ok).map(Some)
     }
 
-    fn no_keys(&self, reason: String) -> HostError {
+    pub(super) fn no_keys(&self, reason: String) -> HostError {
         let (host, call) = (self.run_config.called.clone(), "share its keys".to_owned());
         HostError::Failed { host, call, reason }
     }
 }
 
 /// One that nobody knows.
-fn fresh() -> Result<EncryptionKey, String> {
+pub(super) fn fresh() -> Result<EncryptionKey, String> {
     let mut bytes = [0_u8; 32];
     let random = aws_lc_rs::default_provider().secure_random;
     random.fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
@@ -216,7 +216,7 @@ fn fresh() -> Result<EncryptionKey, String> {
 }
 
 /// In PEM, of a private key in PEM.
-fn public_half(key: &[u8]) -> Result<String, String> {
+pub(super) fn public_half(key: &[u8]) -> Result<String, String> {
     let text = std::str::from_utf8(key).map_err(|it| it.to_string())?;
     KeyPair::from_pem(text).map(|it| it.public_key_pem()).map_err(|it| it.to_string())
 }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::host::Placement;
 use planner::kubernetes::{
-    Authority, Component, ConfigFile, Desired, EncryptionKey, Layout, Version, files,
-    is_secret_file, read_at_start, service,
+    Authority, Component, ConfigFile, Desired, Keyring, Layout, Version, files, is_secret_file,
+    read_at_start, service,
 };
 use planner::name::{ClusterName, DirPath, Name, TextError};
 use sha256::{Sha256, hex};
@@ -224,7 +224,7 @@ impl HostLayout {
         desired: &Desired,
         component: Component,
         version: Version,
-        key: Option<&EncryptionKey>,
+        keyring: &Keyring,
     ) -> Result<Wanted, HostError> {
         let it = service(desired, component, self.placement, version, &self.reported);
         let definition = Definition::new(it).map_err(|err| HostError::Failed {
@@ -246,7 +246,7 @@ impl HostLayout {
             mode: 0o600,
             ..File::default()
         };
-        let own = files(desired, component, self.placement, &self.reported, key);
+        let own = files(desired, component, self.placement, &self.reported, keyring);
         let files = own.into_iter().map(|it| self.file(component, it)).collect();
         Ok(Wanted { unit, released_unit: render_released(&definition), environment, files })
     }

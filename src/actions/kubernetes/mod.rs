@@ -22,6 +22,7 @@ mod perform;
 mod raw;
 mod recovery;
 mod restart;
+mod rotation;
 mod run_config;
 mod status;
 mod store;
@@ -116,7 +117,7 @@ impl<'a> ControlPlane<'a> {
             .fleet
             .each(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
         self.observations = seen(answers.await);
-        encryption::judge(&mut self.observations);
+        encryption::judge(&mut self.observations, run_config.recovery.as_ref());
     }
 
     fn assemble(&self) -> Observed {
@@ -186,7 +187,7 @@ pub async fn observe_all(
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     let (mut observations, unreachable) = parted(answers.await);
-    encryption::judge(&mut observations);
+    encryption::judge(&mut observations, run_config.recovery.as_ref());
     (observations, unreachable)
 }
 

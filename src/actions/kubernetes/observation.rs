@@ -12,7 +12,7 @@ use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::host::{MachineId, Owner};
 use planner::kubernetes::{
-    Authority, Component, Desired, EncryptionKey, Facts, Part, Settings, StoredBundle,
+    Authority, Component, Desired, EncryptionKey, Facts, Keyring, Part, Settings, StoredBundle,
     UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::pki::{Found, Pair, Seen};
@@ -47,8 +47,8 @@ pub struct HostObservation {
     pub(super) pki: BTreeMap<Authority, Seen>,
     /// The certificates of the two own CAs in PEM, as they lie there.
     pub(super) authorities: BTreeMap<Authority, Vec<u8>>,
-    /// The key that Secrets are encrypted with.
-    pub(super) key: Option<EncryptionKey>,
+    /// The keys that Secrets are encrypted with, and those that rotations have made.
+    pub(super) keyring: Keyring,
     /// Whether the key of service accounts is there.
     pub(super) has_accounts: bool,
     /// The encryption configuration: its path, and what it holds or why that cannot be determined.
@@ -180,6 +180,9 @@ impl HostObservation {
         if self.facts.keys.is_none() {
             found.push(format!("{name}: keys of the control plane are missing"));
         }
+        if self.facts.rotation.next(&run_config.desired).is_some() {
+            found.push(format!("{name}: a rotation of keys is not finished"));
+        }
         let is_sealed = match self.facts.bundle {
             StoredBundle::Absent => run_config.desired.recipients.is_empty(),
             StoredBundle::Stale => false,
@@ -218,13 +221,14 @@ pub(super) async fn observe(
         .flat_map(|it| [layout.unit_path(*it), environment_path(&layout.unit(*it))]);
     let secret = layout.pki(super::keys::SECRETBOX);
     let (desired, server) = (&run_config.desired, Component::ApiServer);
-    let files = layout.wanted(desired, server, desired.version, None)?.files.into_iter();
+    let files =
+        layout.wanted(desired, server, desired.version, &Keyring::default())?.files.into_iter();
     let in_part = files.map(|it| it.path).filter(|it| is_read_in_part(it));
     let paths: Vec<_> = own
         .into_iter()
         .chain(leaves)
         .chain(units)
-        .chain([secret, layout.encryption()])
+        .chain([secret, layout.encryption(), layout.pki(super::rotation::KEYRING)])
         .chain(in_part)
         .collect();
     let claim = &run_config.own.claim;
@@ -272,7 +276,7 @@ fn request(layout: &HostLayout, run_config: &RunConfig) -> Result<FactsRequest, 
             &run_config.desired,
             *component,
             run_config.desired.version,
-            key.as_ref(),
+            &Keyring::new(key),
         )?;
         files.extend(wanted.all().map(|it| it.path.clone()));
     }
@@ -303,16 +307,15 @@ fn assemble(
         Some((it, content.to_vec()))
     });
     let authorities: BTreeMap<_, _> = authorities.collect();
-    let key = raw.content(&layout.pki(super::keys::SECRETBOX)).and_then(super::keys::secret);
+    let keyring = raw.keyring()?;
     let copies = Copies::of(raw, &pki, &authorities);
-    let keys = keys_id(raw, &pki, key.as_ref());
+    let keys = keys_id(raw, &pki, keyring.first.as_ref());
     let recorded = Recorded::of(records, &run_config.own.claim);
     let (mut parts, mut on_disk, mut edited) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
     let (mut mislabeled, mut released) = (BTreeMap::new(), BTreeSet::new());
     let mut addresses = BTreeMap::new();
     for component in Component::ALL.iter().copied() {
-        let PartOnDisk { part, started, address, is_released } =
-            raw.part(component, key.as_ref())?;
+        let PartOnDisk { part, started, address, is_released } = raw.part(component, &keyring)?;
         if is_released {
             released.insert(component);
         } else if !part.is_on_disk(run_config.desired.version) {
@@ -326,7 +329,8 @@ fn assemble(
     let sealed = Sealed::of(records, &run_config.own.claim);
     let binaries: Vec<_> = Component::ALL.iter().map(|it| it.program()).collect();
     let facts = Facts {
-        bundle: Sealed::seen(sealed, &run_config.desired, keys.as_ref()),
+        bundle: Sealed::seen(sealed, &run_config.desired, keys.as_ref(), keyring.rotation.newest),
+        rotation: keyring.rotation,
         unmanaged: None,
         machine: MachineId(raw.facts.machine_id.clone()),
         owner: run_config.own.owner(&recorded),
@@ -342,7 +346,7 @@ fn assemble(
         facts,
         pki,
         authorities,
-        key,
+        keyring,
         has_accounts: matches!(accounts, Found::Is(_)),
         encryption: (layout.encryption(), raw.encryption()),
         copies,

@@ -27,6 +27,8 @@ impl ControlPlane<'_> {
             Step::Reset { hosts } => self.clean(&Self::keys(hosts), Keys::Rest).await,
             Step::Recover { hosts } => self.recover(hosts).await,
             Step::StoreBundle { from, hosts } => self.store_bundle(from.as_ref(), hosts).await,
+            Step::ShareKeyring { hosts } => self.share_keyring(hosts).await,
+            Step::RotateKeys { phase, hosts } => self.rotate_keys(*phase, hosts).await,
             Step::ForgetBundle { hosts } => self.forget_bundle(hosts).await,
             Step::IssueCertificates { hosts } => self.issue_certificates(hosts).await,
             Step::InstallRelease { hosts, version } => {

@@ -8,8 +8,8 @@ use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::host::{Certificates, Unit};
 use planner::kubernetes::{
-    Authority, Component, Desired, EncryptionKey, Part, Settings, Version, has_version,
-    is_secret_file, settings,
+    Authority, Component, Desired, Keyring, Part, Settings, Version, has_version, is_secret_file,
+    settings,
 };
 use planner::pki::{self, Found, Pair, Reason, Seen};
 use sha256::Sha256;
@@ -20,6 +20,7 @@ use super::keys::Copies;
 use super::layout::{HostLayout, Wanted, stamp, start_digest};
 use super::observation::{LEAVES, now};
 use super::run_config::RunConfig;
+use super::{keys, rotation};
 use crate::actions::installed::actual;
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
@@ -72,6 +73,21 @@ impl Raw<'_> {
         }
     }
 
+    /// A keyring that cannot be read is no absent one: it may have the only copy of a key.
+    pub(super) fn keyring(&self) -> Result<Keyring, HostError> {
+        let path = self.layout.pki(rotation::KEYRING);
+        let stored = self.content(&path).map_or(Some(Keyring::default()), rotation::parse);
+        let stored = stored.ok_or_else(|| HostError::Failed {
+            host: self.layout.host.clone(),
+            call: format!("read {path}"),
+            reason:
+                "it is damaged, or of a later provider; if another node has it, rename it and apply"
+                    .to_owned(),
+        })?;
+        let first = self.content(&self.layout.pki(keys::SECRETBOX)).and_then(keys::secret);
+        Ok(Keyring { first, ..stored })
+    }
+
     /// SHA-256 of a regular file.
     pub(super) fn digest(&self, path: &str) -> Option<&[u8]> {
         let found = self.facts.files.iter().find(|it| *it.path == *path.as_bytes())?;
@@ -115,19 +131,19 @@ impl Raw<'_> {
         &self,
         component: Component,
         version: Version,
-        key: Option<&EncryptionKey>,
+        keyring: &Keyring,
     ) -> Result<Wanted, HostError> {
-        self.layout.wanted(&self.run_config.desired, component, version, key)
+        self.layout.wanted(&self.run_config.desired, component, version, keyring)
     }
 
     /// What is there of a component.
     pub(super) fn part(
         &self,
         component: Component,
-        key: Option<&EncryptionKey>,
+        keyring: &Keyring,
     ) -> Result<PartOnDisk, HostError> {
         let (layout, run_config) = (self.layout, self.run_config);
-        let wanted = self.wanted(component, run_config.desired.version, key)?;
+        let wanted = self.wanted(component, run_config.desired.version, keyring)?;
         let is_there = |it: &&File| {
             // No state has a secret, so it is judged by what it says of itself.
             let has_secret = |found: &[u8]| has_version(&it.content, found);
@@ -146,7 +162,7 @@ impl Raw<'_> {
         let environment_path = service::environment_path(&layout.unit(component));
         let environment = self.text(&environment_path);
         let (desired, placement, at) = (&run_config.desired, layout.placement, layout.reported());
-        let files = (&contents, key);
+        let files = (&contents, keyring);
         let definition = service::parse(&at.service(component), text, environment).ok();
         // Variables of the file that are nowhere else.
         let is_lost = self.content(&environment_path).is_none()
@@ -154,7 +170,7 @@ impl Raw<'_> {
         let on_disk = settings(desired, component, placement, at, (text, environment), files)
             .map(|it| Settings { is_current: it.is_current && !is_lost, ..it });
         let unit = self.unit(component).map_or(Unit::Absent, state);
-        let running = if unit.is_down() { None } else { self.running(component, key)? };
+        let running = if unit.is_down() { None } else { self.running(component, keyring)? };
         let started = on_disk.zip(definition.as_ref()).map(|(it, definition)| {
             let released = service::render_released(definition);
             let digest = |it: &File| match self.content(&it.path) {
@@ -205,7 +221,7 @@ impl Raw<'_> {
     fn running(
         &self,
         component: Component,
-        key: Option<&EncryptionKey>,
+        keyring: &Keyring,
     ) -> Result<Option<Settings>, HostError> {
         let Some(started) = self.host_state.started(component) else {
             let version = self.runs(component).unwrap_or(self.run_config.desired.version);
@@ -213,7 +229,7 @@ impl Raw<'_> {
         };
         let Ok(version) = started.version.parse() else { return Ok(None) };
         let is_like = |desired: &Desired| {
-            let wanted = self.layout.wanted(desired, component, version, key)?;
+            let wanted = self.layout.wanted(desired, component, version, keyring)?;
             Ok::<_, HostError>(started.stamp == wanted.stamp())
         };
         let desired = &self.run_config.desired;

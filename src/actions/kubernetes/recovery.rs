@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use formats::recovery::Bundle;
 use host::messages::{SealFilesRequest, SealedFile};
 use host::{File, HostError, Locked};
-use planner::kubernetes::{Authority, Component, Desired, Encryption, KeysId, StoredBundle};
+use planner::kubernetes::{
+    Authority, Component, Desired, Encryption, Generations, Keyring, KeysId, Rewrite, StoredBundle,
+};
 use planner::name::Name;
 use rcgen::{KeyPair, PublicKeyData as _};
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,7 @@ use sha256::Sha256;
 
 use super::keys::{SECRETBOX, Shared, secret};
 use super::layout::{HostLayout, user};
+use super::rotation::{self, KEYRING};
 use super::{ControlPlane, HostObservation, KIND};
 use crate::actions::host_state::Journal;
 use crate::engine::most_severe;
@@ -26,6 +29,7 @@ const ACCOUNTS: &str = "sa.key";
 pub struct Recovery {
     keys: KeysId,
     bundle: Bundle,
+    keyring: Option<Keyring>,
 }
 
 /// Why a bundle does not fit.
@@ -47,6 +51,11 @@ pub enum RecoveryError {
         "it holds no key for Secrets, so the control plane had `encryption_at_rest = \"none\"`"
     )]
     WithoutSecrets,
+    /// It lacks a key.
+    #[error(
+        "it was sealed before `rotations.{0}` was {1}; use a later one, or lower that number and restore a snapshot of that time"
+    )]
+    Outdated(&'static str, u32),
     /// Secrets could not be read.
     #[error(
         "it holds a key for Secrets, so the control plane had `encryption_at_rest = \"secretbox\"`"
@@ -59,7 +68,7 @@ fn files(encryption: Encryption) -> Vec<String> {
     let authority = |it: Authority| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));
     let mut files: Vec<_> = Authority::OWN.into_iter().flat_map(authority).collect();
     files.push(ACCOUNTS.to_owned());
-    if encryption == Encryption::Secretbox {
+    if encryption != Encryption::None {
         files.push(SECRETBOX.to_owned());
     }
     files
@@ -75,7 +84,9 @@ impl Recovery {
             return Err(RecoveryError::Other { kind: bundle.kind, name: bundle.name });
         }
         match (bundle.files.contains_key(SECRETBOX), desired.encryption) {
-            (false, Encryption::Secretbox) => return Err(RecoveryError::WithoutSecrets),
+            (false, Encryption::Secretbox | Encryption::Kms) => {
+                return Err(RecoveryError::WithoutSecrets);
+            }
             (true, Encryption::None) => return Err(RecoveryError::WithSecrets),
             _ => {}
         }
@@ -92,13 +103,30 @@ impl Recovery {
         }
         let secret = match desired.encryption {
             Encryption::None => None,
-            Encryption::Secretbox => {
+            Encryption::Secretbox | Encryption::Kms => {
                 let found = secret(text(SECRETBOX)?.as_bytes());
                 Some(found.ok_or_else(|| wrong(SECRETBOX))?)
             }
         };
         let shared = Shared { authorities, accounts: digest(ACCOUNTS)?, secret: secret.as_ref() };
-        Ok(Self { keys: shared.id(), bundle })
+        let keyring = bundle.files.get(KEYRING);
+        let keyring =
+            keyring.map(|it| rotation::parse(it.as_bytes()).ok_or_else(|| wrong(KEYRING)));
+        let mut keyring = keyring.transpose()?;
+        let newest = keyring.as_ref().map(|it| it.rotation.newest).unwrap_or_default();
+        if let Some((key, wanted)) = newest.behind(desired.rotations) {
+            return Err(RecoveryError::Outdated(key, wanted));
+        }
+        // The objects in etcd may be of any time.
+        if let Some(it) = keyring.as_mut().filter(|it| it.rotation.rewrite != Rewrite::Needless) {
+            it.rotation.rewrite = Rewrite::Pending;
+        }
+        Ok(Self { keys: shared.id(), bundle, keyring })
+    }
+
+    /// None: no key was ever rotated.
+    pub(super) fn keyring(&self) -> Option<&Keyring> {
+        self.keyring.as_ref()
     }
 
     /// Stands for its keys.
@@ -132,9 +160,14 @@ impl Journal for Sealed {
 }
 
 impl Sealed {
-    fn new(desired: &Desired, keys: &KeysId, text: String) -> Self {
+    fn new(desired: &Desired, keys: &KeysId, newest: Generations, text: String) -> Self {
         let recipients = desired.recipients.iter().map(ToString::to_string).collect();
-        Self { keys: keys.0.clone(), recipients, text }
+        let keys = if newest == Generations::default() {
+            keys.0.clone()
+        } else {
+            format!("{}+{}+{}", keys.0, newest.encryption_key, newest.service_account_key)
+        };
+        Self { keys, recipients, text }
     }
 
     /// What the planner sees of it. What cannot be read is made again.
@@ -142,12 +175,13 @@ impl Sealed {
         found: Option<Self>,
         desired: &Desired,
         keys: Option<&KeysId>,
+        newest: Generations,
     ) -> StoredBundle {
         let Some(found) = found else { return StoredBundle::Stale };
         if found.text.is_empty() {
             return StoredBundle::Absent;
         }
-        let specified = keys.map(|it| Self::new(desired, it, found.text.clone()));
+        let specified = keys.map(|it| Self::new(desired, it, newest, found.text.clone()));
         if specified.as_ref() == Some(&found) && !desired.recipients.is_empty() {
             return StoredBundle::Current(found.text);
         }
@@ -182,6 +216,10 @@ impl ControlPlane<'_> {
         };
         let put = self.fleet.some(&keys, async |key, host| {
             let layout = &layouts[&key];
+            // First: a host that has the other keys counts as recovered.
+            if let Some(keyring) = recovery.and_then(Recovery::keyring) {
+                rotation::put(&host, layout, keyring).await?;
+            }
             for which in Authority::OWN {
                 let part = |it: &str| text(&format!("{}/ca.{it}", which.file()));
                 if let (Some(key), Some(certificate)) = (part("key"), part("crt")) {
@@ -214,11 +252,12 @@ impl ControlPlane<'_> {
         };
         let observation = self.observations.get(&source).ok_or_else(lost)?;
         let keys = observation.facts.keys.clone().ok_or_else(lost)?;
+        let newest = observation.facts.rotation.newest;
         let text = match observation.bundle().filter(|_| from.is_some()) {
             Some(text) => text.to_owned(),
             None => self.seal(&source).await?,
         };
-        let sealed = Sealed::new(&self.run_config.desired, &keys, text);
+        let sealed = Sealed::new(&self.run_config.desired, &keys, newest, text);
         let claim = &self.run_config.own.claim;
         let keys = Self::keys(hosts);
         let put = self.fleet.some(&keys, async |_, host| sealed.put(&host, claim).await);
@@ -228,9 +267,12 @@ impl ControlPlane<'_> {
     /// No key leaves the host but in the bundle.
     async fn seal(&mut self, on: &str) -> Result<String, HostError> {
         let run_config = &self.run_config;
+        let has_keyring =
+            self.observations.get(on).is_some_and(|it| 0 < it.facts.rotation.revision);
         let request = |layout: &HostLayout| SealFilesRequest {
             files: files(run_config.desired.encryption)
                 .into_iter()
+                .chain(has_keyring.then(|| KEYRING.to_owned()))
                 .map(|name| SealedFile { path: layout.pki(&name).into(), name })
                 .collect(),
             recipients: run_config.desired.recipients.iter().map(ToString::to_string).collect(),

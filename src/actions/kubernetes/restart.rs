@@ -21,8 +21,8 @@ const MARGIN: u64 = 30;
 impl ControlPlane<'_> {
     /// What a component is to have on the host of this key.
     fn wanted(&self, key: &str, which: Component, version: Version) -> Result<Wanted, HostError> {
-        let secret = self.observations.get(key).and_then(|it| it.key.clone());
-        self.layouts[key].wanted(&self.run_config.desired, which, version, secret.as_ref())
+        let keyring = self.observations.get(key).map(|it| it.keyring.clone()).unwrap_or_default();
+        self.layouts[key].wanted(&self.run_config.desired, which, version, &keyring)
     }
 
     fn all_wanted(

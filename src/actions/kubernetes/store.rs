@@ -81,8 +81,11 @@ impl ControlPlane<'_> {
 
     async fn sign_there(&mut self, requests: &[SignRequest]) -> Result<Vec<String>, HostError> {
         let keys: Vec<String> = self.etcd.keys().map(str::to_owned).collect();
-        let secret =
-            self.observations.values().filter(|it| it.is_ours()).find_map(|it| it.key.clone());
+        let secret = self
+            .observations
+            .values()
+            .filter(|it| it.is_ours())
+            .find_map(|it| it.keyring.first.clone());
         self.note_there(secret.as_ref()).await;
         let mut why = None;
         for key in keys {

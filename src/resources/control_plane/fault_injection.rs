@@ -4,6 +4,7 @@
 mod foreign;
 mod network;
 mod repairs;
+mod rotations;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -162,6 +163,10 @@ scenarios! {
             change(&json!({"certificates": {"extra_sans": ["vip.example.test"]}}));
         imports_then_changes =
             Scenario { is_imported: true, ..change(&json!({"shutdown_delay": "7s"})) };
+    }
+    rotates_keys {
+        rotates_encryption_key =
+            scenario(&[plain("a1 b2")], spec("a1 b2", &json!({"rotations": {"encryption_key": 2}})));
     }
     repairs_nodes {
         // Nobody believes any API server any more, and no API server is believed by etcd.

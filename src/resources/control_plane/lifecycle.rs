@@ -14,7 +14,7 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, Last, PrivateState, authentication, imported, options, other_authority, recovery,
+    ControlPlane, Last, PrivateState, authentication, check_change, imported, options, recovery,
     spec, webhooks,
 };
 use crate::actions::kubernetes::{
@@ -111,8 +111,7 @@ impl HostResource for ControlPlane {
         recovery::plan_bundle(prior, planned, is_lost);
         complete(planned);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
-        found.extend(prior.and_then(|it| other_authority(it, planned)));
-        found.extend(prior.map(|it| super::ranges::check_change(it, planned)).unwrap_or_default());
+        found.extend(prior.map(|it| check_change(it, planned)).unwrap_or_default());
         found.extend(too_short::<Self>(prior, &planned.timeouts));
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));

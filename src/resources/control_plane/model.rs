@@ -11,6 +11,7 @@ use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
 
 use super::authentication::AuthenticationModel;
+use super::rotations::{KmsModel, RotationsModel};
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
 use crate::resources::certificates::CertificatesModel;
 use crate::resources::checks::between_of;
@@ -82,8 +83,15 @@ model! {
         audit_log: Value<bool> = optional().default(true).restarts(API_SERVER),
         /// What is logged, and how much is kept.
         audit: Value<AuditModel> = optional().default(Datum::Map(BTreeMap::new())).restarts(API_SERVER),
-        /// How Secrets are encrypted in etcd: `secretbox` or `none`. The key is made on a host, and is the same on all.
-        encryption_at_rest: Value<String> = optional().default("secretbox").refuses_change().check(one_of(&["secretbox", "none"])),
+        /// How Secrets are encrypted in etcd: `secretbox` with a key that the nodes keep, `kms` by the plugin in `kms`, or `none`.
+        encryption_at_rest: Value<String> = optional().default("secretbox").changes("between `secretbox` and `kms` all Secrets are encrypted again; from or to `none` it is refused").check(one_of(&["secretbox", "none", "kms"])),
+        /// A plugin of KMS v2 that you run on each node. It decrypts Secrets, and encrypts them with `encryption_at_rest = "kms"`.
+        kms: Value<KmsModel> = optional().restarts(API_SERVER),
+        /// Raise a number to replace that key. The plan lists the phases; an apply that was interrupted continues with them.
+        rotations: Value<RotationsModel> = optional().changes("API servers restart for each phase, one at a time; a lower number is refused"),
+        /// Whether tokens stay valid that were signed before `rotations.service_account_key` was raised. `false` ends that
+        /// permanently. Default: `true`.
+        trust_previous_service_account_key: Value<bool> = optional().changes("API servers restart when previous keys are removed"),
         /// Paths of the API that need no credentials. Empty closes them; the check of a load balancer then fails.
         anonymous_paths: Value<BTreeSet<String>> = optional().default(paths(&["/livez", "/readyz", "/healthz"])).restarts(API_SERVER),
         /// How people log in with accounts that they have elsewhere. Certificates and service accounts work without it.

@@ -54,6 +54,13 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     }
     whole(&mut it.authentication, &mut placeholders);
     whole(&mut it.authorization, &mut placeholders);
+    whole(&mut it.rotations, &mut placeholders);
+    placeholders.omit(&mut it.trust_previous_service_account_key);
+    // It would be refused without its plugin.
+    if !it.kms.encode().is_wholly_known() {
+        it.encryption_at_rest = Value::Null;
+    }
+    whole(&mut it.kms, &mut placeholders);
     whole(&mut it.admission, &mut placeholders);
     // They are judged on their own.
     it.certificates = Value::Null;

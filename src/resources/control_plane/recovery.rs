@@ -10,6 +10,7 @@ use tfplugin::value::Value;
 
 use super::PrivateState;
 use super::model::{ControlPlaneModel, nodes};
+use super::rotations::generations;
 use crate::actions::kubernetes::{HostObservation, Recovery, RecoveryError};
 use crate::resources::provider::{Client, Unresolved};
 
@@ -41,7 +42,8 @@ pub(super) fn plan_bundle(
         it.recovery_recipients.known().into_iter().flatten().cloned().collect()
     };
     let wanted = set(planned);
-    let before = prior.filter(|it| !is_lost && set(it) == wanted);
+    let before =
+        prior.filter(|it| !is_lost && set(it) == wanted && generations(it) == generations(planned));
     planned.recovery_bundle = match before.map(|it| &it.recovery_bundle) {
         _ if planned.recovery_recipients.is_unknown() => Value::Unknown,
         _ if wanted.is_empty() => Value::Null,

@@ -17,6 +17,7 @@ use tfplugin::value::Value;
 use super::authentication;
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
+use super::rotations;
 use super::webhooks;
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
@@ -116,8 +117,13 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         audit: if *model.audit_log.known()? { Some(audit(model.audit.known()?)?) } else { None },
         encryption: match model.encryption_at_rest.known()?.as_str() {
             "none" => Encryption::None,
+            "kms" => Encryption::Kms,
             _ => Encryption::Secretbox,
         },
+        kms: rotations::kms(model),
+        rotations: rotations::generations(model)?,
+        trusts_previous_account_key: model.trust_previous_service_account_key.known()
+            != Some(&false),
         anonymous_paths: anonymous_paths.into_iter().collect(),
         jwt,
         authorizers,
@@ -268,6 +274,7 @@ fn path(subject: &Subject) -> Option<Path> {
         Subject::Audit => Path::root("audit"),
         Subject::Suites => Path::root("tls_cipher_suites"),
         Subject::ShutdownDelay => Path::root("shutdown_delay"),
+        Subject::Attribute(name) => Path::root(name),
         Subject::LostHosts => Path::root("lost_hosts"),
         Subject::DeletionProtection => Path::root("deletion_protection"),
     })

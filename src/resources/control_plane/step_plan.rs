@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::Kind;
 use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::kubernetes::{
-    Component, Data, Desired, Facts, KeysId, Layout, Leader, Leaders, Node, Observed, Part,
-    Refusal, Settings, Step, StoredBundle, UnmanagedEncryption, Version, VersionError, files, next,
-    predict, read_at_start, service,
+    Component, Data, Desired, Facts, Keyring, KeysId, Layout, Leader, Leaders, Node, Observed,
+    Part, Refusal, Rotation, Settings, Step, StoredBundle, UnmanagedEncryption, Version,
+    VersionError, files, next, predict, read_at_start, service,
 };
 use planner::name::Name;
 use tfplugin::value::Value;
@@ -96,7 +96,10 @@ fn observed(
             if is_lost {
                 facts.keys = None;
             }
-            facts.unmanaged = unmanaged.get(was.as_str()).cloned();
+            // A bundle may have those keys: the apply compares them.
+            let is_recovered =
+                is_lost && !planned.recover_from.is_null() && desired.rotations.encryption_key != 1;
+            facts.unmanaged = unmanaged.get(was.as_str()).filter(|_| !is_recovered).cloned();
         }
         Node::Seen(Box::new(facts))
     };
@@ -140,6 +143,7 @@ fn serving(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Name))
     facts.owner = Owner::Ours { is_current: true };
     facts.keys = Some(KeysId(String::new()));
     facts.is_begun = true;
+    facts.rotation = Rotation::finished(before.0);
     facts.installed = BTreeSet::from([version]);
     facts.certificates = Certificates::Good;
     let settings = |is_current| Some(Settings { version, is_current });
@@ -171,11 +175,14 @@ fn is_same(
         let at = Layout::new(&desired.name, "").ok()?;
         let placement = *desired.nodes.get(key)?;
         let unit = service(desired, component, placement, before.0.version, &at);
-        let files = files(desired, component, placement, &at, None).into_iter().map(|it| {
-            let content = counts(&it.path, it.content.as_bytes()).to_vec();
-            (it.path, content)
-        });
-        Some((unit, files.collect::<Vec<_>>()))
+        let files =
+            files(desired, component, placement, &at, &Keyring::default()).into_iter().map(|it| {
+                let content = counts(&it.path, it.content.as_bytes()).to_vec();
+                (it.path, content)
+            });
+        // It is in the file with the keys, which only nodes have.
+        let kms = desired.kms.clone().filter(|_| desired.needs_key(component));
+        Some((unit, files.collect::<Vec<_>>(), kms))
     };
     match (rendered(before), rendered(now)) {
         (Some(before), Some(now)) => before == now,

@@ -127,6 +127,7 @@ fn bundles() -> Vec<String> {
         RecoveryError::Incomplete(s("sa.key")),
         RecoveryError::WithoutSecrets,
         RecoveryError::WithSecrets,
+        RecoveryError::Outdated("encryption_key", 2),
     ];
     let recipients = [R::Malformed(s("age1x")), R::Secret];
     let sealed = [S::Nobody, S::Large(70_000), S::Cipher];

@@ -6,6 +6,7 @@ mod binding;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod lease;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
@@ -29,8 +30,8 @@ pub use super::etcd::{Channel, Credentials, OpenError};
 const LIMIT: Duration = Duration::from_secs(10);
 /// For the handshake, on a host that is reached already.
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
-/// Of an answer: an object without its long parts.
-const MOST: usize = 1 << 20;
+/// Of an answer: a page of objects without their content, each with the most annotations.
+const MOST: usize = 32 << 20;
 /// Of what is told of one that was refused.
 const MOST_QUOTED: usize = 500;
 
@@ -178,10 +179,16 @@ impl Api {
     ) -> Result<Answer, CallError> {
         let broken =
             |err: Box<dyn std::error::Error + Send + Sync>| CallError::Broken(call.to_owned(), err);
+        let media = if method == Method::PATCH {
+            "application/merge-patch+json"
+        } else {
+            "application/json"
+        };
         let request = http::Request::builder()
             .method(method)
             .uri(format!("https://kubernetes{path}"))
-            .header(CONTENT_TYPE, "application/json")
+            .header(CONTENT_TYPE, media)
+            .header(http::header::ACCEPT, secrets::accepted(path))
             .body(body.map_or_else(Body::empty, Body::new))
             .map_err(|err| broken(Box::new(err)))?;
         let mut channel = self.0.clone();

@@ -13,7 +13,9 @@ use super::arguments::{Arguments, Component, Environment};
 use super::authentication::Jwt;
 use super::authorization::Authorizer;
 use super::cidr::Cidr;
+use super::keyring::Kms;
 use super::refusal::Refusal;
+use super::rotation::Generations;
 use super::secret_file::SecretFile;
 use super::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word,
@@ -84,6 +86,8 @@ impl Audit {
 pub enum Encryption {
     /// XSalsa20 and Poly1305.
     Secretbox,
+    /// By a plugin. There is a key for secretbox all the same, to return to.
+    Kms,
     /// They are.
     None,
 }
@@ -136,6 +140,12 @@ pub struct Spec {
     pub audit: Option<Audit>,
     /// Of Secrets.
     pub encryption: Encryption,
+    /// Decrypts Secrets, and encrypts them if `encryption` says so.
+    pub kms: Option<Kms>,
+    /// The keys that are to encrypt and sign.
+    pub rotations: Generations,
+    /// Whether tokens of earlier keys stay valid.
+    pub trusts_previous_account_key: bool,
     /// For whoever asks.
     pub anonymous_paths: BTreeSet<UrlPath>,
     /// Whose tokens API servers accept.
@@ -195,6 +205,13 @@ impl Desired {
             faults.push(Refusal::UnsafePlugin(plugin.clone()));
         }
         faults.extend(suites(&spec));
+        match spec.encryption {
+            Encryption::Kms if spec.kms.is_none() => faults.push(Refusal::NoKms),
+            Encryption::None if spec.kms.is_some() || spec.rotations.encryption_key != 1 => {
+                faults.push(Refusal::NotEncrypted);
+            }
+            _ => {}
+        }
         // Otherwise systemd would kill it in the middle: the rest of a stop takes up to 85 s.
         if Duration::from_mins(10) < spec.shutdown_delay
             || !spec.shutdown_delay.subsec_nanos().is_multiple_of(1_000_000)
@@ -242,7 +259,7 @@ impl Desired {
 
     /// Whether this component reads the key that Secrets are encrypted with.
     pub fn needs_key(&self, component: Component) -> bool {
-        component == Component::ApiServer && self.encryption == Encryption::Secretbox
+        component == Component::ApiServer && self.encryption != Encryption::None
     }
 
     /// Who vouches for tokens of service accounts.

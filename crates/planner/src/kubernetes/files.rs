@@ -6,6 +6,7 @@ use sha256::Sha256;
 
 use super::arguments::Component;
 use super::desired::{Admission, Audit, Desired};
+use super::keyring::Keyring;
 use super::layout::Layout;
 use super::{admission, authentication, authorization};
 use crate::artifacts::Digest;
@@ -23,12 +24,14 @@ pub struct ConfigFile {
 }
 
 /// The key that Secrets are encrypted with in etcd: the same on all nodes, made once.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct EncryptionKey(String);
 
 impl EncryptionKey {
-    /// What a configuration calls it. etcd has it before each Secret, so it stays.
-    pub const NAME: &'static str = "k1";
+    /// What a configuration calls the key of a generation. etcd has it before each Secret, so it stays.
+    pub fn name(generation: u32) -> String {
+        format!("k{generation}")
+    }
 
     /// 32 bytes in base64. None: it is something else.
     pub fn new(base64: &str) -> Option<Self> {
@@ -64,19 +67,22 @@ impl fmt::Debug for ConfigFile {
     }
 }
 
-/// What a component reads when it starts. Without a `key` the file that holds it is left out.
+/// What a component reads when it starts. Without an encryption key the file that holds it is left out.
 pub fn files(
     desired: &Desired,
     component: Component,
     placement: Placement,
     at: &Layout,
-    key: Option<&EncryptionKey>,
+    keyring: &Keyring,
 ) -> Vec<ConfigFile> {
     let file = |path: String, content: String| ConfigFile { path, content, is_secret: false };
+    let keys = keyring.account_files(desired, component).into_iter();
+    let key = |(name, content)| ConfigFile { path: at.pki(name), content, is_secret: true };
+    let mut found: Vec<_> = keys.map(key).collect();
     if component != Component::ApiServer {
-        return vec![file(at.kubeconfig(component), kubeconfig(desired, component, placement, at))];
+        found.push(file(at.kubeconfig(component), kubeconfig(desired, component, placement, at)));
+        return found;
     }
-    let mut found = Vec::new();
     if authentication::is_needed(desired) {
         found.push(file(at.config("authentication.yaml"), authentication::render(desired)));
     }
@@ -104,10 +110,9 @@ pub fn files(
         found.extend(webhook.map(|it| secret(&Audit::webhook_file(), it.print())));
     }
     if desired.needs_key(component)
-        && let Some(key) = key
+        && let Some(content) = keyring.encryption(desired)
     {
-        let (path, content) = (at.config("encryption.yaml"), encryption(key));
-        found.push(ConfigFile { path, content, is_secret: true });
+        found.push(secret("encryption.yaml", content));
     }
     found
 }
@@ -126,27 +131,6 @@ rules:
   - /readyz
 - level: Metadata
 ";
-
-/// The key is first, so new Secrets are written with it; what was written before is still read.
-fn encryption(key: &EncryptionKey) -> String {
-    format!(
-        "\
-apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-- resources:
-  - secrets
-  providers:
-  - secretbox:
-      keys:
-      - name: {}
-        secret: {}
-  - identity: {{}}
-",
-        EncryptionKey::NAME,
-        key.0
-    )
-}
 
 /// The API server of the same node, never a load balancer. Certificates are named, not held: they are read again when they
 /// change.
@@ -203,7 +187,7 @@ mod tests {
         let desired = Desired::new(spec).unwrap();
         let layout = Layout::new(&desired.name, "").unwrap();
         let placement = desired.nodes[&"a".parse().unwrap()];
-        files(&desired, component, placement, &layout, EncryptionKey::new(KEY).as_ref())
+        files(&desired, component, placement, &layout, &Keyring::new(EncryptionKey::new(KEY)))
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use super::arguments::Component;
 use super::cidr::Cidr;
 use super::desired::{Audit, Desired, Encryption, TlsVersion};
+use super::keyring::AccountFiles;
 use super::layout::Layout;
 use super::text::Word;
 use super::{admission, authentication};
@@ -80,8 +81,8 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
         format!("--etcd-keyfile={}", pki("apiserver-etcd-client.key")),
         format!("--service-cluster-ip-range={}", join(&desired.service_cidrs)),
         format!("--service-account-issuer={}", desired.issuer()),
-        format!("--service-account-key-file={}", pki("sa.pub")),
-        format!("--service-account-signing-key-file={}", pki("sa.key")),
+        format!("--service-account-key-file={}", pki(AccountFiles::of(desired).trusted)),
+        format!("--service-account-signing-key-file={}", pki(AccountFiles::of(desired).signer)),
         "--service-account-lookup=true".to_owned(),
         "--service-account-extend-token-expiration=false".to_owned(),
         format!("--client-ca-file={}", pki("ca.crt")),
@@ -114,7 +115,7 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
         "--anonymous-auth=false".to_owned()
     });
     lines.extend(admission(desired, at));
-    if desired.encryption == Encryption::Secretbox {
+    if desired.encryption != Encryption::None {
         let file = at.config("encryption.yaml");
         lines.push(format!("--encryption-provider-config={file}"));
         lines.push("--encryption-provider-config-automatic-reload=true".to_owned());
@@ -222,7 +223,7 @@ fn controller_manager(desired: &Desired, placement: Placement, at: &Layout) -> V
         // Copies of its own, which its user may read.
         format!("--cluster-signing-cert-file={}", at.pki("ca.crt")),
         format!("--cluster-signing-key-file={}", at.pki("controller-manager/ca.key")),
-        format!("--service-account-private-key-file={}", at.pki("controller-manager/sa.key")),
+        format!("--service-account-private-key-file={}", at.pki(AccountFiles::of(desired).manager)),
         "--use-service-account-credentials=true".to_owned(),
     ]);
     lines

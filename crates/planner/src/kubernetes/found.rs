@@ -6,7 +6,8 @@ use formats::service::parse;
 
 use super::arguments::Component;
 use super::desired::Desired;
-use super::files::{EncryptionKey, files};
+use super::files::files;
+use super::keyring::Keyring;
 use super::layout::Layout;
 use super::observed::Settings;
 use super::unit::service;
@@ -14,7 +15,7 @@ use crate::host::Placement;
 
 /// What the unit, its environment and the files of a component say. None: there is no unit, or nobody of us wrote it.
 ///
-/// `contents` has what was found at the paths that [`files`] names. Without the `key` nothing is known of the file that
+/// `contents` has what was found at the paths that [`files`] names. Without an encryption key nothing is known of the file that
 /// holds it, and nothing is current.
 pub fn settings(
     desired: &Desired,
@@ -22,14 +23,14 @@ pub fn settings(
     placement: Placement,
     at: &Layout,
     (unit, environment): (&str, &str),
-    (contents, key): (&BTreeMap<String, String>, Option<&EncryptionKey>),
+    (contents, keyring): (&BTreeMap<String, String>, &Keyring),
 ) -> Option<Settings> {
     let found = parse(&at.service(component), unit, environment).ok()?;
     let version = at.version(component, &found.program)?;
     let is_unit = *found == service(desired, component, placement, version, at);
-    let has_key = key.is_some() || !desired.needs_key(component);
+    let has_key = keyring.first.is_some() || !desired.needs_key(component);
     let is_file = |it: &super::ConfigFile| contents.get(&it.path) == Some(&it.content);
-    let are_files = files(desired, component, placement, at, key).iter().all(is_file);
+    let are_files = files(desired, component, placement, at, keyring).iter().all(is_file);
     Some(Settings { version, is_current: is_unit && has_key && are_files })
 }
 
@@ -38,6 +39,7 @@ mod tests {
     use formats::service::{Definition, render};
 
     use super::*;
+    use crate::kubernetes::EncryptionKey;
     use crate::kubernetes::notation::want;
     use crate::kubernetes::{ConfigFile, Version};
 
@@ -58,8 +60,10 @@ mod tests {
         let it = service(&desired, component, placement, version, &at);
         let mut unit = render(&Definition::new(it).unwrap());
         let of = |it: ConfigFile| (it.path, it.content);
-        let mut contents =
-            files(&desired, component, placement, &at, own.as_ref()).into_iter().map(of).collect();
+        let mut contents = files(&desired, component, placement, &at, &Keyring::new(own))
+            .into_iter()
+            .map(of)
+            .collect();
         edit(&mut unit, &mut contents);
         let key = key.and_then(EncryptionKey::new);
         let found = settings(
@@ -68,7 +72,7 @@ mod tests {
             placement,
             &at,
             (unit.as_str(), ""),
-            (&contents, key.as_ref()),
+            (&contents, &Keyring::new(key)),
         );
         let expected = expected.map(|is_current| Settings { version, is_current });
         assert_eq!(found, expected, "{component}");

@@ -6,7 +6,7 @@
 //! says is tried by [`verdict`] before anything restarts with it. [`next`] brings a control plane where it is specified to
 //! be and keeps it there, [`leave`] ends it. The phases are files, in the order in which they are asked: `create` (it was
 //! never whole), `recover` (it was, and nobody has its keys any more), `rescue`, `grow`, `shrink`, `change`, `renew` with
-//! `keep`. [`predict`] says what a step is expected to do, for the
+//! `bundle` and `rotation`. [`predict`] says what a step is expected to do, for the
 //! steps of a plan.
 //!
 //! # To those who observe
@@ -44,6 +44,8 @@
 //! | `Rewrite` | files and units as rendered, and issuers of tokens have passed a dry start; nothing restarts |
 //! | `StoreBundle` | the bundle of that node, or one that was sealed on the first of these hosts, is on all of them |
 //! | `ForgetBundle` | none is there |
+//! | `ShareKeyring` | they have the latest keyring; nothing restarts |
+//! | `RotateKeys` | they have the keyring after this phase, and for `Rewrite` each Secret was written before; nothing restarts |
 //! | `Record` | the record is complete and holds the spec |
 //! | `Destroy` | as `Decommission`, on all hosts at once; keys are renamed to `*.aside-*`, or deleted if they are to be purged |
 
@@ -63,6 +65,7 @@ mod files;
 mod flags;
 mod found;
 mod grow;
+mod keyring;
 mod layout;
 mod leave;
 mod next;
@@ -77,6 +80,7 @@ mod recover;
 mod refusal;
 mod renew;
 mod rescue;
+mod rotation;
 mod secret_file;
 mod shrink;
 #[cfg(test)]
@@ -102,6 +106,7 @@ pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_unit, verdict};
 pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::flags::flags;
 pub use self::found::settings;
+pub use self::keyring::{AccountKey, Keyring, Kms};
 pub use self::layout::{API_SERVER_LEAVES, Layout};
 pub use self::leave::leave;
 pub use self::next::next;
@@ -112,6 +117,7 @@ pub use self::observed::{
 pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
 pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
+pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
 pub use self::secret_file::{SecretFile, has_version, is_secret_file};
 pub use self::steps::Step;
 pub use self::text::{

@@ -32,6 +32,9 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         return Next::Refuse(refusal);
     }
     let view = View::new(desired, observed);
+    if let Some(next) = super::rotation::prepare(&view) {
+        return next;
+    }
     if !is_formed(observed) {
         return create::next(&view);
     }

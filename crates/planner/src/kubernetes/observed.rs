@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Component;
+use super::rotation::Rotation;
 use super::version::Version;
 use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::name::Name;
@@ -53,6 +54,8 @@ pub struct Facts {
     pub owner: Owner,
     /// The keys of the control plane that it has.
     pub keys: Option<KeysId>,
+    /// What its keyring says.
+    pub rotation: Rotation,
     /// Whether its journal says that an API server was to be started there: written before the first start is asked for.
     pub is_begun: bool,
     /// The releases whose programs are there, verified.
@@ -200,6 +203,7 @@ impl Facts {
             machine,
             owner: Owner::Nobody,
             keys: None,
+            rotation: Rotation::default(),
             is_begun: false,
             installed: BTreeSet::new(),
             parts: [Part::ABSENT; 3],
@@ -208,6 +212,14 @@ impl Facts {
             bundle: StoredBundle::Absent,
             unmanaged: None,
         }
+    }
+
+    /// Of those that have keys, the one that the others follow.
+    pub fn with_latest_keyring<'a>(all: impl Iterator<Item = &'a Self>) -> Option<&'a Self> {
+        let all: Vec<_> = all.filter(|it| it.owner.is_us() && it.keys.is_some()).collect();
+        // A creation that was given up may have left other keys.
+        let keys = &all.iter().copied().max_by_key(|it| it.is_begun)?.keys;
+        all.into_iter().filter(|it| it.keys == *keys).max_by_key(|it| it.rotation.revision)
     }
 
     /// One component.

@@ -2,9 +2,11 @@
 
 use super::arguments::Component;
 use super::desired::Desired;
+use super::next::all_hosts;
 use super::observed::{
     Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
 };
+use super::rotation::{Phase, Rotation};
 use super::steps::Step;
 use super::version::Version;
 use crate::host::{Certificates, Owner, Unit};
@@ -86,6 +88,12 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::ForgetBundle { hosts } => {
             on(observed, hosts, |it| it.bundle = StoredBundle::Absent);
         }
+        Step::ShareKeyring { hosts } => {
+            let latest = Facts::with_latest_keyring(all_hosts(observed).map(|it| it.1));
+            let rotation = latest.map(|it| it.rotation).unwrap_or_default();
+            on(observed, hosts, |it| it.rotation = rotation);
+        }
+        Step::RotateKeys { phase, hosts } => on(observed, hosts, |it| rotate(it, *phase, desired)),
         Step::Record { hosts } => {
             on(observed, hosts, |it| it.owner = Owner::Ours { is_current: true });
         }
@@ -112,6 +120,7 @@ fn former(observed: &mut Observed, hosts: &[Name]) {
 fn clean(facts: &mut Facts) {
     facts.owner = Owner::Nobody;
     facts.keys = None;
+    facts.rotation = Rotation::default();
     facts.is_begun = false;
     facts.previous = None;
     facts.parts = [Part::ABSENT; 3];
@@ -129,6 +138,23 @@ fn run(facts: &mut Facts, components: &[Component]) {
     for component in components {
         let part = facts.part_mut(*component);
         (part.unit, part.running) = (Unit::Running, part.on_disk);
+    }
+}
+
+fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
+    let (before, after) = (facts.rotation, facts.rotation.after(phase, desired));
+    facts.rotation = after;
+    if before.newest != after.newest && facts.bundle != StoredBundle::Absent {
+        facts.bundle = StoredBundle::Stale;
+    }
+    let has_same_signer = before.active.service_account_key == after.active.service_account_key;
+    // With one key alone, there is none to take away.
+    let has_same_keys = phase == Phase::Rewrite && after.newest.encryption_key == 1;
+    for (component, is_same) in
+        [(Component::ApiServer, has_same_keys), (Component::ControllerManager, has_same_signer)]
+    {
+        let part = facts.part_mut(component);
+        part.on_disk.iter_mut().chain(&mut part.running).for_each(|it| it.is_current &= is_same);
     }
 }
 

@@ -54,6 +54,8 @@ pub enum Subject {
     LostHosts,
     /// `deletion_protection`.
     DeletionProtection,
+    /// Another one, by its name.
+    Attribute(&'static str),
 }
 
 /// Why the planner does not continue. Each text ends with the way out where there is one.
@@ -236,6 +238,26 @@ pub enum Refusal {
     /// A destroy cannot clean it.
     #[error("{} cannot be reached to be cleaned: make it reachable, or add it to `lost_hosts`", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
+    /// Keys are not taken back.
+    #[error(
+        "the nodes have generation {present} of `{key}`, and an earlier key is never used again: set `rotations.{key}` to {present} or more"
+    )]
+    OlderKey {
+        /// Its attribute.
+        key: &'static str,
+        /// What the nodes have.
+        present: u32,
+    },
+    /// Secrets could not be read or written.
+    #[error(
+        "Secrets need the KMS plugin: set `kms.socket`, and keep it until an apply with `encryption_at_rest = \"secretbox\"` has finished"
+    )]
+    NoKms,
+    /// There is no key.
+    #[error(
+        "with `encryption_at_rest = \"none\"` there is no key: remove `kms` and `rotations.encryption_key`"
+    )]
+    NotEncrypted,
     /// To destroy was not meant.
     #[error("deletion_protection is on: set it to false and apply before destroying")]
     Protected,
@@ -245,9 +267,9 @@ fn alternative(found: &UnmanagedEncryption) -> String {
     match found {
         UnmanagedEncryption::Keys { .. } => format!(
             "An apply would remove it, and objects encrypted with it could not be read any more. In that file on every node, put the \
-             secretbox key {:?} first; restart the API servers; run `kubectl get secrets --all-namespaces -o json | kubectl replace -f \
+             secretbox key {:?} first, or after a rotation that of `rotations.encryption_key`; restart the API servers; run `kubectl get secrets --all-namespaces -o json | kubectl replace -f \
              -`; remove everything else from the file; then apply again",
-            EncryptionKey::NAME
+            EncryptionKey::name(1)
         ),
         UnmanagedEncryption::Unreadable { .. } => {
             "It may have keys that an apply would remove: correct the file or restore it from a \
@@ -293,6 +315,9 @@ impl Refusal {
             Self::ForeignData(_) => Subject::EtcdPrefix,
             Self::KeysLost | Self::WouldStopLast(_) => Subject::Cluster,
             Self::UnreachableAtDestroy(_) | Self::UnreachableAtRecovery(_) => Subject::LostHosts,
+            Self::OlderKey { .. } => Subject::Attribute("rotations"),
+            Self::NoKms => Subject::Attribute("kms"),
+            Self::NotEncrypted => Subject::Attribute("encryption_at_rest"),
             Self::Protected => Subject::DeletionProtection,
         }
     }
@@ -325,6 +350,7 @@ impl fmt::Display for Subject {
             Self::ShutdownDelay => f.write_str("shutdown_delay"),
             Self::LostHosts => f.write_str("lost_hosts"),
             Self::DeletionProtection => f.write_str("deletion_protection"),
+            Self::Attribute(name) => f.write_str(name),
         }
     }
 }

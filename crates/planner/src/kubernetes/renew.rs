@@ -17,6 +17,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(step) = bundle::next(view) {
         return Some(Next::Act(step));
     }
+    if let Some(next) = super::rotation::advance(view) {
+        return Some(next);
+    }
     // A record that is complete says that there is nothing to continue.
     let stale = view.names_of(|it| it.owner != Owner::Ours { is_current: true });
     if !stale.is_empty() {

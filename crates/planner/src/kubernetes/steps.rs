@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::arguments::Component;
+use super::rotation::Phase;
 use super::version::Version;
 use crate::Kind;
 use crate::name::{List, Name};
@@ -49,6 +50,10 @@ pub enum Step {
     StoreBundle { from: Option<Name>, hosts: Vec<Name> },
     /// Remove recovery bundles that nobody is to open.
     ForgetBundle { hosts: Vec<Name> },
+    /// Copy the latest keyring.
+    ShareKeyring { hosts: Vec<Name> },
+    /// Take the keyring one phase further.
+    RotateKeys { phase: Phase, hosts: Vec<Name> },
     /// Write what was applied into the records.
     Record { hosts: Vec<Name> },
     /// End the control plane on these hosts.
@@ -68,6 +73,8 @@ impl crate::Step for Step {
             | Self::Rewrite { .. }
             | Self::StoreBundle { .. }
             | Self::ForgetBundle { .. }
+            | Self::ShareKeyring { .. }
+            | Self::RotateKeys { .. }
             | Self::Record { .. }
             // What an unfinished creation left: no plan could have reported it, and nobody used it.
             | Self::Decommission { was_whole: false, .. } => Kind::Prepare,
@@ -97,6 +104,8 @@ impl crate::Step for Step {
             | Self::Rewrite { hosts }
             | Self::StoreBundle { hosts, .. }
             | Self::ForgetBundle { hosts }
+            | Self::ShareKeyring { hosts }
+            | Self::RotateKeys { hosts, .. }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
             Self::Join { host }
@@ -169,6 +178,8 @@ impl fmt::Display for Step {
             Self::ForgetBundle { hosts } => {
                 write!(f, "remove the recovery bundle from {}", List(hosts))
             }
+            Self::ShareKeyring { hosts } => write!(f, "copy the keyring to {}", List(hosts)),
+            Self::RotateKeys { phase, hosts } => write!(f, "{phase} on {}", List(hosts)),
             Self::Record { hosts } => write!(f, "record on {} what was applied", List(hosts)),
             Self::Destroy { hosts, is_purged: false } => {
                 write!(

@@ -16,6 +16,8 @@ pub(super) struct Process {
     pub(super) version: Version,
     pub(super) arguments: Vec<String>,
     environment: String,
+    /// The encryption keys that it was started with. The first one encrypts.
+    pub(super) secrets: Vec<String>,
 }
 
 impl Process {
@@ -41,7 +43,11 @@ impl Process {
         }
         let arguments = service.arguments.clone();
         let environment = format!("{:?}", service.environment);
-        let it = Self { number, since, version, arguments, environment };
+        let mut it = Self { number, since, version, arguments, environment, secrets: Vec::new() };
+        let config = it.flag("encryption-provider-config").and_then(|it| host.file(it));
+        let config = String::from_utf8(config.unwrap_or_default()).unwrap_or_default();
+        it.secrets
+            .extend(config.lines().filter_map(|it| Some(it.split_once("secret: ")?.1.to_owned())));
         if let Some(missing) = it.files().find(|path| host.file(path).is_none()) {
             return Err(format!("there is no {missing}"));
         }
@@ -74,7 +80,7 @@ impl Process {
     /// Stands for the keys with which objects are written and read.
     pub(super) fn keys(&self, host: &FakeHost) -> String {
         let mut all = Sha256::new();
-        let flags = ["client-ca-file", "encryption-provider-config", "service-account-key-file"];
+        let flags = ["client-ca-file", "service-account-key-file"];
         for path in flags.iter().filter_map(|it| self.flag(it)) {
             all.update(host.file(path).unwrap_or_default());
         }

@@ -27,6 +27,8 @@ pub(crate) struct Programs {
     /// Whose objects lie in etcd: the keys that they were written with.
     pub(super) data: Option<String>,
     pub(super) has_admins: bool,
+    /// The keys that Secrets may be encrypted with.
+    secrets: BTreeSet<String>,
     leases: [Lease; 2],
     /// Somebody has led since the first of those that are established.
     was_led: bool,
@@ -155,6 +157,12 @@ impl Programs {
         if minors.any(|other| 1 < other.abs_diff(it.version.minor)) {
             self.violations.push(format!("{at} is two minors from another API server"));
         }
+        self.secrets.extend(it.secrets.first().cloned());
+        let readers = self.running.values().filter(|it| !it.secrets.is_empty()).chain([it]);
+        if { readers }.any(|it| self.secrets.iter().any(|key| !it.secrets.contains(key))) {
+            self.violations
+                .push(format!("once {at} starts, an API server cannot read all Secrets"));
+        }
         let keys = it.keys(host);
         if *self.data.get_or_insert_with(|| keys.clone()) != keys {
             self.violations.push(format!("{at} begins with keys that others do not have"));
@@ -210,11 +218,22 @@ impl Programs {
     }
 
     /// What a component of a host says to a request.
-    pub(super) fn answer(&self, at: &str, component: Component, path: &str) -> (u16, String) {
+    pub(super) fn answer(&mut self, at: &str, component: Component, path: &str) -> (u16, String) {
         let is_ready = self.is_ready(at, Instant::now());
         let health = if is_ready { (200, "ok".to_owned()) } else { (500, "no".to_owned()) };
         if component != Component::ApiServer || path == "/readyz" {
             return health;
+        }
+        if path == "/api/v1/secrets" {
+            return (
+                200,
+                r#"{"metadata":{},"items":[{"metadata":{"namespace":"a","name":"b"}}]}"#.to_owned(),
+            );
+        }
+        if path == "/api/v1/namespaces/a/secrets/b" {
+            self.secrets =
+                self.running.values().filter_map(|it| it.secrets.first().cloned()).collect();
+            return (200, "{}".to_owned());
         }
         if path.contains("/clusterrolebindings/") {
             return (if self.has_admins { 200 } else { 404 }, "{}".to_owned());

@@ -4,6 +4,7 @@
 mod access;
 mod predicted;
 mod refusals;
+mod rotations;
 
 use planner::kubernetes::Refusal;
 use serde_json::{Value as Json, json};

@@ -26,7 +26,7 @@ pub(super) async fn check(edit: Json, path: &str, words: &str) {
     expect(&plan_of(None, &edit).await, &edit, path, words);
 }
 
-async fn check_change(prior: Json, edit: Json, path: &str, words: &str) {
+pub(super) async fn check_change(prior: Json, edit: Json, path: &str, words: &str) {
     expect(&plan_of(Some(&prior), &edit).await, &edit, path, words);
 }
 

@@ -47,6 +47,7 @@ impl World {
                     self.clean(at);
                 }
             }
+            Step::ShareKeyring { .. } | Step::RotateKeys { .. } => unreachable!("no spec rotates"),
             Step::Recover { .. } | Step::StoreBundle { .. } | Step::ForgetBundle { .. } => {
                 self.keep(step, hosts);
             }

@@ -1,0 +1,147 @@
+//! The keys that rotations have made, and the files that components read of them.
+//!
+//! A node keeps them in one file, so that each phase is one write. Encryption keys are never deleted from it: snapshots need them.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::rotation::{KmsUse, Rotation};
+use super::{Component, Desired, EncryptionKey};
+use crate::name::DirPath;
+
+/// A plugin of KMS v2 that runs on each node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kms {
+    /// Where it listens.
+    pub socket: DirPath,
+    /// For one call.
+    pub timeout: Duration,
+}
+
+impl Kms {
+    /// What a configuration calls it. etcd has it before each Secret, so it stays.
+    pub const NAME: &'static str = "ha-kms";
+}
+
+/// A key that signs tokens, in PEM.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountKey {
+    /// Signs.
+    pub private: String,
+    /// Verifies.
+    pub public: String,
+}
+
+/// Keys by their generations. It is stored.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Keyring {
+    /// The encryption key that the control plane was created with, which has a file of its own.
+    #[serde(skip)]
+    pub first: Option<EncryptionKey>,
+    /// What they are used for.
+    pub rotation: Rotation,
+    /// The later ones.
+    pub encryption_keys: BTreeMap<u32, EncryptionKey>,
+    /// All whose tokens are accepted. Empty: the one that the control plane was created with.
+    pub account_keys: BTreeMap<u32, AccountKey>,
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Keyring").field(&self.rotation).finish()
+    }
+}
+
+impl Keyring {
+    /// Before any rotation.
+    pub fn new(first: Option<EncryptionKey>) -> Self {
+        Self { first, ..Self::default() }
+    }
+
+    /// Each with its generation, the oldest first.
+    pub fn all_encryption_keys(&self) -> impl Iterator<Item = (u32, &EncryptionKey)> {
+        let later = self.encryption_keys.iter().map(|(number, key)| (*number, key));
+        self.first.iter().map(|it| (1, it)).chain(later)
+    }
+
+    /// The first provider encrypts, and all decrypt. None: the first key is missing.
+    pub(super) fn encryption(&self, desired: &Desired) -> Option<String> {
+        self.first.as_ref()?;
+        let active = self.rotation.active.encryption_key;
+        let mut keys: Vec<_> = self.all_encryption_keys().collect();
+        keys.retain(|it| active <= it.0 || self.rotation.needs_rewrite(desired));
+        keys.sort_by_key(|it| it.0 != active);
+        let mut secretbox = "  - secretbox:\n      keys:\n".to_owned();
+        for (generation, key) in keys {
+            let (name, secret) = (EncryptionKey::name(generation), key.base64());
+            // Writing to a string cannot fail.
+            let _ = writeln!(secretbox, "      - name: {name}\n        secret: {secret}");
+        }
+        let kms = desired.kms.as_ref().map(|Kms { socket, timeout }| {
+            let (name, timeout) = (Kms::NAME, timeout.as_millis());
+            format!("  - kms:\n      apiVersion: v2\n      name: {name}\n      endpoint: unix://{socket}\n      timeout: {timeout}ms\n")
+        });
+        let mut providers = [secretbox, kms.unwrap_or_default()];
+        if self.rotation.kms == KmsUse::Writes {
+            providers.reverse();
+        }
+        Some(format!(
+            "\
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources:
+- resources:
+  - secrets
+  providers:
+{}  - identity: {{}}
+",
+            providers.concat()
+        ))
+    }
+
+    /// What a component reads of the keys of service accounts once they were rotated: names among the certificates, and contents.
+    pub(super) fn account_files(
+        &self,
+        desired: &Desired,
+        component: Component,
+    ) -> Vec<(&'static str, String)> {
+        let names = AccountFiles::of(desired);
+        let signer = self.account_keys.get(&self.rotation.active.service_account_key);
+        let signer = signer.map(|it| it.private.clone()).unwrap_or_default();
+        let trusted = self.account_keys.values().map(|it| it.public.as_str()).collect();
+        match (component, desired.rotations.service_account_key) {
+            (Component::Scheduler, _) | (_, 1) => Vec::new(),
+            (Component::ApiServer, _) => vec![(names.trusted, trusted), (names.signer, signer)],
+            (Component::ControllerManager, _) => vec![(names.manager, signer)],
+        }
+    }
+}
+
+/// Where components find the keys of service accounts. `sa.key` never changes: by it, nodes know that they belong together.
+pub(super) struct AccountFiles {
+    pub(super) trusted: &'static str,
+    pub(super) signer: &'static str,
+    /// A copy that the controller manager may read.
+    pub(super) manager: &'static str,
+}
+
+impl AccountFiles {
+    pub(super) fn of(desired: &Desired) -> Self {
+        if desired.rotations.service_account_key == 1 {
+            return Self {
+                trusted: "sa.pub",
+                signer: "sa.key",
+                manager: "controller-manager/sa.key",
+            };
+        }
+        Self {
+            trusted: "sa-trusted.pub",
+            signer: "sa-active.key",
+            manager: "sa-controller-manager.key",
+        }
+    }
+}

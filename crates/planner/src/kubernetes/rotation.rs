@@ -1,0 +1,206 @@
+//! New keys for Secrets and service accounts, in phases. Each phase changes the keyring on all nodes, after which `change` restarts
+//! what reads it. So two API servers are one phase apart at most, and each understands what the other writes.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::next::{PhaseResult, all_hosts, unobserved};
+use super::view::View;
+use super::{Desired, Encryption, Facts, Refusal, Step};
+use crate::Next;
+
+/// Which key of each kind is meant. Those that a control plane was created with are 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Generations {
+    /// Of Secrets.
+    pub encryption_key: u32,
+    /// Of tokens.
+    pub service_account_key: u32,
+}
+
+impl Default for Generations {
+    fn default() -> Self {
+        Self { encryption_key: 1, service_account_key: 1 }
+    }
+}
+
+impl Generations {
+    /// The attribute of a key that is older than in `other`, and its number there.
+    pub fn behind(self, other: Self) -> Option<(&'static str, u32)> {
+        let all = [
+            ("encryption_key", self.encryption_key, other.encryption_key),
+            ("service_account_key", self.service_account_key, other.service_account_key),
+        ];
+        all.into_iter().find(|it| it.1 < it.2).map(|it| (it.0, it.2))
+    }
+}
+
+/// What a keyring says, without its keys. It is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    /// Rises with each phase. 0: there is no keyring.
+    pub revision: u64,
+    /// The newest keys.
+    pub newest: Generations,
+    /// Those that encrypt and sign.
+    pub active: Generations,
+    /// Whether Secrets may need the KMS plugin.
+    pub kms: KmsUse,
+    /// Whether they may need older keys.
+    pub rewrite: Rewrite,
+    /// Whether tokens of older keys are accepted.
+    pub trusts_previous: bool,
+}
+
+/// What the KMS plugin is needed for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KmsUse {
+    /// Nothing.
+    #[default]
+    None,
+    /// Secrets that it has encrypted before.
+    Reads,
+    /// It encrypts, instead of the active key.
+    Writes,
+}
+
+/// Whether all Secrets are encrypted as new ones are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rewrite {
+    /// There never was another way.
+    #[default]
+    Needless,
+    /// Not yet.
+    Pending,
+    /// In this generation of etcd. A restore may bring older ones back.
+    Done(u64),
+}
+
+/// One change of the keyring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// All at once, before the first API server starts.
+    Create,
+    /// New keys are accepted.
+    Add,
+    /// They encrypt and sign.
+    Switch,
+    /// All Secrets are written again, and API servers lose the older keys.
+    Rewrite,
+    /// Tokens of older keys are refused.
+    Distrust,
+}
+
+impl Rotation {
+    /// As it is when nothing is left to do.
+    pub fn finished(desired: &Desired) -> Self {
+        let mut it = Self::default();
+        while let Some(phase) = it.next(desired) {
+            it = it.after(phase, desired);
+        }
+        it
+    }
+
+    /// Whether Secrets may be encrypted with any key that there ever was.
+    pub fn needs_rewrite(self, desired: &Desired) -> bool {
+        ![Rewrite::Needless, Rewrite::Done(desired.etcd.generation)].contains(&self.rewrite)
+    }
+
+    /// The phase that is due.
+    pub fn next(self, desired: &Desired) -> Option<Phase> {
+        let is_moving = (desired.encryption == Encryption::Kms) != (self.kms == KmsUse::Writes);
+        let due = [
+            (Phase::Add, self.newest.behind(desired.rotations).is_some()),
+            (Phase::Switch, self.active != self.newest || is_moving),
+            (Phase::Rewrite, self.needs_rewrite(desired)),
+            (Phase::Distrust, self.trusts_previous && !desired.trusts_previous_account_key),
+        ];
+        due.into_iter().find_map(|(phase, is_due)| is_due.then_some(phase))
+    }
+
+    /// As it is after a phase.
+    #[must_use]
+    pub fn after(self, phase: Phase, desired: &Desired) -> Self {
+        let mut it = self;
+        match phase {
+            Phase::Create => it = Self::finished(desired),
+            Phase::Add => {
+                it.newest = desired.rotations;
+                it.trusts_previous |=
+                    it.newest.service_account_key != self.newest.service_account_key;
+            }
+            Phase::Switch => {
+                it.active = it.newest;
+                it.kms = match (desired.encryption, it.kms) {
+                    (Encryption::Kms, _) => KmsUse::Writes,
+                    (_, KmsUse::None) => KmsUse::None,
+                    _ => KmsUse::Reads,
+                };
+            }
+            Phase::Rewrite => {
+                let kms = if it.kms == KmsUse::Reads { KmsUse::None } else { it.kms };
+                (it.kms, it.rewrite) = (kms, Rewrite::Done(desired.etcd.generation));
+            }
+            Phase::Distrust => it.trusts_previous = false,
+        }
+        let encryption = |it: Self| (it.newest.encryption_key, it.kms == KmsUse::Writes);
+        if phase != Phase::Create && encryption(it) != encryption(self) {
+            it.rewrite = Rewrite::Pending;
+        }
+        Self { revision: self.revision + 1, ..it }
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Create => "create the keyring",
+            Self::Add => "add the new keys next to the previous ones",
+            Self::Switch => "switch to the new keys",
+            Self::Rewrite => "encrypt all Secrets again, then stop using previous encryption keys",
+            Self::Distrust => "stop accepting tokens of previous service account keys",
+        })
+    }
+}
+
+/// Before any file is written: all nodes get the latest keyring, and it has the keys that the spec names.
+pub(super) fn prepare(view: &View) -> PhaseResult {
+    let (desired, observed) = (view.desired, view.observed);
+    let ours = || all_hosts(observed).map(|it| it.1).filter(|it| it.owner.is_us());
+    let latest = Facts::with_latest_keyring(ours())?;
+    let rotation = latest.rotation;
+    if let Some((key, present)) = desired.rotations.behind(rotation.newest) {
+        return Some(Next::Refuse(Refusal::OlderKey { key, present }));
+    }
+    if rotation.kms != KmsUse::None && desired.kms.is_none() {
+        return Some(Next::Refuse(Refusal::NoKms));
+    }
+    let is_alike = |it: &Facts| it.owner.is_us() && it.keys == latest.keys;
+    let hosts = view.names_of(|it| is_alike(it) && it.rotation != rotation);
+    if !hosts.is_empty() {
+        return Some(Next::Act(Step::ShareKeyring { hosts }));
+    }
+    let is_new = !observed.is_known && observed.recovery.is_none() && !ours().any(|it| it.is_begun);
+    match rotation.next(desired)? {
+        _ if is_new => rotate(view, Phase::Create, is_alike),
+        Phase::Add => rotate(view, Phase::Add, is_alike),
+        _ => None,
+    }
+}
+
+/// Once all nodes serve with their keyring, and the recovery bundle has its keys.
+pub(super) fn advance(view: &View) -> PhaseResult {
+    let latest = Facts::with_latest_keyring(view.seen().map(|it| it.1))?;
+    rotate(view, latest.rotation.next(view.desired)?, |it| it.keys == latest.keys)
+}
+
+/// A node that does not answer would return two phases behind.
+fn rotate(view: &View, phase: Phase, takes_part: impl Fn(&Facts) -> bool) -> PhaseResult {
+    let unreachable = unobserved(view.observed.nodes.iter());
+    if !unreachable.is_empty() {
+        return Some(Next::Refuse(Refusal::Unreachable(unreachable)));
+    }
+    let hosts = view.names_of(takes_part);
+    (!hosts.is_empty()).then_some(Next::Act(Step::RotateKeys { phase, hosts }))
+}

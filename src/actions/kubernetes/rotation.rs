@@ -1,0 +1,133 @@
+//! The keyring on the nodes, and the phases that change it.
+
+use clients::kubernetes::{Api, CallError};
+use futures_util::future::try_join_all;
+use host::{File, HostError, Locked};
+use planner::kubernetes::{AccountKey, Component, Facts, Keyring, Phase};
+use planner::name::Name;
+use rcgen::KeyPair;
+use serde::{Deserialize, Serialize};
+
+use super::health::Server;
+use super::keys::{fresh, public_half};
+use super::{ControlPlane, HostLayout};
+use crate::engine::most_severe;
+
+/// Among the keys and certificates, and in a recovery bundle. Only the agent reads it.
+pub(super) const KEYRING: &str = "keyring.json";
+
+/// Secrets that are rewritten at once.
+const BATCH: usize = 20;
+
+/// The file, by the version of its format.
+#[derive(Serialize, Deserialize)]
+enum Stored {
+    #[serde(rename = "v1")]
+    V1(Keyring),
+}
+
+/// None: it is damaged, or of a later provider.
+pub(super) fn parse(content: &[u8]) -> Option<Keyring> {
+    serde_json::from_slice(content).ok().map(|Stored::V1(it)| it)
+}
+
+pub(super) async fn put(
+    host: &Locked,
+    layout: &HostLayout,
+    keyring: &Keyring,
+) -> Result<(), HostError> {
+    let content =
+        serde_json::to_vec(&Stored::V1(keyring.clone())).map_err(|it| HostError::Failed {
+            host: layout.host.clone(),
+            call: format!("write {KEYRING}"),
+            reason: it.to_string(),
+        })?;
+    host.put(File { path: layout.pki(KEYRING), content, mode: 0o600, ..File::default() })
+        .await
+        .map(drop)
+}
+
+impl ControlPlane<'_> {
+    fn latest_keyring(&self) -> Result<Keyring, HostError> {
+        let latest = Facts::with_latest_keyring(self.observations.values().map(|it| &it.facts));
+        let found = self.observations.values().find(|it| Some(&it.facts) == latest);
+        found
+            .map(|it| it.keyring.clone())
+            .ok_or_else(|| self.no_keys("no host has them".to_owned()))
+    }
+
+    pub(super) async fn share_keyring(&mut self, hosts: &[Name]) -> Result<(), HostError> {
+        self.put_keyring(hosts, &self.latest_keyring()?).await
+    }
+
+    async fn put_keyring(&mut self, hosts: &[Name], keyring: &Keyring) -> Result<(), HostError> {
+        let keys = Self::keys(hosts);
+        let done = self
+            .fleet
+            .some(&keys, async |key, host| put(&host, &self.layouts[&key], keyring).await);
+        most_severe(done.await).map(drop)
+    }
+
+    pub(super) async fn rotate_keys(
+        &mut self,
+        phase: Phase,
+        hosts: &[Name],
+    ) -> Result<(), HostError> {
+        let mut keyring = self.latest_keyring()?;
+        let before = keyring.rotation.newest;
+        keyring.rotation = keyring.rotation.after(phase, &self.run_config.desired);
+        let newest = keyring.rotation.newest;
+        if before.encryption_key < newest.encryption_key {
+            keyring
+                .encryption_keys
+                .insert(newest.encryption_key, fresh().map_err(|it| self.no_keys(it))?);
+        }
+        if before.service_account_key < newest.service_account_key {
+            if before.service_account_key == 1 {
+                let first = self.accounts(&Self::keys(hosts)).await?;
+                let public = public_half(&first).map_err(|it| self.no_keys(it))?;
+                let private = String::from_utf8_lossy(&first).into_owned();
+                keyring.account_keys.insert(1, AccountKey { private, public });
+            }
+            let key = KeyPair::generate().map_err(|it| self.no_keys(it.to_string()))?;
+            let key = AccountKey { private: key.serialize_pem(), public: key.public_key_pem() };
+            keyring.account_keys.insert(newest.service_account_key, key);
+        }
+        if !keyring.rotation.trusts_previous {
+            keyring.account_keys.retain(|it, _| *it == newest.service_account_key);
+        }
+        if let (Phase::Rewrite, Some(host)) = (phase, hosts.first()) {
+            self.rewrite_secrets(host).await?;
+        }
+        self.put_keyring(hosts, &keyring).await
+    }
+
+    async fn rewrite_secrets(&mut self, through: &Name) -> Result<(), HostError> {
+        let (layout, desired) = (&self.layouts[through.as_str()], &self.run_config.desired);
+        let server = Server::new(desired, layout.socket(desired, Component::ApiServer));
+        let failed = |reason| HostError::Failed {
+            host: layout.host.clone(),
+            call: "encrypt the Secrets again".to_owned(),
+            reason,
+        };
+        let away = || failed("its API server does not answer".to_owned());
+        let credentials = self.credentials.as_ref().ok_or_else(away)?;
+        let done = self.fleet.one(through.as_str(), async |_, host| {
+            let api = server.open(&host, credentials).await.ok_or_else(away)?;
+            async { rewrite_all(&api?).await }.await.map_err(|it| failed(it.to_string()))
+        });
+        done.await?.ok_or_else(away)
+    }
+}
+
+async fn rewrite_all(api: &Api) -> Result<(), CallError> {
+    let (all, mut done) = (api.secrets().await?, 0);
+    for batch in all.chunks(BATCH) {
+        try_join_all(batch.iter().map(|it| api.rewrite_secret(&it.0, &it.1))).await?;
+        done += batch.len();
+        if done % (50 * BATCH) == 0 || done == all.len() {
+            tracing::info!("{done} of {} Secrets are encrypted again", all.len());
+        }
+    }
+    Ok(())
+}

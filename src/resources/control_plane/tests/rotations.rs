@@ -1,0 +1,50 @@
+//! What a plan says of new keys.
+
+use super::refusals::{check, check_change, passes};
+use super::*;
+
+/// The first word of each step that concerns keys or restarts something.
+async fn phases(prior: Json, edit: Json) -> String {
+    let steps = reported(Some(&prior), &edit).await.steps;
+    let mut verbs: Vec<_> = steps.iter().filter_map(|it| it.split(' ').next()).collect();
+    verbs.retain(|it| *it != "note");
+    verbs.dedup();
+    verbs.join(" ")
+}
+
+#[tokio::test]
+async fn lists_phases_in_order() {
+    let secrets = json!({"rotations": {"encryption_key": 2}});
+    assert_eq!(
+        phases(json!({}), secrets.clone()).await,
+        "add restart seal switch restart encrypt restart"
+    );
+    assert!(reported(Some(&json!({})), &secrets).await.planned.recovery_bundle.is_unknown());
+    let restored = edited(secrets.clone(), &json!({"etcd": etcd(json!({"generation": 1}))}));
+    assert_eq!(phases(secrets, restored).await, "restart encrypt restart");
+
+    let accounts = json!({"rotations": {"service_account_key": 2}});
+    assert_eq!(phases(json!({}), accounts.clone()).await, "add restart seal switch restart");
+    let last = edited(accounts.clone(), &json!({"trust_previous_service_account_key": false}));
+    assert_eq!(phases(accounts, last).await, "stop restart");
+
+    let kms = json!({"encryption_at_rest": "kms", "kms": {"socket": "/run/kms.sock"}});
+    assert_eq!(phases(json!({}), kms).await, "restart switch restart encrypt");
+}
+
+#[tokio::test]
+async fn refuses_loss_of_keys() {
+    let secrets = json!({"rotations": {"encryption_key": 2}});
+    check_change(secrets.clone(), json!({}), "rotations", "to 2 or more").await;
+    let plain = edited(secrets, &json!({"encryption_at_rest": "none"}));
+    check(plain, "encryption_at_rest", "there is no key").await;
+
+    check(json!({"encryption_at_rest": "kms"}), "kms", "set `kms.socket`").await;
+    passes(None, json!({"encryption_at_rest": "kms", "kms": {"socket": "?"}})).await;
+    let kms = json!({"encryption_at_rest": "kms", "kms": {"socket": "/run/kms.sock"}});
+    check_change(kms, json!({"encryption_at_rest": "secretbox"}), "kms", "keep it until").await;
+
+    let trust = "trust_previous_service_account_key";
+    let at_once = json!({"rotations": {"service_account_key": 2}, trust: false});
+    check_change(json!({}), at_once, trust, "the tokens of all pods").await;
+}

@@ -1,0 +1,144 @@
+//! New keys with a real API server: what is in etcd, which tokens are accepted, and what a snapshot from before needs.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::json;
+
+use crate::binaries::binaries;
+use crate::control_plane::environment::{ControlPlaneEnv, PORT};
+use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
+use crate::engine::Engine;
+use crate::processes::{Daemon, until};
+
+/// More than one page of a list.
+const SECRETS: usize = 120;
+
+const BACKUP: &str = r#"resource "ha_etcd_backup" "this" {
+  name      = "x"
+  cluster   = ha_etcd_cluster.this.access
+  schedule  = "0 0 1 1 *"
+  retention = { last = 3 }
+  directory = "/srv/etcd"
+}"#;
+
+fn configure(on: &ControlPlaneEnv, more: &str) {
+    on.spec(
+        &["a"],
+        &format!("shutdown_delay = \"0s\"\nrecovery_recipients = [\"{RECIPIENT}\"]\n{more}"),
+        "",
+    );
+}
+
+fn with_secrets(engine: Engine) -> Option<ControlPlaneEnv> {
+    let on = ControlPlaneEnv::new(engine)?;
+    configure(&on, "");
+    on.apply();
+    let secret = |number| {
+        json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("s{number:03}")},
+            "immutable": true, "stringData": {"word": "Sesame"},
+        })
+        .to_string()
+    };
+    fs::write(on.path("secrets.json"), (1..=SECRETS).map(secret).collect::<String>()).unwrap();
+    on.kubectl(
+        "a",
+        &["create", "--validate=false", "-f", on.path("secrets.json").to_str().unwrap()],
+    );
+    assert_encrypted(&on, "secretbox:v1:k1");
+    Some(on)
+}
+
+/// All Secrets can be read, and the first and the last one are stored by this provider and key.
+#[track_caller]
+fn assert_encrypted(on: &ControlPlaneEnv, by: &str) {
+    let words = ["get", "secrets", "-o", "jsonpath={.items[*].data.word}"];
+    on.until_kubectl("a", &words, &["U2VzYW1l"; SECRETS].join(" "));
+    for number in [1, SECRETS] {
+        let stored = on.raw(&format!("/registry/secrets/default/s{number:03}"));
+        let start = String::from_utf8_lossy(&stored[..30]);
+        assert!(start.starts_with(&format!("k8s:enc:{by}:")), "{start}");
+    }
+}
+
+fn accepts(on: &ControlPlaneEnv, token: &str) -> bool {
+    let url = format!("https://{}:{PORT}/api", on.address("a"));
+    let output = Command::new("curl").args(["-skf", "--oauth2-bearer", token, &url]).output();
+    output.unwrap().status.success()
+}
+
+#[test]
+fn rotates_keys_and_restores_older_snapshot() {
+    let Some(on) = with_secrets(Engine::Terraform) else { return };
+    on.kubectl("a", &["create", "serviceaccount", "it"]);
+    let token = || on.kubectl("a", &["create", "token", "it"]);
+    let (old_token, old_bundle) = (token(), on.attributes()["recovery_bundle"].take());
+    fs::write(on.path("backup.tf"), BACKUP).unwrap();
+    on.apply();
+
+    let rotations = "rotations = { encryption_key = 2, service_account_key = 2 }";
+    configure(&on, rotations);
+    on.apply_until_clean();
+    assert_encrypted(&on, "secretbox:v1:k2");
+    let config = fs::read_to_string(on.root("a").join("etc/kubernetes-prod/encryption.yaml"));
+    assert!(!config.unwrap().contains("name: k1"));
+    let (new_token, new_bundle) = (token(), on.attributes()["recovery_bundle"].take());
+    assert!(accepts(&on, &old_token) && accepts(&on, &new_token));
+
+    let restore =
+        "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }";
+    let restore = format!("resource \"ha_etcd_cluster\" \"this\" {{ {restore} }}");
+    fs::write(on.path("etcd_override.tf"), restore).unwrap();
+    let last = format!("{rotations}\ntrust_previous_service_account_key = false");
+    configure(&on, &last);
+    on.apply_until_clean();
+    assert_encrypted(&on, "secretbox:v1:k2");
+    assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
+
+    // The only node loses its keys.
+    fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod/pki")).unwrap();
+    let identity = format!("provider \"ha\" {{ recovery_identity = \"{IDENTITY}\" }}");
+    fs::write(on.path("provider_override.tf"), identity).unwrap();
+    configure(&on, &format!("{last}\nrecover_from = {old_bundle}"));
+    on.plan_fails().prints("sealed before `rotations.encryption_key` was 2");
+    configure(&on, &format!("{last}\nrecover_from = {new_bundle}"));
+    on.apply_until_clean();
+    assert_encrypted(&on, "secretbox:v1:k2");
+    assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
+}
+
+fn kms(on: &ControlPlaneEnv) -> String {
+    format!("kms = {{ socket = \"{}\" }}", on.path("kms.sock").display())
+}
+
+/// The plugin speaks the real protocol; its key service is a mock.
+#[test]
+fn moves_secrets_to_kms_and_back() {
+    let (Some(plugin), Some(on)) = (binaries("kms", "0.34.4"), with_secrets(Engine::Tofu)) else {
+        return;
+    };
+    let plugin = Daemon::start(Command::new(plugin.join("kms")).arg(on.path("kms.sock")));
+    until("the plugin listens", || on.path("kms.sock").exists().then_some(()));
+    configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
+    on.apply_until_clean();
+    assert_encrypted(&on, "kms:v2:ha-kms");
+
+    configure(&on, &kms(&on));
+    on.apply_until_clean();
+    configure(&on, "");
+    on.apply_until_clean();
+    drop(plugin);
+    assert_encrypted(&on, "secretbox:v1:k1");
+}
+
+#[test]
+#[ignore = "waits a minute for an API server; `make soak` runs it"]
+fn keeps_key_while_kms_is_down() {
+    let Some(on) = with_secrets(Engine::Terraform) else { return };
+    configure(&on, &format!("encryption_at_rest = \"kms\"\n{}", kms(&on)));
+    eprintln!("{}", on.apply_fails().text);
+    assert_encrypted(&on, "secretbox:v1:k1");
+    configure(&on, "");
+    on.apply_until_clean();
+}
