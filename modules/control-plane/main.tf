@@ -126,6 +126,12 @@ resource "ha_control_plane" "this" {
     kubeconfig_wo = var.webhook_kubeconfigs_wo.admission
   })
 
+  serving_certificates = var.serving_certificates == null ? null : [
+    for index, it in var.serving_certificates : merge(it, {
+      private_key_wo = try(var.serving_private_keys_wo[index], null)
+    })
+  ]
+
   certificates = merge(var.control_plane_certificates, {
     extra_sans = concat(
       var.extra_sans,

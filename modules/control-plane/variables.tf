@@ -450,6 +450,20 @@ variable "shutdown_delay" {
   default     = null
 }
 
+variable "serving_certificates" {
+  description = "Certificates of a public or company CA for further DNS names of the API. Their keys are in `serving_private_keys_wo`."
+  type        = list(object({ certificate = string, private_key_wo_version = number, names = optional(list(string)) }))
+  default     = null
+}
+
+variable "serving_private_keys_wo" {
+  description = "Private keys of `serving_certificates` in PEM, in the same order. They are not in the state."
+  type        = list(string)
+  default     = []
+  nullable    = false
+  ephemeral   = true
+}
+
 variable "extra_sans" {
   description = "Names and IP addresses in the certificates of the API servers, in addition to those of the nodes and of `endpoint`."
   type        = list(string)

@@ -13,6 +13,7 @@ mod recovery;
 #[cfg(test)]
 mod removal;
 mod rotations;
+mod serving;
 mod spec;
 mod step_plan;
 #[cfg(test)]

@@ -14,6 +14,10 @@ fn configure(on: &ControlPlaneEnv, webhook: &TcpListener, more: &str) {
     let (address, root, webhook) = (on.address("a"), on.root("a"), webhook.local_addr().unwrap());
     fs::create_dir_all(&root).unwrap();
     let root = root.display();
+    // Another one with each apply.
+    let made = rcgen::generate_simple_self_signed(["k8s.example.test".to_owned()]).unwrap();
+    fs::write(on.path("api.crt"), made.cert.pem()).unwrap();
+    fs::write(on.path("api.key"), made.signing_key.serialize_pem()).unwrap();
     on.config(&format!(
         r#"
 module "it" {{
@@ -28,6 +32,9 @@ module "it" {{
 
   load_balancer_nodes        = ["a"]
   load_balancer_metrics_port = 8405
+
+  serving_certificates    = [{{ certificate = file("api.crt"), private_key_wo_version = 1 }}]
+  serving_private_keys_wo = [file("api.key")]
 
   audit = {{ webhook = {{ kubeconfig_wo_version = 1 }} }}
   webhook_kubeconfigs_wo = {{
@@ -72,7 +79,14 @@ fn logs_in_admits_and_monitors() {
     configure(&on, &webhook, &authentication);
     on.apply_until_clean();
     dex.grants_rights_of_group(&on);
-    assert_eq!(on.components("a"), before, "an issuer restarts nothing");
+    let ca = format!("--certificate-authority={}", on.path("api.crt").display());
+    on.until_kubectl(
+        "a",
+        &[&ca, "--tls-server-name=k8s.example.test", "get", "--raw", "/readyz"],
+        "ok",
+    );
+    assert!(!on.state().to_string().contains("PRIVATE KEY"));
+    assert_eq!(on.components("a"), before, "an issuer and a certificate restart nothing");
     webhook.set_nonblocking(true).unwrap();
     crate::processes::until("audit events are sent", || webhook.accept().ok());
 

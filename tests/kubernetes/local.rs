@@ -444,6 +444,7 @@ fn spec() -> Spec {
         kms: None,
         rotations: planner::kubernetes::Generations::default(),
         trusts_previous_account_key: true,
+        serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(1),
         recipients: BTreeSet::new(),
         lost_hosts: BTreeSet::new(),

@@ -59,11 +59,8 @@ async fn attempt(
     let copy_of = |path: &str| format!("{dir}/{}", path.rsplit('/').next().unwrap_or_default());
     for file in &wanted.files {
         let copy = copy_of(&file.path);
-        let end = format!("={}", reported(&file.path));
         for line in &mut lines {
-            if let Some(flag) = line.strip_suffix(&end) {
-                *line = format!("{flag}={}", reported(&copy));
-            }
+            *line = line.replace(&reported(&file.path), &reported(&copy));
         }
         // Credentials that a file names lie elsewhere too.
         let mut content = String::from_utf8_lossy(&file.content).into_owned();

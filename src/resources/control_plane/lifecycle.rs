@@ -100,6 +100,7 @@ impl HostResource for ControlPlane {
     fn check(config: &ControlPlaneModel) -> Diagnostics {
         let mut found = options::check(config);
         found.extend(webhooks::check(config));
+        found.extend(super::serving::check(config));
         found.extend(spec::desired(config).and_then(Result::err).unwrap_or_default());
         found
     }

@@ -12,6 +12,7 @@ use tfplugin::value::{Datum, Set, Value};
 
 use super::authentication::AuthenticationModel;
 use super::rotations::{KmsModel, RotationsModel};
+use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
 use crate::resources::certificates::CertificatesModel;
 use crate::resources::checks::between_of;
@@ -112,6 +113,9 @@ model! {
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
         /// How certificates are made. They are renewed when a third of their time is left, and read again without a restart.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
+        /// Certificates of a public or company CA, which API servers show to clients that ask for their DNS names. The host of
+        /// `endpoint` keeps the certificate of the cluster.
+        serving_certificates: Value<Vec<ServingCertificateModel>> = optional().changes("API servers read another certificate and key without a restart; they restart for other names"),
         /// Public keys of age, `age1…`, whose owners can open `recovery_bundle`. While it is empty and Secrets are encrypted,
         /// a plan warns.
         recovery_recipients: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).changes_online(),

@@ -61,6 +61,7 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
         it.encryption_at_rest = Value::Null;
     }
     whole(&mut it.kms, &mut placeholders);
+    whole(&mut it.serving_certificates, &mut placeholders);
     whole(&mut it.admission, &mut placeholders);
     // They are judged on their own.
     it.certificates = Value::Null;

@@ -14,11 +14,9 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::authentication;
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
-use super::rotations;
-use super::webhooks;
+use super::{authentication, rotations, serving, webhooks};
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
 use crate::resources::hosts::cluster_address;
@@ -75,6 +73,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let anonymous_paths =
         each(model.anonymous_paths.known()?.iter(), all("anonymous_paths"), &mut faults);
     let jwt = authentication::issuers(&model.authentication, &mut faults);
+    let serving_certificates = serving::certificates(model, &mut faults);
     let authorizers = webhooks::authorizers(&model.authorization, &mut faults);
     let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut faults);
     let recipients = model.recovery_recipients.known()?;
@@ -127,6 +126,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         anonymous_paths: anonymous_paths.into_iter().collect(),
         jwt,
         authorizers,
+        serving_certificates,
         tls_min_version: match model.tls_min_version.known()?.as_str() {
             "1.3" => TlsVersion::V13,
             _ => TlsVersion::V12,

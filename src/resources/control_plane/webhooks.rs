@@ -275,6 +275,11 @@ pub(super) fn with_secrets(
     {
         planned.kubeconfig_wo.clone_from(&written.kubeconfig_wo);
     }
+    let planned = whole.serving_certificates.known_mut().into_iter().flatten();
+    for (planned, written) in planned.zip(config.serving_certificates.known().into_iter().flatten())
+    {
+        planned.private_key_wo.clone_from(&written.private_key_wo);
+    }
     let planned = whole.audit.known_mut().and_then(|it| it.webhook.known_mut());
     let written = config.audit.known().and_then(|it| it.webhook.known());
     if let (Some(planned), Some(written)) = (planned, written) {

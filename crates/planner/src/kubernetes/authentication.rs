@@ -115,6 +115,9 @@ anonymous:
 /// and nothing else of it. Credentials that are as they were written are told from others by their version.
 pub fn read_at_start<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
     const ISSUERS: &[u8] = b"\njwt:\n";
+    if super::serving::is_serving_file(path) {
+        return &[];
+    }
     if is_secret_file(path) {
         return secret_file::version(content).unwrap_or(content);
     }

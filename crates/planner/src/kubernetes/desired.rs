@@ -17,6 +17,7 @@ use super::keyring::Kms;
 use super::refusal::Refusal;
 use super::rotation::Generations;
 use super::secret_file::SecretFile;
+use super::serving::ServingCertificate;
 use super::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word,
 };
@@ -152,6 +153,8 @@ pub struct Spec {
     pub jwt: Vec<Jwt>,
     /// Who is asked after Node and RBAC.
     pub authorizers: Vec<Authorizer>,
+    /// What API servers show for other names than their own.
+    pub serving_certificates: Vec<ServingCertificate>,
     /// Of all that listens.
     pub tls_min_version: TlsVersion,
     /// None: those with authenticated encryption.

@@ -109,6 +109,9 @@ pub fn files(
         let webhook = audit.webhook.iter();
         found.extend(webhook.map(|it| secret(&Audit::webhook_file(), it.print())));
     }
+    found.extend(
+        desired.serving_certificates.iter().zip(0..).flat_map(|(it, index)| it.files(index, at)),
+    );
     if desired.needs_key(component)
         && let Some(content) = keyring.encryption(desired)
     {

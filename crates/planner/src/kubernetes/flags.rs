@@ -114,6 +114,8 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
     } else {
         "--anonymous-auth=false".to_owned()
     });
+    lines
+        .extend(desired.serving_certificates.iter().zip(0..).map(|(it, index)| it.flag(index, at)));
     lines.extend(admission(desired, at));
     if desired.encryption != Encryption::None {
         let file = at.config("encryption.yaml");

@@ -82,6 +82,7 @@ mod renew;
 mod rescue;
 mod rotation;
 mod secret_file;
+mod serving;
 mod shrink;
 #[cfg(test)]
 mod simulate;
@@ -119,6 +120,7 @@ pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
 pub use self::secret_file::{SecretFile, has_version, is_secret_file};
+pub use self::serving::ServingCertificate;
 pub use self::steps::Step;
 pub use self::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,

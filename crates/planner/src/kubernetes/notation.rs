@@ -62,6 +62,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         kms: None,
         rotations: super::Generations::default(),
         trusts_previous_account_key: true,
+        serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(5),
         recipients: BTreeSet::new(),
         lost_hosts: BTreeSet::new(),

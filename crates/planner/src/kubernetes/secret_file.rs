@@ -1,4 +1,4 @@
-//! Credentials that API servers have for webhooks, each a kubeconfig. No state has them, so the first line of such a file says
+//! Credentials that API servers have for webhooks, and keys of certificates. No state has them, so the first line of such a file says
 //! which version it is and proves the rest: what is on a host is judged without them.
 
 use std::fmt;
@@ -45,6 +45,7 @@ fn proof(content: &str) -> String {
 /// Whether a file is one of these, by its path or name.
 pub fn is_secret_file(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|it| it.starts_with(NAMES))
+        || super::serving::is_serving_file(path)
 }
 
 /// Whether a file has the version that is wanted, and is as it was written.

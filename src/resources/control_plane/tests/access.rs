@@ -118,3 +118,37 @@ async fn refuses_unusable_plugin_configuration() {
     });
     check(both, "disable_admission_plugins", "is configured in `admission`, and disabled").await;
 }
+
+#[tokio::test]
+async fn refuses_unusable_serving_certificates() {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let params = CertificateParams::new(["*.example.test".to_owned()]).unwrap();
+    let (leaf, key) = (params.signed_by(&key, &ca).unwrap().pem(), key.serialize_pem());
+    let serving = |edit: Json| {
+        let usual = json!({
+            "certificate": format!("{leaf}{}", ca.pem()), "names": ["K8s.example.test."],
+            "private_key_wo": key, "private_key_wo_version": 1,
+        });
+        json!({"serving_certificates": [edited(usual, &edit)]})
+    };
+    let windows = |it: &str| format!("\u{feff}{}", it.replace('\n', "\r\n"));
+    let chain = windows(&leaf) + &windows(&ca.pem());
+    passes(None, serving(json!({"certificate": chain, "private_key_wo": windows(&key)}))).await;
+    for (name, value, words) in [
+        ("certificate", json!(ca.pem() + &leaf), "wrong order"),
+        ("certificate", json!(ca.pem()), "not for a server"),
+        ("certificate", json!(key), "block 1 of it is not a certificate"),
+        ("private_key_wo", json!(ca.key().serialize_pem()), "not the key of"),
+        ("private_key_wo", json!(leaf), "not a private key"),
+        ("private_key_wo", json!(null), "It is not set"),
+        ("names", json!(["a,b.example.test"]), "not a DNS name of the certificate"),
+        ("names", json!(null), "would be shown for api.example.test"),
+    ] {
+        check(serving(json!({name: value})), &format!("serving_certificates[0].{name}"), words)
+            .await;
+    }
+}
