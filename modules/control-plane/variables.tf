@@ -93,6 +93,12 @@ variable "etcd_election_timeout" {
   default     = null
 }
 
+variable "etcd_metrics" {
+  description = "Where etcd serves metrics, without authentication: `loopback`, or `node` for the address of each member too. Default: `loopback`."
+  type        = string
+  default     = null
+}
+
 variable "etcd_client_port" {
   description = "Port of etcd for clients. Default: 2379. It cannot change."
   type        = number
@@ -102,12 +108,6 @@ variable "etcd_client_port" {
 variable "etcd_peer_port" {
   description = "Port of etcd for its members. Default: 2380. It cannot change."
   type        = number
-  default     = null
-}
-
-variable "etcd_metrics" {
-  description = "Where etcd serves metrics, without authentication: `loopback`, or `node` for the address of each member too. Default: `loopback`."
-  type        = string
   default     = null
 }
 
@@ -444,12 +444,6 @@ variable "metrics" {
   default     = null
 }
 
-variable "shutdown_delay" {
-  description = "How long an API server that stops still accepts connections while it reports not ready, so that load balancers notice. Default: `5s`."
-  type        = string
-  default     = null
-}
-
 variable "serving_certificates" {
   description = "Certificates of a public or company CA for further DNS names of the API. Their keys are in `serving_private_keys_wo`."
   type        = list(object({ certificate = string, private_key_wo_version = number, names = optional(list(string)) }))
@@ -462,6 +456,12 @@ variable "serving_private_keys_wo" {
   default     = []
   nullable    = false
   ephemeral   = true
+}
+
+variable "shutdown_delay" {
+  description = "How long an API server that stops still accepts connections while it reports not ready, so that load balancers notice. Default: `5s`."
+  type        = string
+  default     = null
 }
 
 variable "extra_sans" {
@@ -653,13 +653,6 @@ variable "dns_zone" {
   }
 }
 
-variable "dns_omit_failed" {
-  description = "Without a virtual IP: each apply leaves load balancers out of the DNS record that do not serve, unless none does."
-  type        = bool
-  default     = false
-  nullable    = false
-}
-
 variable "dns_addresses" {
   description = "IP addresses in the DNS record, all of one family. Default: those of the load balancer; set it for one that this module does not manage."
   type        = set(string)
@@ -674,6 +667,13 @@ variable "dns_addresses" {
     condition     = var.dns_zone == null || var.dns_addresses != null || 0 < length(var.load_balancer_nodes)
     error_message = "`dns_zone` needs `load_balancer_nodes` or `dns_addresses`."
   }
+}
+
+variable "dns_omit_failed" {
+  description = "Without a virtual IP: each apply leaves load balancers out of the DNS record that do not serve, unless none does."
+  type        = bool
+  default     = false
+  nullable    = false
 }
 
 variable "dns_ttl" {
