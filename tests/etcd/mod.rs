@@ -12,6 +12,7 @@ mod interrupted;
 mod lifecycle;
 mod mirror;
 mod reads;
+mod regressions;
 mod release;
 mod repairs;
 mod restores;

@@ -124,7 +124,7 @@ impl<'a> Backed<'a> {
         all.filter(|it| it.to_string_lossy().ends_with(".db.zst")).collect()
     }
 
-    fn trigger(&self, number: u32) {
+    pub(crate) fn trigger(&self, number: u32) {
         let more = format!("retention = {{ last = 3 }}\n  triggers = {{ it = \"{number}\" }}");
         self.spec(YEARLY, &more);
     }

@@ -54,7 +54,7 @@ impl ControlPlaneEnv {
         let nodes: String = nodes.iter().map(element).collect();
         self.on.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
-             deletion_protection = false\n  metrics = \"node\"\n  members = {{\n{member}  }}\n}}\n\
+             deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\
              resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
              endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
              deletion_protection = false\n  {more}\n  nodes = {{\n{nodes}  }}\n}}\n"
@@ -92,6 +92,8 @@ impl ControlPlaneEnv {
 fn runs_under_systemd() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
     let before = [0, 1, 2].map(|it| on.on.lab.hosts[it].own_files());
+    let metrics = r#"resource "ha_etcd_cluster" "this" { metrics = "node" }"#;
+    fs::write(on.on.at.path("etcd_override.tf"), metrics).unwrap();
     on.spec(&[("a", 0), ("b", 1)], "");
     on.on.at.apply_until_clean();
     for host in [0, 1] {

@@ -16,6 +16,7 @@ use crate::etcd::client::Client;
 use crate::examples::{ALL, leaves_what_is_documented, members, ssh};
 use crate::lab::Lab;
 use crate::processes::until_within;
+use crate::published_directory::Published;
 
 /// The hosts of the example that have nothing but a load balancer at first.
 const BALANCERS: [usize; 2] = [3, 4];
@@ -122,22 +123,8 @@ fn keeps_every_acknowledged_write() {
 
     // What only the lost ones have acknowledged would be lost with them: so nobody writes any more.
     timeline.client.stop();
-    example.variables.insert("restore", "{ generation = 1, from = \"survivor\" }".to_owned());
     timeline.during("two of three machines are lost, what the third has is restored", || {
-        for host in [0, 1] {
-            on.lab().cut_power(host);
-        }
-        for host in [0, 1] {
-            on.lab().rebuild(host);
-        }
-        // They are other machines: somebody has to say that they are the right ones.
-        let key = |host: usize| {
-            let line = on.lab().hosts[host].known_hosts_line();
-            line.trim().split_once(' ').unwrap().1.to_owned()
-        };
-        let keys = json!({ "a": key(0), "b": key(1) });
-        example.variables.insert("host_keys", keys.to_string());
-        example.apply_until_clean().prints("prove the data of a member that is left");
+        restore_from_survivor(&on, &mut example);
     });
     let Timeline { client, rows, .. } = timeline;
     let rows = rows.join("\n");
@@ -153,4 +140,23 @@ fn keeps_every_acknowledged_write() {
     for host in ALL {
         leaves_what_is_documented(on.lab(), host, &before[host]);
     }
+}
+
+/// The first two hosts are lost with all that they had.
+pub(crate) fn restore_from_survivor(on: &EndpointEnv, example: &mut Published<'_>) {
+    example.variables.insert("restore", "{ generation = 1, from = \"survivor\" }".to_owned());
+    for host in [0, 1] {
+        on.lab().cut_power(host);
+    }
+    for host in [0, 1] {
+        on.lab().rebuild(host);
+    }
+    // They are other machines: somebody has to say that they are the right ones.
+    let key = |host: usize| {
+        let line = on.lab().hosts[host].known_hosts_line();
+        line.trim().split_once(' ').unwrap().1.to_owned()
+    };
+    let keys = json!({ "a": key(0), "b": key(1) });
+    example.variables.insert("host_keys", keys.to_string());
+    example.apply_until_clean().prints("prove the data of a member that is left");
 }

@@ -39,7 +39,6 @@ fn survives_faults_of_hosts() {
     the_proxy_dies(&on, &load);
     the_proxy_hangs(&on, &load);
     keepalived_dies(&on, &load);
-    another_router_advertises(&on, &load);
     advertisements_are_lost(&on, &load);
     power_is_lost(&on, &load);
 
@@ -70,7 +69,7 @@ fn is_back(on: &Front, server: usize) {
 }
 
 /// No connection is cut, and new ones go where the last ones went.
-fn etcd_pauses(on: &Front, load: &Load) {
+pub(crate) fn etcd_pauses(on: &Front, load: &Load) {
     let lap = during(load, "no server reaches etcd", || on.servers.pause_etcd(&on.lab));
     assert_eq!(lap.failed, 0, "{lap:?}");
     on.servers.resume_etcd(&on.lab);
@@ -140,28 +139,6 @@ fn keepalived_dies(on: &Front, load: &Load) {
         assert!(both < RESTARTED, "{both:?}");
         assert!(lap.gap < TAKEN_OVER, "{lap:?}");
     }
-}
-
-/// A host that is not a node claims the router ID with the highest priority, as a former node would that returns.
-pub(crate) fn another_router_advertises(on: &Front, load: &Load) {
-    let (holder, _) = on.settled_on(&BOTH);
-    let (peer, address) = (on.lab.address(holder), on.virtual_ip());
-    let config = format!(
-        "vrrp_instance other {{\nstate MASTER\nversion 3\ninterface host0\nvirtual_router_id 71\npriority 254\n\
-         advert_int 0.2\nunicast_peer {{\n{peer}\n}}\nvirtual_ipaddress {{\n{address}/32\n}}\n}}\n"
-    );
-    std::fs::write(on.lab.hosts[2].root().join("root/other.conf"), config).unwrap();
-    let moves = Moves::watch(&on.lab, &BOTH, on.virtual_ip());
-    // Its ARP replies disturb clients, which no setting of the nodes prevents.
-
-    on.lab.ssh(2, "systemd-run --unit=other keepalived -nlP -f /root/other.conf");
-    until("it advertises", || (on.holders(&[2]) == [2]).then_some(()));
-    let is_heard =
-        || on.lab.ssh(holder, "journalctl -u keepalived-api").contains(on.lab.address(2));
-    until("the holder hears it", || is_heard().then_some(()));
-    assert_eq!((on.holders(&BOTH), moves.since(holder).1), (vec![holder], 0));
-    on.lab.ssh(2, "systemctl stop other");
-    load.runs_on();
 }
 
 /// Both take the address, for neither hears of the other. It heals automatically.

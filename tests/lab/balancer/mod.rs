@@ -4,11 +4,11 @@
 mod fault_injection;
 pub(crate) mod faults;
 mod floating_ip;
-mod front;
+pub(crate) mod front;
 mod ipv6;
 mod life;
 pub(crate) mod load;
-mod moves;
+pub(crate) mod moves;
 mod nginx;
 mod refusals;
 mod servers;

@@ -1,0 +1,68 @@
+//! Credentials, and waits that no client needs.
+
+use std::time::Instant;
+use std::{fs, thread};
+
+use crate::bind::Bind;
+use crate::control_plane::ControlPlaneEnv;
+use crate::endpoint::EndpointEnv;
+use crate::engine::Engine;
+use crate::etcd::cluster::ABC;
+use crate::examples::ssh;
+use crate::lab::Lab;
+use crate::whole::restore_from_survivor;
+
+#[test]
+fn replaces_kubeconfig_file() {
+    let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 1) else { return };
+    on.spec(&ABC[..1], "");
+    let file = r#"resource "ha_kubeconfig_file" "it" {
+      control_plane = ha_control_plane.this.access
+      path          = abspath("kubeconfig")
+    }"#;
+    let at = &on.on.at;
+    fs::write(at.path("file.tf"), file).unwrap();
+    at.apply();
+    let before = fs::read(at.path("kubeconfig")).unwrap();
+    at.run(&["apply", "-auto-approve", "-replace=ha_kubeconfig_file.it"]).succeeds();
+    assert!(fs::read(at.path("kubeconfig")).unwrap() != before);
+}
+
+#[test]
+fn serves_while_one_host_becomes_three() {
+    let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
+    let apply = |count: usize| {
+        on.spec(&ABC[..count], "");
+        let member =
+            |it| format!("e{it} = {{ host = {{ address = \"{}\" }} }},", on.on.lab.address(it));
+        let members: String = (0..count).map(member).collect();
+        let etcd = format!("resource \"ha_etcd_cluster\" \"this\" {{ members = {{ {members} }} }}");
+        fs::write(on.on.at.path("etcd_override.tf"), etcd).unwrap();
+        on.on.at.apply();
+    };
+    apply(1);
+    thread::scope(|scope| {
+        let (applies, mut served) = (scope.spawn(|| [3, 1].map(apply)), Instant::now());
+        while !applies.is_finished() {
+            if (0..3).any(|it| on.status(it, "/readyz") == "200") {
+                served = Instant::now();
+            }
+            // An election of etcd takes less, a restart more.
+            assert!(served.elapsed().as_secs() < 6, "no API server is ready");
+            thread::sleep(std::time::Duration::from_millis(200));
+        }
+    });
+}
+
+#[test]
+fn restores_without_waiting_for_api_servers() {
+    let (Some(lab), Some(bind)) = (Lab::with_hosts(5), Bind::start()) else { return };
+    let on = EndpointEnv::on(lab, Engine::Terraform);
+    let mut example = ssh(&on, &bind);
+    example.apply_until_clean();
+    let began = Instant::now();
+    restore_from_survivor(&on, &mut example);
+    let took = began.elapsed();
+    eprintln!("two of three machines are lost and restored: {took:?}");
+    assert!(took.as_secs() < 105, "as long as an API server may take to stop");
+}
