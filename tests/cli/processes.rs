@@ -20,11 +20,15 @@ pub(crate) fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {
 pub(crate) fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(answer) = condition() {
             return answer;
         }
         assert!(began.elapsed() < limit, "{what}: not within {limit:?}");
-        thread::sleep(Duration::from_millis(5));
+        // A condition that starts a process would take a whole core from what it waits for.
+        thread::sleep(
+            (4 * asked.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(400)),
+        );
     }
 }
 

@@ -134,6 +134,7 @@ fn runs_under_systemd() {
         while !applied.is_finished() {
             let ready = [0, 1].map(|it| on.status(it, "/readyz") == "200");
             assert!(ready[0] || ready[1], "both were away");
+            thread::sleep(Duration::from_millis(200));
         }
     });
 

@@ -166,6 +166,8 @@ impl Lab {
         ssh.args(["120", "ssh", "-F", "none", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR"]);
         ssh.args(["-o", "ConnectTimeout=3", "-o", "ServerAliveInterval=2"]);
         ssh.args(["-o", "IdentitiesOnly=yes", "-o", "StrictHostKeyChecking=yes"]);
+        // The default takes several times as long.
+        ssh.args(["-o", "KexAlgorithms=curve25519-sha256"]);
         ssh.arg("-i").arg(self.key());
         ssh.arg("-o").arg(format!("UserKnownHostsFile={}", self.known_hosts().display()));
         ssh.arg(format!("{user}@{}", self.address(host))).arg(command);
