@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read as _, Seek as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
@@ -11,8 +11,9 @@ use agent_api::{SaveSnapshotReply, SaveSnapshotRequest};
 use bytes::Bytes;
 use clients::etcd::{Api, CallError, Credentials};
 use formats::backup::Proof;
-use formats::backup::pages::{Facts, Source, check};
-use rustix::fs::{AtFlags, Mode, RenameFlags, statat, unlinkat};
+use formats::backup::pages::{Facts, Source, check, snapshot_head};
+use rustix::fs::{AtFlags, FlockOperation, Mode, RenameFlags, flock, statat, unlinkat};
+use sha256::Sha256;
 use tokio::sync::{mpsc, watch};
 
 use super::change::{Host, JournaledChange};
@@ -53,7 +54,13 @@ pub(super) async fn save(
         &request,
     );
     let at = Arc::clone(host);
-    let work = async move { bring(&at, request, into, name).await };
+    let work = async move {
+        if request.database.is_empty() {
+            bring(&at, request, into, name).await
+        } else {
+            copy(&at, request, into, name).await
+        }
+    };
     host.change(claim, journaled, work).await
 }
 
@@ -82,6 +89,46 @@ async fn bring(
     // What broke off on its way is damaged too. A disk that is full is no fault of the member.
     sent?;
     kept
+}
+
+/// A snapshot is the database, followed by its digest.
+async fn copy(
+    host: &Arc<Host>,
+    request: SaveSnapshotRequest,
+    into: HostPath,
+    name: String,
+) -> Result<SaveSnapshotReply, AgentError> {
+    let path = HostPath::parse(&request.database)?;
+    let found = observe::open(&host.root.handle(&path)?)?;
+    let (file, stat) = found.ok_or_else(|| AgentError::Refused(format!("{path} is missing")))?;
+    // etcd holds this lock while it runs.
+    flock(&file, FlockOperation::NonBlockingLockShared)
+        .map_err(AgentError::failed(format!("lock {path}")))?;
+    let size = u64::try_from(stat.st_size).unwrap_or_default();
+    let saving = host.blocking(move |it| Saving::begin(&it.root, &into, name, size)).await?;
+    let (sender, parts) = mpsc::channel(WAITING);
+    let sending = host.blocking(move |_| {
+        send_file(file, &sender).map_err(AgentError::failed(format!("read {path}")))
+    });
+    let filling = host.blocking(move |_| saving.fill(parts, request.keep, request.revision));
+    let (sent, kept) = tokio::join!(sending, filling);
+    sent.and(kept)
+}
+
+/// Ends early if the receiver does, which reports why. Blocks.
+fn send_file(mut file: File, to: &mpsc::Sender<Bytes>) -> io::Result<()> {
+    let head = snapshot_head(&Pages(&file)).map_err(io::Error::other)?;
+    file.seek(io::SeekFrom::Start(head.len() as u64))?;
+    let mut snapshot = head.chain(file);
+    let (mut digest, mut buffer) = (Sha256::new(), vec![0; 32 << 10]);
+    loop {
+        let size = snapshot.read(&mut buffer)?;
+        digest.update(&buffer[..size]);
+        if size == 0 || to.blocking_send(Bytes::copy_from_slice(&buffer[..size])).is_err() {
+            let _ = to.blocking_send(digest.finalize().to_vec().into());
+            return Ok(());
+        }
+    }
 }
 
 /// What a member could not be asked, or has refused.

@@ -152,3 +152,18 @@ fn backs_up_after_small_revision_bump() {
     fs::write(on.at.path("backup.tf"), backup).unwrap();
     on.at.run(&["apply", "-auto-approve", "-refresh=false"]).succeeds();
 }
+
+#[test]
+fn restores_from_rebooted_survivor() {
+    let Some(on) = configured(3, "") else { return };
+    on.at.apply();
+    on.etcdctl(2, &["put", "fruit", "apple"]);
+    for host in [2, 1, 0] {
+        on.lab.cut_power(host);
+    }
+    on.lab.start(2);
+    let restore = "lost_hosts = [\"a\", \"b\"]\nrestore = { generation = 1, from = \"survivor\" }";
+    on.spec(VERSION, &ABC[2..], &arguments(restore));
+    on.at.apply_until_clean();
+    assert_eq!(on.etcdctl(2, &["get", "fruit"]), "fruit\napple");
+}

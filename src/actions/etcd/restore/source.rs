@@ -4,7 +4,7 @@ use std::path::Path;
 
 use formats::backup::{Compression, MOST_MANIFEST, Manifest};
 use formats::consumers::Consumers;
-use host::messages::{StageSnapshotReply, StageSnapshotRequest};
+use host::messages::{SaveSnapshotRequest, StageSnapshotReply, StageSnapshotRequest};
 use host::{Feed, File, Host, HostError, read_here, sum_here};
 use planner::artifacts::Digest;
 use planner::etcd::kept;
@@ -12,6 +12,7 @@ use planner::etcd::restore::{Found, Origin, proven_snapshot};
 
 use super::{Restore, Source};
 use crate::actions::is_former;
+use crate::engine::most_severe;
 
 impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
@@ -119,10 +120,38 @@ impl Restore<'_, '_> {
             .keys()
             .filter_map(reported)
             .max_by_key(|it| (it.0.raft_index, it.0.revision));
-        let (status, key) = furthest.ok_or_else(|| self.failed("no member answers"))?;
+        let Some((status, key)) = furthest else { return self.of_stopped_survivor().await };
         let dir = self.unproven();
         let saved = self.cluster.save_on(&key, (&dir, "survivor"), (status.revision, 1)).await;
         self.prove_unproven(key, saved, (&format!("{dir}/survivor.db"), "")).await
+    }
+
+    /// A member that was started without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). So all are stopped,
+    /// and the database with the highest revision is taken.
+    async fn of_stopped_survivor(&mut self) -> Result<(String, StageSnapshotReply), HostError> {
+        let all = self.cluster.observations.iter();
+        let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
+        let keys = holders.map(|it| it.0.clone()).collect();
+        self.cluster.stop(&keys).await?;
+        let (dir, layouts) = (self.unproven(), &self.cluster.layouts);
+        let copies = self.cluster.fleet.some(&keys, async |key, host| {
+            let request = SaveSnapshotRequest {
+                member: key.clone(),
+                database: format!("{}/snap/db", layouts[&key].member_path()).into(),
+                directory: dir.clone().into(),
+                name: "survivor".to_owned(),
+                keep: 1,
+                ..SaveSnapshotRequest::default()
+            };
+            host.save_snapshot(request).await
+        });
+        // One that cannot be read may be the newest.
+        let newest = most_severe(copies.await)?.into_iter().max_by_key(|it| it.1.revision);
+        let (key, _) = newest.ok_or_else(|| self.failed("no host has data"))?;
+        for other in keys.iter().filter(|it| **it != key) {
+            self.clear(other, &dir).await?;
+        }
+        self.prove_unproven(key, Ok(()), (&format!("{dir}/survivor.db"), "")).await
     }
 
     pub(super) async fn prove(

@@ -43,6 +43,28 @@ impl Meta {
     }
 }
 
+/// The two first pages of a snapshot of a database as it is on a disk, where they are of the last two transactions, in any order.
+///
+/// # Errors
+/// One of them is damaged.
+pub fn snapshot_head(database: &impl Source) -> Result<Vec<u8>, Damage> {
+    let first = one(database, 0, 0)?;
+    let second = one(database, 1, first.page)?;
+    let mut page = vec![0; usize::try_from(first.page).unwrap_or(HEAD + BYTES)];
+    database
+        .read(if first.transaction < second.transaction { first.page } else { 0 }, &mut page)?;
+    let last = first.transaction.max(second.transaction);
+    let numbered = |number: Number| {
+        page[..8].copy_from_slice(&number.to_le_bytes());
+        let meta = &mut page[HEAD..HEAD + BYTES];
+        meta[48..56].copy_from_slice(&last.wrapping_sub(number).to_le_bytes());
+        let checksum = fnv(&meta[..56]);
+        meta[56..].copy_from_slice(&checksum.to_le_bytes());
+        page.clone()
+    };
+    Ok([0, 1].map(numbered).concat())
+}
+
 fn one(source: &impl Source, number: Number, offset: u64) -> Result<Meta, Damage> {
     let damage = |why| Err(Damage::Meta(number, why));
     let mut bytes = [0; HEAD + BYTES];

@@ -15,6 +15,7 @@ use std::io;
 pub use self::content::Facts;
 use self::content::Reading;
 use self::meta::Meta;
+pub use self::meta::snapshot_head;
 use self::walk::Walk;
 
 /// A page of the database, by its number.

@@ -31,6 +31,20 @@ fn reads_revision_of_snapshot() {
     assert_eq!(checked(&longer).unwrap(), facts);
 }
 
+#[test]
+fn makes_snapshot_of_last_transaction() {
+    let snapshot = image()[..2 * PAGE].to_vec();
+    // The transaction before had another root.
+    let mut database = snapshot.clone();
+    database[PAGE + 32] += 1;
+    let checksum = fnv(&database[PAGE + 16..PAGE + 72]);
+    database[PAGE + 72..PAGE + 80].copy_from_slice(&checksum.to_le_bytes());
+    assert!(super::snapshot_head(&database).unwrap() == snapshot);
+    database.rotate_left(PAGE);
+    database.swap(0, PAGE);
+    assert!(super::snapshot_head(&database).unwrap() == snapshot);
+}
+
 /// As `etcdutl snapshot restore` leaves it that raises revisions.
 #[test]
 fn recognises_revision_bump() {

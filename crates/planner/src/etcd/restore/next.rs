@@ -192,10 +192,9 @@ fn wake(
     }
     let is_heard = |it: &MemberView| observed.heard.contains(it.name);
     let starts = |it: &&MemberView| holds(it) && !is_heard(it) && it.facts.unit != Unit::Stuck;
-    if let Some(member_view) = hosts.iter().find(starts) {
-        return Some(Next::Wait(format!("{} to report how far its data goes", member_view.name)));
-    }
-    (!hosts.iter().any(is_heard)).then_some(Next::Refuse(Refusal::NoSurvivor))
+    // One that starts without a quorum never answers, but has applied its log by the time that it counts as stuck.
+    let name = hosts.iter().find(starts)?.name;
+    Some(Next::Wait(format!("{name} to report how far its data goes")))
 }
 
 /// A member that cannot bind to its address any more tells how far its data goes at the new one, though no other finds it there.

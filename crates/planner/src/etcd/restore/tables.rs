@@ -175,6 +175,7 @@ fn selects_newest_survivor() {
     check("a empty, b empty, c stopped", "", "start etcd on c");
     check("a empty, b empty, c healthy", "c", "prove the snapshot x");
     check("a empty, b healthy, c healthy", "c", "waits for b to report how far its data goes");
+    check("a empty, b empty, c hanging", "", "prove the snapshot x");
     check("a empty, b hanging, c healthy", "c", "prove the snapshot x");
     check(
         "a empty, b empty, c empty",
