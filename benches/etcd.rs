@@ -81,7 +81,7 @@ fn creations() -> Result<Vec<Row>> {
                 on.spec(&NODES, "");
                 timed(|| {
                     apply(&on)?;
-                    write_everywhere(&on);
+                    write_on_all_hosts(&on);
                     Ok(())
                 })
             },
@@ -96,7 +96,7 @@ fn creations() -> Result<Vec<Row>> {
     ])
 }
 
-fn write_everywhere(on: &Local) {
+fn write_on_all_hosts(on: &Local) {
     thread::scope(|scope| {
         for node in NODES {
             scope.spawn(move || on.etcdctl(node, &["put", "ready", node]));

@@ -244,7 +244,7 @@ impl<'a> Bench<'a> {
              systemctl show {}; ss -Hltn; sha256sum /etc/hostname",
             UNITS.join(" ")
         );
-        let peers = || self.peer.run_everywhere(&ask);
+        let peers = || self.peer.run_on_all_hosts(&ask);
         let cold = turns(
             COLD,
             [&mut || timed(|| all(&no_connections())), &mut || {
@@ -270,7 +270,7 @@ impl<'a> Bench<'a> {
         let file = self.lab.directory().join("artifact");
         io::copy(&mut File::open("/dev/urandom")?.take(SIZE), &mut File::create(&file)?)?;
         let digest = Sha256::digest(fs::read(&file)?).to_vec();
-        // What was written before would be written through at the expense of whoever comes next.
+        // What was written before would be written through at the expense of the run that comes next.
         let apply_until_clean = || program::run("sync", &[]).map(drop);
 
         let aes = OpenSsh::new(self.lab, HOSTS, Some("aes256-gcm@openssh.com"));

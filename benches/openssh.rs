@@ -1,4 +1,4 @@
-//! OpenSSH with ControlMaster, as somebody uses it who knows it well.
+//! OpenSSH with ControlMaster, as a user uses it who knows it well.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ impl<'a> OpenSsh<'a> {
     }
 
     /// Runs a command on all hosts at once.
-    pub(crate) fn run_everywhere(&self, command: &str) -> Result<()> {
+    pub(crate) fn run_on_all_hosts(&self, command: &str) -> Result<()> {
         let started: Vec<_> = (0..self.hosts)
             .map(|it| self.command(it, command).spawn())
             .collect::<Result<_, _>>()?;

@@ -42,7 +42,7 @@ fn round_trips_values_of_go_cty() {
     assert_eq!(run("check", &answers), "10000 checked, 0 mismatches\n");
 }
 
-/// What the program says when it is told `input`.
+/// What the program says when it is given `input`.
 fn run(mode: &str, input: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conformance/cty");
     let mut command = Command::new("go");

@@ -59,7 +59,7 @@ async fn uses_directory_as_host() {
     let seen = host.facts(facts("/hello")).await.unwrap();
     assert_eq!((seen.files[0].kind(), seen.files[0].size, seen.ahead), (Kind::Regular, 2, 0));
     assert_eq!(seen.machine_id.len(), 32);
-    // One agent, whoever asks.
+    // One agent, no matter who asks.
     hosts.connect(&target(&root), WaitPolicy::Once).await.unwrap();
     assert_eq!(agents(&root).len(), 1);
 

@@ -57,7 +57,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Nobody ever sees half of it: it is written under another name first.
+/// No reader ever sees half of it: it is written under another name first.
 fn beside(
     path: &Path,
     content: &[u8],

@@ -28,7 +28,7 @@ pub(crate) trait SimulatedPrograms: Clone + Default + Send + 'static {
     /// Why processes have ended, oldest first.
     fn ends(&self) -> &[String];
 
-    /// A connection to a port of a host. None: nobody listens there.
+    /// A connection to a port of a host. None: no process listens there.
     fn connect(machines: &Arc<Machines<Self>>, at: &str, address: &str) -> Option<DuplexStream>;
 
     /// A change of a host was asked for, in these words, and is done.
@@ -197,7 +197,7 @@ impl<P: SimulatedPrograms> Checkpoint<P> {
         all.finalize()
     }
 
-    /// Everything continues from there; whoever was connected is not any more.
+    /// Everything continues from there; the client that was connected is not any more.
     pub(crate) fn resume(&self) -> Arc<Machines<P>> {
         let hosts = self.hosts.iter().map(|(at, it)| (at.clone(), it.fork())).collect();
         Machines::with(hosts, self.programs.clone())

@@ -30,7 +30,7 @@ impl Recorded {
         let record = match Record::parse(stored.format, &stored.content) {
             Ok(record) => record,
             Err(RecordError::Newer(format)) => return Self::Newer(format),
-            // That is no proof of absence: somebody has to look.
+            // That is no proof of absence: an administrator has to look.
             Err(error) => {
                 let why = Chain(&error);
                 return Self::Other(format!("an object whose record cannot be read: {why}"));
@@ -64,7 +64,7 @@ impl Recorded {
     }
 }
 
-/// What the record of an object says, whoever has made it: one of this kind and name.
+/// What the record of an object says, no matter who has made it: one of this kind and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
     /// The id that it was given.

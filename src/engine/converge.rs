@@ -19,7 +19,7 @@ pub struct Run {
     pub by: Instant,
     /// Asks the run to stop at its next safe point.
     pub cancelled: CancellationToken,
-    /// What the user was told that may be destroyed.
+    /// What the user was shown that may be destroyed.
     pub approved: ApprovedChanges,
     /// How long it pauses before it looks or tries again.
     pub backoff: Backoff,

@@ -184,7 +184,7 @@ impl Fleet {
         self.members.iter().filter_map(key).collect()
     }
 
-    /// Gives all locks back, for whoever comes next while this process lives on.
+    /// Gives all locks back, for the run that comes next while this process lives on.
     pub async fn release(&mut self) {
         join_all(self.members.values_mut().map(|it| it.lease.release())).await;
     }

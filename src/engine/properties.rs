@@ -100,7 +100,7 @@ proptest! {
             // The step that had begun, and the last observation.
             prop_assert!(began.elapsed() <= limit + Duration::from_millis(1_200));
             prop_assert!(!fleet.is_joined_twice(), "{:?}", fleet.transcript);
-            // Nobody cancels here, and all removals were announced.
+            // No caller cancels here, and all removals were announced.
             let is_other =
                 matches!(converged.stopped, Some(Stopped::Cancelled { .. } | Stopped::NotApproved { .. }));
             prop_assert!(!is_other, "{}", end(&converged));

@@ -16,7 +16,7 @@ const MOST_BYTES: usize = 253;
 const HOST_KEYS: [&str; 4] =
     ["ssh-ed25519", "ecdsa-sha2-nistp256", "ecdsa-sha2-nistp384", "ecdsa-sha2-nistp521"];
 
-/// A port. What is no `u16` is told when the model is read.
+/// A port. What is no `u16` is reported when the model is read.
 pub(super) fn port() -> Check {
     Check::new("a port from 1 to 65535", |it| *it != Datum::Number(Number::from(0_i64)))
 }

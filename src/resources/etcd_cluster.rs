@@ -121,7 +121,7 @@ pub(super) fn remember(
 fn is_about_missing_host(it: &Refusal) -> bool {
     matches!(
         it,
-        Refusal::NobodyAnswers(_)
+        Refusal::AllUnreachable(_)
             | Refusal::FormerUnreachable(_)
             | Refusal::StateUnknown(_)
             | Refusal::Unreachable(_)

@@ -107,7 +107,7 @@ pub(super) struct RunResult<Observed, HostObservation> {
 }
 
 impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
-    /// Of hosts whose places and keys are told later.
+    /// Of hosts whose places and keys are defined later.
     pub(super) fn ended<Step>(
         (id, observations): (&str, &BTreeMap<String, HostObservation>),
         converged: Converged<Observed, Step>,
@@ -143,7 +143,7 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
     }
 }
 
-/// The hosts of an object, which nobody has contacted yet.
+/// The hosts of an object, which nothing has contacted yet.
 pub(super) fn fleet(
     client: &Client,
     targets: BTreeMap<String, Target>,
@@ -203,7 +203,7 @@ pub(super) fn unobserved(
 }
 
 /// One warning of everything, in its order, or none of nothing. Of several with one summary OpenTofu shows the first, and
-/// that there are others ("and one more similar warning elsewhere"; `-consolidate-warnings` is on unless told otherwise).
+/// that there are others ("and one more similar warning elsewhere"; `-consolidate-warnings` is on unless set otherwise).
 pub(super) fn as_one(
     summary: &str,
     all: impl IntoIterator<Item = impl fmt::Display>,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::HostModel;
 
-/// Host keys by where the hosts are: a key is good for whoever answers there, not for whatever something of the same name
+/// Host keys by where the hosts are: a key is good for the server that answers there, not for whatever something of the same name
 /// will run on later.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

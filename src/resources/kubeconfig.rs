@@ -21,10 +21,10 @@ use super::provider::Client;
 use crate::actions::Issued;
 use crate::actions::kubernetes::issue;
 
-/// Whoever is in it may do everything, whatever anybody decides later; nothing takes such a certificate back.
+/// The user that is in it may do everything, whatever anybody decides later; nothing takes such a certificate back.
 const MASTERS: &str = "system:masters";
 
-/// What somebody is to be.
+/// What a user is to be.
 #[derive(Clone, Copy)]
 pub(super) struct ClientSubject<'a> {
     pub(super) user: &'a str,
@@ -32,7 +32,7 @@ pub(super) struct ClientSubject<'a> {
     pub(super) ttl: Duration,
 }
 
-/// What was signed for somebody.
+/// What was signed for a user.
 pub(super) struct Credentials {
     /// Of the client, in PEM.
     pub(super) certificate: String,

@@ -1,4 +1,4 @@
-//! What is told of the network between the hosts of an object, when some of them are new.
+//! What is reported of the network between the hosts of an object, when some of them are new.
 
 use std::collections::{BTreeMap, BTreeSet};
 

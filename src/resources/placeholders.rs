@@ -42,7 +42,7 @@ impl Placeholders {
         }
     }
 
-    /// A host and its address, which is `free` when it is not known: one that nobody else has.
+    /// A host and its address, which is `free` when it is not known: one that no other host has.
     pub(super) fn placement(
         &mut self,
         host: &mut Value<HostModel>,

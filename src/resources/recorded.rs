@@ -112,8 +112,8 @@ mod tests {
     use super::*;
 
     model! {
-        /// A shelf.
-        struct Shelf {
+        /// A rack.
+        struct Rack {
             /// Given.
             id: Value<String> = computed(),
             /// Next to the record.
@@ -146,18 +146,18 @@ mod tests {
     #[test]
     fn records_whole_configuration_without_secrets() {
         let book = || json!({"pages": [1, 2], "key": "x"});
-        let shelf = json!({
+        let rack = json!({
             "name": "a", "wait": "60m", "key": "x", "books": {"b": book()}, "board": book(),
         });
-        let mut shelf: Shelf = configured(&shelf).unwrap();
-        shelf.key = "x".into();
-        let (book, found) = (json!({"pages": [1, 2]}), applied(&shelf));
+        let mut rack: Rack = configured(&rack).unwrap();
+        rack.key = "x".into();
+        let (book, found) = (json!({"pages": [1, 2]}), applied(&rack));
         let expected = json!({
             "size": 2_147_483_648_u64, "color": null, "wait": "1h", "books": {"b": book},
             "board": book,
         });
         assert_eq!(Json::Object(found.clone()), expected);
-        let again: Shelf = configured(&Json::Object(found)).unwrap();
-        assert_eq!(Shelf { name: "a".into(), key: "x".into(), ..again }, shelf);
+        let again: Rack = configured(&Json::Object(found)).unwrap();
+        assert_eq!(Rack { name: "a".into(), key: "x".into(), ..again }, rack);
     }
 }

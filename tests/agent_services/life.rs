@@ -52,7 +52,7 @@ async fn starts_and_stops_service() {
     assert_eq!(zombies(&host), 0);
 }
 
-/// Children of the agent that nobody waits for.
+/// Children of the agent that no process waits for.
 fn zombies(host: &Host) -> usize {
     let agent = host.agent.process.id().unwrap().cast_signed();
     let is_left = |id: &i32| stat(*id).is_some_and(|it| it == ("Z".to_owned(), agent));
@@ -185,7 +185,7 @@ async fn accepts_clean_exit() {
         assert!(began.elapsed() < LONG);
         sleep(Duration::from_millis(5)).await;
     }
-    // Killed by somebody, politely or not, it comes back.
+    // Killed by a process, politely or not, it comes back.
     for signal in ["KILL", "TERM"] {
         host.write(&format!("sleep 0.2; kill -{signal} $$"), |it| it.restart = Restart::OnFailure);
         host.act(Action::Start).await.unwrap();

@@ -116,7 +116,7 @@ impl Server {
     }
 }
 
-/// Until the client is gone: a client may ask as often as it likes. Whoever is no client of TLS is of no interest.
+/// Until the client is gone: a client may ask as often as it likes. The client that is no client of TLS is of no interest.
 fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, ready: &AtomicBool) {
     let connection = ServerConnection::new(config).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, stream);

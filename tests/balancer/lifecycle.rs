@@ -71,7 +71,7 @@ fn creates_changes_repairs_and_destroys(on: &Workspace) {
     assert_eq!(client.ask(), name, "the connection was cut");
     serves(on, "lb1", &rest);
 
-    // What somebody has edited is seen, and repaired.
+    // What an administrator has edited is seen, and repaired.
     let config = on.root("lb2").join("etc/balancer-api/haproxy.cfg");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.replace("retries 2", "retries 3")).unwrap();

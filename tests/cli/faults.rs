@@ -1,4 +1,4 @@
-//! Interrupts, kills, crowds and pipes that nobody reads.
+//! Interrupts, kills, crowds and pipes that no process reads.
 
 use std::fs;
 use std::process::{Child, Command};
@@ -120,7 +120,7 @@ fn leaves_no_process_after_killed_engine(at: &Workspace) {
     kill_process(pid(&running), Signal::KILL).unwrap();
     until("the end of the provider", || plugins.iter().all(|it| is_gone(*it)).then_some(()));
     drop(running.end());
-    // It stopped at a step; the object is whole, although nobody heard of it.
+    // It stopped at a step; the object is whole, although no client heard of it.
     assert!(steps(at) < STEPS);
     assert_eq!(at.object("a").unwrap()["size"], json!(4));
     assert_eq!(at.attributes()["size"], json!(1));

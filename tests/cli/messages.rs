@@ -1,4 +1,4 @@
-//! Mistakes of the user: told before anything is changed, at the attribute, with the way out.
+//! Mistakes of the user: reported before anything is changed, at the attribute, with the way out.
 
 use serde_json::json;
 

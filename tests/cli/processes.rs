@@ -100,7 +100,7 @@ pub(crate) fn children(parent: u32) -> Vec<u32> {
     pids.filter(|pid| status(*pid).is_some_and(|it| it.parent == parent)).collect()
 }
 
-/// Whether a process has ended; one that nobody has waited for yet counts as ended.
+/// Whether a process has ended; one that no process has waited for yet counts as ended.
 pub(crate) fn is_gone(pid: u32) -> bool {
     status(pid).is_none_or(|it| it.is_zombie)
 }

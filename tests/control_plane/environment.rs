@@ -131,7 +131,7 @@ impl ControlPlaneEnv {
         until_within(LIMIT, &what, asked);
     }
 
-    /// The status of what an API server answers to whoever it is.
+    /// The status of what an API server answers to no matter who it is.
     pub(crate) fn status(&self, node: &str, path: &str) -> String {
         let output = Command::new("curl")
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])

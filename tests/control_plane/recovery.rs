@@ -46,7 +46,7 @@ impl ControlPlaneEnv {
         fs::read_to_string(keys.join(file)).unwrap()
     }
 
-    /// Whether somebody is who the token says, for whom who signed it is not asked.
+    /// Whether a user is who the token says, for whom who signed it is not asked.
     fn who(&self, node: &str, token: &str) -> String {
         let output = Command::new(self.path("programs/kubectl"))
             .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
@@ -76,7 +76,7 @@ impl ControlPlaneEnv {
     }
 }
 
-/// Lines of which nobody else has one like it.
+/// Lines of which no other member has one like it.
 fn lines(text: &str) -> impl Iterator<Item = String> {
     let lines = text.lines().filter(|it| 40 <= it.len() && !it.starts_with("-----"));
     lines.map(str::to_owned)
@@ -150,13 +150,13 @@ fn recovers_lost_nodes_from_bundle() {
         .prints("restore the keys of the recovery bundle on a, b");
     let run = on.with_identity("apply", &["plan"], IDENTITY).succeeds();
     on.reported_no_secret(&secrets, &run);
-    // Nobody needs the identity any more.
+    // Nothing needs the identity any more.
     on.plan_is_empty();
     back(&on, &token);
     let again = opened(&on.bundle(), IDENTITY);
     assert_eq!((again.files, again.id), (bundle.files, bundle.id));
 
-    // And if the state is lost with them: what is in etcd is nobody's without the bundle.
+    // And if the state is lost with them: what is in etcd is no resource's without the bundle.
     for node in NODES {
         on.end(node);
     }

@@ -1,4 +1,4 @@
-//! What somebody deleted comes back, and everybody who works with it notices.
+//! What an administrator deleted comes back, and everybody who works with it notices.
 
 use std::fs;
 
@@ -69,7 +69,7 @@ fn restores_namespace_for_controllers() {
         let journal = journal(&on, node);
         assert!(journal.contains("STOP \"kube-apiserver-prod.service\""), "{journal}");
     }
-    // Whoever watches knows nothing newer.
+    // The client that watches knows nothing newer.
     on.kubectl("a", &["label", "namespace", "shop", "is=back"]);
     assert!(last.parse::<u64>().unwrap() < version_of_shop(&on, "b"));
     // Controllers work on what is there now.

@@ -55,7 +55,7 @@ fn named() -> Option<&'static Path> {
     found
 }
 
-/// A port that nobody uses at `address`, by UDP nor by TCP.
+/// A port that no process uses at `address`, by UDP nor by TCP.
 pub(crate) fn free_port(address: IpAddr) -> u16 {
     (0..100)
         .find_map(|_| {

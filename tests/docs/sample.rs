@@ -13,7 +13,7 @@ use tfplugin::model::{Nothing, Timeouts, Unordered};
 use tfplugin::value::{Datum, Secret, Value};
 
 pub(crate) fn registry() -> Registry<Sample> {
-    Registry::new(Sample).resource(Shelf).resource(Bare).data_source(Book).ephemeral(Card)
+    Registry::new(Sample).resource(Rack).resource(Bare).data_source(Book).ephemeral(Card)
 }
 
 /// The files that would lie under `examples/`.
@@ -63,7 +63,7 @@ model! {
     ///
     /// - its books may be,
     /// - its <room> may not.
-    pub(crate) struct ShelfModel {
+    pub(crate) struct RackModel {
         /// Id of the shelf.
         id: Value<String> = computed(),
         /// Name of the shelf, part of <name>.
@@ -93,7 +93,7 @@ model! {
         label: Value<String> = optional().default("a \"${b}\" `c`").same_when(|_, _| true),
         /// Number in the catalogue.
         number: Value<u16> = optional().or_computed().changes_with(&["name", "room"]),
-        /// Whoever may open it.
+        /// The user that may open it.
         key: Value<Secret<String>> = optional().write_only().sensitive(),
         /// Grows whenever `key` changes.
         key_version: Value<i64> = optional().changes("the lock is changed, with the *old* key"),
@@ -182,7 +182,7 @@ model! {
 
 model! {
     /// Where a shelf is found.
-    pub(crate) struct ShelfIdentity {
+    pub(crate) struct RackIdentity {
         /// Name of the shelf.
         name: Value<String> = required(),
         /// Room, when there are more shelves of that name.
@@ -293,7 +293,7 @@ macro_rules! documented {
     };
 }
 
-documented!(Shelf, "sample_shelf", ShelfModel, ShelfIdentity);
+documented!(Rack, "sample_shelf", RackModel, RackIdentity);
 documented!(Bare, "sample_bare", BareModel, Nothing);
 documented!(Flawed, "sample_flawed", FlawedModel, FlawedIdentity);
 

@@ -179,7 +179,7 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
         slot.collect()
     };
     let first = wait_for("the first slot", || scheduled().pop());
-    // Before the others are notified, somebody who dies has taken it for nothing, and another takes it too.
+    // Before the others are notified, a process that dies has taken it for nothing, and another takes it too.
     let reported = ["get", "", "--from-key", "--limit=1", "--print-value-only"];
     wait_for("what the others are told", || {
         (on.etcdctl(&first.1, &reported) == first.0.to_string()).then_some(())

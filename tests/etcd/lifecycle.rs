@@ -54,7 +54,7 @@ fn creates_changes_repairs_and_destroys(on: &Local) {
     on.apply_until_clean();
     assert_eq!(ABC.map(|it| on.processes(it, "etcd")), before);
 
-    // A member that is down is told of and started again.
+    // A member that is down is informed of and started again.
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes("b", program) {
             // It may have gone with its supervisor.

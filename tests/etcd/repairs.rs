@@ -35,7 +35,7 @@ fn id(on: &Local, node: &str) -> String {
     line.split(',').next().unwrap().to_owned()
 }
 
-/// Until the others have elected another leader there is no quorum to be told of.
+/// Until the others have elected another leader there is no quorum to be informed of.
 fn elect(on: &Local, nodes: [&str; 2]) {
     assert!((0..20).any(|_| nodes.iter().all(|it| on.serves(it))), "the others elect nobody");
 }

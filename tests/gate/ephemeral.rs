@@ -1,4 +1,4 @@
-//! Ephemeral resources. No client closes what it was told of with an error, so the service does.
+//! Ephemeral resources. No client closes what it was informed of with an error, so the service does.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -58,7 +58,7 @@ async fn closes_lease_after_error() {
     let response = open(Loan { open: halfway, ..Loan::default() }).await;
     assert_eq!(reported(&response.diagnostics), "error: halfway\nwarning: closed loan 7");
     assert_eq!((response.result, response.private), (None, None));
-    // A lease that cannot be returned is told too, and the client has it.
+    // A lease that cannot be returned is reported too, and the client has it.
     let close = |_: &str| diag("the other side is silent");
     let response = open(Loan { open: halfway, close, ..Loan::default() }).await;
     assert_eq!(reported(&response.diagnostics), "error: halfway\nerror: the other side is silent");

@@ -283,7 +283,7 @@ async fn is_pending<F: Future>(mut work: Pin<&mut F>) -> bool {
     poll_fn(|context| Poll::Ready(work.as_mut().poll(context).is_pending())).await
 }
 
-/// The limit of an operation, told as its `seen`.
+/// The limit of an operation, reported as its `seen`.
 fn limit(context: &Context) -> String {
     format!("{}s", context.remaining().as_secs_f64().round())
 }

@@ -124,7 +124,7 @@ async fn recovers_dead_hung_and_lost_nodes() {
     let Some(mut at) = Local::new(&["a", "b"]).await else { return };
     let done = at.converge(false).await;
     Local::steps(&done);
-    // Nobody starts it again: its unit was stopped, and its disk is another.
+    // No process starts it again: its unit was stopped, and its disk is another.
     at.kill_all_of("b");
     fs::remove_dir_all(at.root("b")).unwrap();
     let done = at.converge(false).await;
@@ -132,7 +132,7 @@ async fn recovers_dead_hung_and_lost_nodes() {
     assert!(steps.iter().any(|it| it == "start the API server of the new node b"), "{steps:?}");
     at.is_ready().await;
 
-    // A file that somebody has edited, and a certificate that somebody has removed.
+    // A file that an administrator has edited, and a certificate that an administrator has removed.
     let policy = at.root("a").join("etc/kubernetes-prod/audit-policy.yaml");
     fs::write(&policy, "edited").unwrap();
     fs::remove_file(at.root("b").join("etc/kubernetes-prod/pki/scheduler.crt")).unwrap();

@@ -10,7 +10,7 @@ use planner::kubernetes::{
 
 use crate::kubernetes::local::Local;
 
-/// Somebody who hangs up on everybody: as issuer and as webhook, of no use.
+/// A server that hangs up on everybody: as issuer and as webhook, of no use.
 fn useless_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let at = listener.local_addr().unwrap();

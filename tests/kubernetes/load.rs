@@ -130,7 +130,7 @@ impl Reported {
     }
 }
 
-/// All are asked at the same time, so that nobody counts as away who came back before another went.
+/// All are asked at the same time, so that no node counts as away who came back before another went.
 async fn follow(backends: Arc<Vec<Backend>>, absence: Arc<Mutex<Absence>>) {
     let mut since = None;
     loop {

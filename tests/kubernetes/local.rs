@@ -322,7 +322,7 @@ impl Local {
         status(&self.fleet(targets), &access, Instant::now() + Duration::from_secs(20)).await
     }
 
-    /// Waits until all serve and somebody leads: a lease that nobody gave back runs out after 15 s.
+    /// Waits until all serve and a component leads: a lease that no component gave back runs out after 15 s.
     pub(crate) async fn is_ready(&self) -> Report {
         let by = Instant::now() + Duration::from_mins(1);
         loop {

@@ -2,7 +2,7 @@
 //!
 //! Everything carries the name of the lab: a bridge, an nftables table, cgroups with the processes, and a directory with
 //! the mounts. So nothing needs to be written down before it is made, and nothing is missed after a kill. A lab holds
-//! a lock on its directory as long as its process lives; whoever gets that lock may clean.
+//! a lock on its directory as long as its process lives; the process that gets that lock may clean.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

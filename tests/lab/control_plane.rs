@@ -70,7 +70,7 @@ impl ControlPlaneEnv {
         COMPONENTS.map(|it| self.shown(host, it, "MainPID"))
     }
 
-    /// The status of what an API server answers to whoever it is.
+    /// The status of what an API server answers to no matter who it is.
     pub(crate) fn status(&self, host: usize, path: &str) -> String {
         let output = Command::new("curl")
             .args(["-s", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
@@ -143,7 +143,7 @@ fn runs_under_systemd() {
         assert!(on.on.lab.ssh(1, &metrics).contains("Forbidden"), "open, and not anonymously");
     }
 
-    // What systemd starts needs nobody.
+    // What systemd starts needs no administrator.
     on.on.lab.cut_power(1);
     on.on.lab.start(1);
     on.until_ready(1);

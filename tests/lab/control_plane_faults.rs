@@ -16,7 +16,7 @@ const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 const TAKEOVER: Duration = Duration::from_secs(40);
 
 impl ControlPlaneEnv {
-    /// Whoever leads: the name of a host, `_`, and an id of the process, as it is in etcd.
+    /// The component that leads: the name of a host, `_`, and an id of the process, as it is in etcd.
     fn holder(&self, component: &str) -> Option<String> {
         let key = format!("/registry/leases/kube-system/{component}");
         let found = self.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;
@@ -25,7 +25,7 @@ impl ControlPlaneEnv {
         words.find(is_it).map(str::to_owned)
     }
 
-    /// The host of whoever leads.
+    /// The host of the component that leads.
     #[track_caller]
     fn leader(&self, component: &str) -> usize {
         let held = until_within(TAKEOVER, "somebody leads", || self.holder(component));

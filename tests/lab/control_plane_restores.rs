@@ -107,7 +107,7 @@ fn reads_secrets_on_rebuilt_hosts() {
         // In base64: its key is on the nodes again.
         on.until_prints(host, &word, "U2VzYW1l");
     }
-    // Whoever works on what is there sees it.
+    // The component that works on what is there sees it.
     let made = on.ask(1, &["create", "namespace", "shop"]);
     assert!(made.status.success(), "{made:?}");
     let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];

@@ -143,7 +143,7 @@ pub(crate) fn interrupt_twice(running: &Running) {
     let _ = kill_process_group(pid(running.pid()), Signal::INT);
 }
 
-/// Its provider notices, and ends after the steps it is at: until then a next run is told that another is at work.
+/// Its provider notices, and ends after the steps it is at: until then a next run is informed that another is at work.
 pub(crate) fn kill_engine(running: &Running) {
     let providers = children(running.pid());
     kill_process(pid(running.pid()), Signal::KILL).unwrap();

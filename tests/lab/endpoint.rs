@@ -77,7 +77,7 @@ impl EndpointEnv {
         format!("{}:6443", self.lab().virtual_ip()).parse().unwrap()
     }
 
-    /// Whoever has the kubeconfig.
+    /// The client that has the kubeconfig.
     pub(crate) fn caller(&self) -> Caller {
         let text = fs::read_to_string(self.plane.on.at.path("kubeconfig")).unwrap();
         let data = |name: &str| {

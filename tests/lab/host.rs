@@ -24,7 +24,7 @@ const USERS: [(&str, u32); 3] = [("root", 0), ("home/ops", 1001), ("home/opspw",
 /// The suite of Debian that hosts run unless a test names another one.
 pub(crate) const SUITE: &str = "bookworm";
 
-/// What a host is told about the lab it is in.
+/// What a host is given about the lab it is in.
 pub(crate) struct LabContext {
     pub(crate) suite: &'static str,
     /// The lower layers of the image, as overlay names them.

@@ -56,7 +56,7 @@ pub(crate) fn drop_port(lab: &str, port: u16, from: End, to: End) {
     }
 }
 
-/// Where such packets pass, and how they are told from others.
+/// Where such packets pass, and how they are distinguished from others.
 fn ways(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     let port = |host| port(&format!("{lab}-h{host}"));
     let enters = |host| format!("iifname {}", port(host));

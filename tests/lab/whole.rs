@@ -121,7 +121,7 @@ fn keeps_every_acknowledged_write() {
         assert_eq!(on.plane.status(host, "/readyz"), "200");
     }
 
-    // What only the lost ones have acknowledged would be lost with them: so nobody writes any more.
+    // What only the lost ones have acknowledged would be lost with them: so no client writes any more.
     timeline.client.stop();
     timeline.during("two of three machines are lost, what the third has is restored", || {
         restore_from_survivor(&on, &mut example);
@@ -151,7 +151,7 @@ pub(crate) fn restore_from_survivor(on: &EndpointEnv, example: &mut Published<'_
     for host in [0, 1] {
         on.lab().rebuild(host);
     }
-    // They are other machines: somebody has to say that they are the right ones.
+    // They are other machines: an administrator has to say that they are the right ones.
     let key = |host: usize| {
         let line = on.lab().hosts[host].known_hosts_line();
         line.trim().split_once(' ').unwrap().1.to_owned()

@@ -154,7 +154,7 @@ impl Launch {
         self
     }
 
-    /// Nobody reads stderr, so it fills.
+    /// No process reads stderr, so it fills.
     pub(crate) fn with_stderr_unread(mut self) -> Self {
         self.reads_stderr = false;
         self
@@ -304,7 +304,7 @@ impl Plugin {
         self.connect_as(self.process.identity.as_ref(), &[&TLS13, &TLS12]).await.unwrap()
     }
 
-    /// Connects as somebody, or as nobody. With TLS 1.3 a refusal may show only at the first call.
+    /// Connects as a client, or as no client. With TLS 1.3 a refusal may show only at the first call.
     ///
     /// # Errors
     /// The handshake of TLS or HTTP/2 failed.

@@ -31,7 +31,7 @@ pub enum FetchError {
         /// What is wrong with it.
         source: RouteError,
     },
-    /// Nobody answered, or not to the end; in several tries.
+    /// No server answered, or not to the end; in several tries.
     #[error("cannot fetch {url}")]
     Unreachable {
         /// Without its query.
@@ -91,7 +91,7 @@ impl FetchError {
 /// The text at a URL.
 ///
 /// # Errors
-/// Three tries when nobody answers or the server has a trouble of its own; one when it says no.
+/// Three tries when no server answers or the server has a trouble of its own; one when it says no.
 pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
     text_with(url, route, &PAUSES).await
 }

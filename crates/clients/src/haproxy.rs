@@ -1,4 +1,4 @@
-//! What a running HAProxy tells and is told over its socket for orders, after its `doc/management.txt`, section 9.3.
+//! What a running HAProxy tells and is asked over its socket for orders, after its `doc/management.txt`, section 9.3.
 
 use std::collections::BTreeMap;
 use std::io;

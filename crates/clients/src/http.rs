@@ -146,7 +146,7 @@ pub fn fault(error: reqwest::Error) -> io::Error {
 /// None of the system at all is no fault here: the server may need none.
 fn of_system() -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    // One that cannot be read or used is one that nobody is believed by.
+    // One that cannot be read or used is one that no server is believed by.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
 }

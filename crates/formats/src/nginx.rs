@@ -1,5 +1,5 @@
 //! The file of Nginx in front of API servers. The provider writes it with all backends in; the agent of the host checks them, which
-//! Nginx does not, and marks those that fail. What Nginx runs with, it tells to whoever connects to its socket.
+//! Nginx does not, and marks those that fail. What Nginx runs with, it tells to the run that connects to its socket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ const CHECKS: &str = "# Health checks: ";
 /// One connection that fails tells others for a second: a dead backend is passed over until it is marked.
 const SERVER: &str = " max_fails=1 fail_timeout=1s";
 
-/// Before what Nginx tells: whoever asks over HTTP whether it is alive has an answer, too.
+/// Before what Nginx tells: the client that asks over HTTP whether it is alive has an answer, too.
 const ALIVE: &str = "HTTP/1.0 200 OK";
 
 /// How backends are checked. Times are in milliseconds.
@@ -127,7 +127,7 @@ pub fn marked(config: &str) -> BTreeSet<SocketAddr> {
     backends(config).into_iter().filter(is_marked).collect()
 }
 
-/// The file with `failing` backends told as such, and those that are `out` given no connections.
+/// The file with `failing` backends marked as such, and those that are `out` given no connections.
 #[must_use]
 pub fn mark(config: &str, failing: &BTreeSet<SocketAddr>, out: &BTreeSet<SocketAddr>) -> String {
     let mut text = config.to_owned();

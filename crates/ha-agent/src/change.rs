@@ -55,7 +55,7 @@ impl Host {
     ///
     /// # Guarantees
     /// The work is not begun without its entry in the journal. Once begun it runs to its end, with the lock held, even
-    /// if nobody waits for it any more.
+    /// if no caller waits for it any more.
     pub(super) async fn change<T, W>(
         self: &Arc<Self>,
         claim: Option<Claim>,

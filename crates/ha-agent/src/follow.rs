@@ -28,12 +28,12 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// that gives it up: the other never learns of that.
 const AGAIN: Duration = Duration::from_mins(1);
 
-/// Stays until somebody ends the process.
+/// Stays until the process is ended.
 pub(super) fn follow(args: &Follow) -> io::Result<()> {
     daemon::run(live(args, (OBSERVATION_LIMIT, AGAIN), || is_here(args.address)))
 }
 
-/// Whatever `ip_nonlocal_bind` allows: the addresses of the interfaces. While they cannot be listed, nobody is told anything.
+/// Whatever `ip_nonlocal_bind` allows: the addresses of the interfaces. While they cannot be listed, no host is given anything.
 fn is_here(address: IpAddr) -> bool {
     let address = address.to_string();
     network::addresses().is_ok_and(|all| all.iter().any(|it| it.address == address))

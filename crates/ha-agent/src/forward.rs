@@ -48,7 +48,7 @@ pub(super) async fn forward(
         return;
     }
     tokio::select! {
-        // The client may end its direction and still read; but when it is gone there is nobody left to read for.
+        // The client may end its direction and still read; but when it is gone there is no client left to read for.
         () = answers.closed() => {}
         ((), ()) = async { tokio::join!(send(writer, requests), receive(reader, &answers)) } => {}
     }

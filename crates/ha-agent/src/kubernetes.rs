@@ -1,6 +1,6 @@
 //! The first right in a cluster of Kubernetes: who may administrate it.
 //!
-//! Somebody of the group `system:masters` has to give it away. Its certificate is signed here, for minutes, and is gone with
+//! A user of the group `system:masters` has to give it away. Its certificate is signed here, for minutes, and is gone with
 //! the call.
 
 use std::sync::Arc;

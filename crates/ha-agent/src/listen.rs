@@ -23,11 +23,11 @@ use tokio::task::spawn_blocking;
 use super::error::AgentError;
 use super::program::{self, Call};
 
-/// Nobody who is there needs longer to say so.
+/// No user who is there needs longer to say so.
 const MOST: u32 = 10_000;
 const FORGET_LIMIT: Duration = Duration::from_secs(5);
 
-/// Nobody listens there (RFC 863). What counts is that the kernel asks for the address before it sends.
+/// No process listens there (RFC 863). What counts is that the kernel asks for the address before it sends.
 const DISCARD: u16 = 9;
 
 const ALL_ROUTERS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
@@ -104,7 +104,7 @@ fn hear(args: &ListenTarget) -> Result<ListenReply, AgentError> {
     };
     let adverts = raw(family, SocketType::RAW, vrrp)?;
     join(&adverts, args)?;
-    // A packet that does not get there is an answer too: nobody has the address.
+    // A packet that does not get there is an answer too: no host has the address.
     if let Ok(asks) = UdpSocket::bind(SocketAddr::new(args.own, 0)) {
         let _ = asks.send_to(&[], SocketAddr::new(args.address, DISCARD));
     }
@@ -153,7 +153,7 @@ fn receive(socket: &OwnedFd) -> Option<(Vec<u8>, Option<IpAddr>)> {
     Some((buffer.get(..length)?.to_vec(), from))
 }
 
-/// Whoever says in this packet that the address is theirs, by their link address.
+/// The host that says in this packet that the address is theirs, by their link address.
 fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
     let link = match address {
         IpAddr::V4(address) => {

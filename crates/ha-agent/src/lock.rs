@@ -1,6 +1,6 @@
 //! Locks that die with the agent, and generations that only rise.
 //!
-//! A lock is the kernel's: an open file with `flock` on it, in a process that ends with its client. So nobody has to
+//! A lock is the kernel's: an open file with `flock` on it, in a process that ends with its client. So no run has to
 //! judge whether a lock is stale. The file is never replaced or removed: two files would be two locks.
 
 use std::collections::HashMap;
@@ -115,7 +115,7 @@ impl Locks {
         Ok(())
     }
 
-    /// Tells whoever asks from now on that the steps at work are the last of this agent.
+    /// Tells the client that asks from now on that the steps at work are the last of this agent.
     pub(super) fn report_end(&self) {
         for held in self.held().values() {
             // One that nobody can read this of is refused, as if this agent went on.

@@ -16,7 +16,7 @@ use super::state;
 
 const DIRECTORY: &str = "mutex";
 const NAME: &str = "system";
-/// Nobody is told when it is free.
+/// No caller is notified when it is free.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// While it exists, no other agent has one on this host. It ends with the process.
@@ -25,7 +25,7 @@ pub(super) struct Alone {
     _locked: File,
 }
 
-/// Waits until nobody else is at it.
+/// Waits until no other process is at it.
 ///
 /// # Errors
 /// It took longer than the limit, or the agent ends.

@@ -58,7 +58,7 @@ pub(super) async fn check(request: CheckNetworkRequest) -> Result<Replies, Agent
     Ok(ReceiverStream::new(replies))
 }
 
-/// The kernel accepts connections for a socket that listens, so nobody has to.
+/// The kernel accepts connections for a socket that listens, so no process has to.
 fn open(port: &str, listeners: &mut Vec<TcpListener>) -> Result<OpenedPort, AgentError> {
     let address: SocketAddr = port
         .parse()

@@ -1,4 +1,4 @@
-//! A file that is not whole yet, next to where it is to lie: nobody takes it for what it will be.
+//! A file that is not whole yet, next to where it is to lie: no reader takes it for what it will be.
 
 use std::fmt::Display;
 use std::fs::File;

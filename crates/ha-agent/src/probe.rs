@@ -1,4 +1,4 @@
-//! Asks the proxy on this host whether it is alive, for keepalived: whoever has no living proxy gives the virtual IP
+//! Asks the proxy on this host whether it is alive, for keepalived: the node that has no living proxy gives the virtual IP
 //! away. Asks nothing about what is behind the proxy: when that is down everywhere, the address must not wander. Before
 //! keepalived starts, waits for the address from which it speaks.
 #![expect(clippy::disallowed_methods, reason = "asks over a socket, within a time by the clock")]

@@ -148,7 +148,7 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
             tokio::join!(child.wait(), feed, keep(stdout, until), keep(stderr, until));
         status.map(|status| (status, stdout, stderr))
     };
-    // Its end is for whoever waits for it.
+    // Its end is for the caller that waits for it.
     let has_written = async {
         written.notified().await;
         kill(group);

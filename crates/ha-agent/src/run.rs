@@ -75,7 +75,7 @@ pub(super) async fn run(
     })
 }
 
-/// Only root can become another party, and a host in a directory has nobody else.
+/// Only root can become another party, and a host in a directory has no other user.
 async fn owner(root: &Arc<Root>, user: String) -> Result<Option<Owner>, AgentError> {
     if root.is_own() || !rustix::process::geteuid().is_root() {
         return Ok(None);

@@ -156,7 +156,7 @@ fn relocate(before: &OwnedFd, after: &OwnedFd, name: &str) -> rustix::io::Result
     if FileType::from_raw_mode(stat.st_mode) != FileType::Directory {
         return Ok(());
     }
-    // No link leads there, so nothing runs from it: an agent was killed here, or somebody has removed the links.
+    // No link leads there, so nothing runs from it: an agent was killed here, or an administrator has removed the links.
     remove_tree(after.as_fd(), name, stat.st_dev)?;
     symlinkat(format!("{LINK}/{name}"), after, name)?;
     renameat_with(before, name, after, name, RenameFlags::EXCHANGE)?;

@@ -65,7 +65,7 @@ pub(super) fn run() -> ExitCode {
 }
 
 fn report(text: &str) {
-    // There is nobody else to tell.
+    // There is no other process to tell.
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
@@ -92,14 +92,14 @@ fn serve(options: &Options) -> io::Result<()> {
     ended
 }
 
-/// Serves until the client is gone, is unreachable for too long, or somebody ends the process.
+/// Serves until the client is gone, is unreachable for too long, or the process is ended.
 async fn live(
     host: Arc<Host>,
     client_silence: Duration,
     stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
-    // A handler that nobody looks at: Ctrl-C reaches the whole group of a terminal, and the client decides.
+    // A handler that nothing looks at: Ctrl-C reaches the whole group of a terminal, and the client decides.
     let _interrupt = signal(SignalKind::interrupt())?;
     let _hangup = signal(SignalKind::hangup())?;
     let service = AgentServer::new(Rpc::new(Arc::clone(&host)))

@@ -26,9 +26,9 @@ const LIMIT: Duration = Duration::from_secs(90);
 const GOES_DOWN: Duration = Duration::from_secs(15);
 /// To ask whether the system is going down.
 const STATE_LIMIT: Duration = Duration::from_secs(5);
-/// What a service has to end on its own when nobody waits for it.
+/// What a service has to end on its own when no caller waits for it.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
-/// Lines of a log, when nobody says how many.
+/// Lines of a log, when no caller says how many.
 const LINES: u32 = 100;
 /// More would not fit into the text.
 const MOST_LINES: u32 = 1000;
@@ -95,7 +95,7 @@ async fn act(
     let done = if action == Action::End { end(unit, work).await? } else { work.await? };
     match judge(done, &format!("{verb} {unit}")).await {
         Err(fault @ AgentError::GoingDown(_)) => {
-            // Whoever asks again at once hears the same, until he has asked too often.
+            // The client that asks again at once hears the same, until he has asked too often.
             sleep(GOES_DOWN).await;
             Err(fault)
         }

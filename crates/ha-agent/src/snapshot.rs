@@ -271,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// A database at revision 9; what its free page holds is nobody's.
+    /// A database at revision 9; what its free page holds is no bucket's.
     fn whole(seed: u8) -> Vec<u8> {
         let mut data = image();
         *data.last_mut().unwrap() = seed;

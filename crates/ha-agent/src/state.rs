@@ -10,7 +10,7 @@ use super::path_handle::{HostPath, PathHandle, Root};
 /// Only its owner looks inside.
 pub(super) const DIRECTORY: &str = "/var/lib/ha-agent";
 
-/// A file in a directory below, which is made when it is missing. The name was checked by whoever asks.
+/// A file in a directory below, which is made when it is missing. The name was checked by the caller that asks.
 pub(super) fn handle(root: &Root, directory: &str, name: &str) -> Result<PathHandle, AgentError> {
     let top = HostPath::parse(DIRECTORY.as_bytes())?;
     let directory = HostPath::parse(format!("{DIRECTORY}/{directory}").as_bytes())?;

@@ -79,11 +79,11 @@ struct Inner {
 }
 
 impl Host {
-    /// Speaks to the agent at the other end of a stream, which has said its first line. `caller` is asked to whoever
+    /// Speaks to the agent at the other end of a stream, which has said its first line. `caller` is reported to the run that
     /// finds a lock taken. `key` is what the host has proven to be, where the way there has such a thing.
     ///
     /// # Errors
-    /// Nobody answers there, or an agent that speaks otherwise.
+    /// No server answers there, or an agent that speaks otherwise.
     pub async fn open(
         name: HostName,
         stream: impl Stream,

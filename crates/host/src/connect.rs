@@ -29,16 +29,16 @@ pub trait Connector: fmt::Debug + Send + Sync {
 /// Why there is no connection. Nothing was asked of the agent yet, so nothing happened on the host.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// Nobody answers: the network, a time limit, a host that stalls or boots. Worth trying again.
+    /// No server answers: the network, a time limit, a host that stalls or boots. Worth trying again.
     #[error(transparent)]
     NoAnswer(Cause),
-    /// Somebody answers and lets nobody in now: the host boots, or sshd has shut us out. Worth trying again, with pauses.
+    /// A server answers and lets no client in now: the host boots, or sshd has shut us out. Worth trying again, with pauses.
     #[error(transparent)]
     Closed(Cause),
     /// The login is denied. While a host is set up, its user or the key may still be missing; later it stays like this.
     #[error(transparent)]
     Denied(Cause),
-    /// Somebody answers, and this does not work: host key, sudo, disk. Trying again gives the same.
+    /// A server answers, and this does not work: host key, sudo, disk. Trying again gives the same.
     #[error(transparent)]
     Refused(Cause),
 }

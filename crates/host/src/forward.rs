@@ -19,7 +19,7 @@ impl Host {
     /// A connection to a TCP port of the host: an IP address of its own, and the port.
     ///
     /// # Errors
-    /// [`HostError::Failed`]: nobody listens there, or it is not an address of the host.
+    /// [`HostError::Failed`]: no process listens there, or it is not an address of the host.
     pub async fn forward(&self, address: &str) -> Result<impl Stream + use<>, HostError> {
         self.open_to(Target::Tcp(address.to_owned()), address).await
     }
@@ -27,7 +27,7 @@ impl Host {
     /// A connection to a Unix socket of the host.
     ///
     /// # Errors
-    /// [`HostError::Failed`]: nobody listens there.
+    /// [`HostError::Failed`]: no process listens there.
     pub async fn forward_socket(&self, path: &str) -> Result<impl Stream + use<>, HostError> {
         self.open_to(Target::Unix(path.to_owned().into()), path).await
     }
@@ -77,7 +77,7 @@ async fn send(mut reader: ReadHalf<DuplexStream>, sender: mpsc::Sender<ForwardRe
 
 /// There to here.
 async fn receive(mut answers: Streaming<ForwardReply>, mut writer: WriteHalf<DuplexStream>) {
-    // When whoever reads is gone, there is nobody to write to.
+    // When the reader that reads is gone, there is no reader to write to.
     while let Ok(Some(ForwardReply { message: Some(message) })) = answers.message().await {
         let written = match message {
             forward_reply::Message::Data(data) => writer.write_all(&data).await,

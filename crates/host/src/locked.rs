@@ -17,7 +17,7 @@ use super::{Host, HostError};
 /// etcd does not end otherwise.
 const LONGEST_STOP: u32 = 900;
 
-/// A host that nobody else changes under the same lock. The lock ends with the connection or with
+/// A host that no other run changes under the same lock. The lock ends with the connection or with
 /// [`Locked::release`].
 #[derive(Clone, Debug)]
 pub struct Locked {

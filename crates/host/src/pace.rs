@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ConnectError;
 
-/// Between two tries while nobody answers.
+/// Between two tries while no server answers.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The first pause after a login that was not let in. sshd counts 5 s for each, and shuts an address out that has more than
 /// 15 s (`PerSourcePenalties` in sshd_config(5), OpenSSH 9.8 and newer): slower than that, they never add up.

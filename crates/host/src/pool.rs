@@ -32,7 +32,7 @@ impl Target {
         }
     }
 
-    /// Whether both lead to the same machine as far as their words tell, whoever logs in.
+    /// Whether both lead to the same machine as far as their words tell, no matter who logs in.
     pub fn is_same_place(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
             (Transport::Local { root }, Transport::Local { root: other }) => root == other,
@@ -103,7 +103,7 @@ pub struct Hosts {
 #[derive(Debug, Default)]
 struct Slot {
     host: Option<Host>,
-    /// The last login that was not let in, and when the next one may be tried, whoever asks.
+    /// The last login that was not let in, and when the next one may be tried, no matter who asks.
     refusal: Option<(Instant, Arc<ConnectError>)>,
 }
 
@@ -126,7 +126,7 @@ fn again(error: &Arc<ConnectError>) -> ConnectError {
 }
 
 impl Hosts {
-    /// None yet. `caller` is asked to whoever finds a lock taken. The agents are those that lie in `directory`; without
+    /// None yet. `caller` is reported to the run that finds a lock taken. The agents are those that lie in `directory`; without
     /// one, as [`Binaries::find`] has it.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
         let (agents, connectors) = (OnceLock::new(), HashMap::new());

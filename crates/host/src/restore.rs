@@ -141,7 +141,7 @@ pub async fn read_here(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Sends a file on, until nobody takes it any more.
+/// Sends a file on, until no reader takes it any more.
 async fn feed(from: Feed, sender: mpsc::Sender<PutSnapshotRequest>) -> Result<(), HostError> {
     let data = |part: Bytes| PutSnapshotRequest { message: Some(Message::Data(part)) };
     match from {

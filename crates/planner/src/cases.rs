@@ -107,7 +107,7 @@ fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String 
             "want" => (want, have) = (facts(), (at, String::new())),
             "have" => have = (at, facts()),
             "next" | "steps" | "warn" | "wait" | "refuse" | "done" => {
-                // How a whole sequence ended is told with it.
+                // How a whole sequence ended is reported with it.
                 let is_end =
                     |it: &str| ["wait", "refuse", "done"].iter().any(|end| it.starts_with(end));
                 if let Some((line, _)) = lines.next_if(|it| keyword == "steps" && is_end(it.0)) {

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Where hosts keep binaries, unless the provider is told another directory.
+/// Where hosts keep binaries, unless the provider is given another directory.
 pub const BINARIES: &str = "/usr/local/lib/ha";
 
 /// Where a member or a node is to be.
@@ -50,7 +50,7 @@ pub const RENEW_IDENTITY: &str = "rm -f /etc/machine-id /var/lib/dbus/machine-id
 /// Whose a host is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Nobody's: it has no record of a resource of this kind and name.
+    /// No resource's: it has no record of a resource of this kind and name.
     Nobody,
     /// This resource's, whose creation stopped partway.
     Unfinished,

@@ -1,4 +1,4 @@
-//! What somebody most likely meant who wrote a number in another unit, as the end of a refusal.
+//! What a user most likely meant who wrote a number in another unit, as the end of a refusal.
 
 use std::time::Duration;
 

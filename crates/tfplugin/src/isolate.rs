@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tracing::Instrument as _;
 
 tokio::task_local! {
-    /// Where the panic hook leaves its report of a panic that will be told to the caller.
+    /// Where the panic hook leaves its report of a panic that will be reported to the caller.
     static REPORT: Arc<Mutex<Option<String>>>;
 }
 

@@ -102,7 +102,7 @@ impl Backups<'_> {
     /// The record goes last: until then the next run knows whose this is.
     async fn clean(&mut self, keys: &BTreeSet<String>, purges: bool) -> Result<(), HostError> {
         let run_config = &self.run_config;
-        // On all hosts first: nobody brings any more what is to go.
+        // On all hosts first: no host brings any more what is to go.
         let ended = async |_, host: Locked| remove_service(&host, &run_config.unit()).await;
         most_severe(self.fleet.some(keys, ended).await)?;
         if let (true, Some(store)) = (purges, run_config.store()) {

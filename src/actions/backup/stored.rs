@@ -81,7 +81,7 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
     found
 }
 
-/// As agents are told of it.
+/// As agents are informed of it.
 pub(in crate::actions) fn message(store: &ObjectStore) -> messages::ObjectStore {
     let keys = store.keys.as_ref().and_then(|it| it.print().ok()).unwrap_or_default();
     let bucket = store.bucket.print().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! HAProxy and keepalived in memory, on [hosts in memory](FakeHost): a process for each unit that is started, with the
 //! file that lay there then. All that the provider does to them goes through the agent and the socket of the process.
 //!
-//! It is no optimist: a backend with connections is not dropped, an address that nobody may have is on nobody, and [what
+//! It is no optimist: a backend with connections is not dropped, an address that no node may have is on no node, and [what
 //! must never happen](Machines::violations) is noted.
 
 use std::collections::{BTreeMap, HashMap};
@@ -90,7 +90,7 @@ impl Machines {
         machines
     }
 
-    /// Everything as it is, to go its own way. Nobody is connected to it.
+    /// Everything as it is, to go its own way. No test is connected to it.
     pub(crate) fn fork(&self) -> Arc<Self> {
         let hosts = self.hosts.iter().map(|(at, it)| (at.clone(), it.fork())).collect();
         let state = self.settled().clone();
@@ -378,7 +378,7 @@ impl Around for Machines {
             }
             let answer = machines.upgrade().and_then(|it| it.answer(&at, &orders));
             if let Some(answer) = answer {
-                // Whoever has asked may be gone.
+                // The client that has asked may be gone.
                 let _ = far.get_mut().write_all(answer.as_bytes()).await;
             }
         });

@@ -16,12 +16,12 @@ pub(super) fn reads(host: &FakeHost) -> Option<((u32, u32), String)> {
     Some(((process, checks), String::from_utf8(host.file(FILE)?).ok()?))
 }
 
-/// It says what its file has it say, to whoever connects. None: this is no file of it.
+/// It says what its file has it say, to the client that connects. None: this is no file of it.
 pub(super) fn status_line(config: &str) -> Option<DuplexStream> {
     let (_, text) = config.split_once("return \"")?;
     let text = text.split_once('"')?.0.replace("\\r", "\r").replace("\\n", "\n");
     let (near, mut far) = tokio::io::duplex(text.len());
-    // Whoever has asked may be gone.
+    // The client that has asked may be gone.
     tokio::spawn(async move { far.write_all(text.as_bytes()).await });
     Some(near)
 }

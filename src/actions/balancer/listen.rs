@@ -16,7 +16,7 @@ use crate::actions::{Recorded, record_name};
 use crate::engine::most_severe;
 use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 
-/// A virtual router advertises itself once a second, unless somebody has chosen another interval.
+/// A virtual router advertises itself once a second, unless an administrator has chosen another interval.
 pub(super) const LISTENS: Duration = Duration::from_millis(2500);
 
 /// Who has an address says so within milliseconds.

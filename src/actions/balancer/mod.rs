@@ -43,7 +43,7 @@ pub const KIND: &str = "load_balancer";
 /// A process that has not answered for so long hangs.
 const STUCK: Duration = Duration::from_secs(15);
 
-/// Nobody holds the virtual IP for so long at most while it moves, or while a link flaps once.
+/// No node holds the virtual IP for so long at most while it moves, or while a link flaps once.
 const MOVES: Duration = Duration::from_secs(15);
 
 /// Lines of keepalived's log that reach back to its last state.
@@ -70,7 +70,7 @@ pub struct Balancer<'a> {
     failed: BTreeMap<Name, String>,
     before: Option<NetworkConflicts>,
     after: Option<NetworkConflicts>,
-    /// Since when nobody has had the virtual IP, and why.
+    /// Since when no node has had the virtual IP, and why.
     unheld: Option<Instant>,
     faults: BTreeMap<Name, String>,
 }

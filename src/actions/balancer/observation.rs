@@ -171,7 +171,7 @@ pub(super) async fn observe(
     let has = |own: IpAddr| facts.addresses.iter().any(|it| it.address == own.to_string());
     let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
     let keepalived = match keepalived(&host_facts, &wanted) {
-        // Whoever took its unit away was killed before the rest.
+        // The run that took its unit away was killed before the rest.
         Keepalived::Absent if host_facts.has(&files.vrrp()) || host_facts.has(&stamp) => {
             Keepalived::Stopped
         }

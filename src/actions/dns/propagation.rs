@@ -44,7 +44,7 @@ impl RecordReconciler<'_> {
     /// that does not answer is not waited for.
     ///
     /// # Errors
-    /// Nobody tells which name servers the zone has.
+    /// No server tells which name servers the zone has.
     pub async fn propagation(
         &mut self,
         records: &Records,

@@ -132,7 +132,7 @@ impl<'a> RecordReconciler<'a> {
     /// - When the answer to an update is lost, nothing is sent before an observation.
     ///
     /// # Errors
-    /// It is not as desired, for the reason told.
+    /// It is not as desired, for the reason reported.
     pub async fn reach(
         &mut self,
         desired: &Desired,

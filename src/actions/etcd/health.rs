@@ -40,7 +40,7 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
     ailments.into_iter().any(|it| it.contains("NOSPACE"))
 }
 
-/// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. Whoever is asked for
+/// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. The member that is asked for
 /// his health says none of that: it is asked to those alone who have a certificate. None when no voter tells in time.
 pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     let issued = issue(fleet, access, "provider", LIFETIME).await.ok()?;

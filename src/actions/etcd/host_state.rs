@@ -103,7 +103,7 @@ impl HostState {
         self.token.clone().map(Token)
     }
 
-    /// Whose data is there, given that there is some. What nobody has noted belongs to nobody of us.
+    /// Whose data is there, given that there is some. What no run has noted belongs to no run of ours.
     pub(super) fn data(&self) -> Data {
         let [cluster, member] = [self.cluster, self.member].map(Option::unwrap_or_default);
         Data { cluster: ClusterId(cluster), member: MemberId(member) }

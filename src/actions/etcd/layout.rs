@@ -16,7 +16,7 @@ use host::{File, Host, HostError, HostName};
 
 /// The user that members run as.
 pub(super) const USER: &str = "etcd";
-/// What a first start reads, and nobody later: it changes without a restart.
+/// What a first start reads, and nothing later: it changes without a restart.
 const INITIAL: &str = "ETCD_INITIAL_CLUSTER";
 /// In `wal_dir`. etcd makes its log under another name and renames it, which takes a directory that is its own and no mount point
 /// (`Create` in server/storage/wal/wal.go).
@@ -149,7 +149,7 @@ impl HostLayout {
         format!("{}/etcd", self.binaries)
     }
 
-    /// With the log where it is on the host: a member that is told another place starts without it, and panics once the leader
+    /// With the log where it is on the host: a member that is given another place starts without it, and panics once the leader
     /// speaks to it.
     ///
     /// # Errors
@@ -304,7 +304,7 @@ impl HostLayout {
         ])
     }
 
-    /// What a unit says, with its environment, if there is a file with one. None: nobody of us wrote it.
+    /// What a unit says, with its environment, if there is a file with one. None: no run of ours wrote it.
     pub(super) fn read_unit(
         &self,
         desired: &Desired,

@@ -161,7 +161,7 @@ impl HostObservation {
         self.facts.on_disk.filter(|_| self.facts.is_address_gone).map(|it| it.address)
     }
 
-    /// Where its member listens, as far as somebody has noted it.
+    /// Where its member listens, as far as a run has noted it.
     pub(super) fn listens(&self) -> Option<IpAddr> {
         let started = self.host_state.started.as_ref()?;
         (!self.facts.unit.is_down()).then_some(started.address)
@@ -295,7 +295,7 @@ pub(super) async fn observe(
         host_state,
         initial,
         consumers: recorded.record().map(|it| it.consumers.clone()).unwrap_or_default(),
-        // Of whom nobody remembers anything has to be told that he is stopped.
+        // Of whom no host remembers anything has to be informed that he is stopped.
         known: Consumers::of(&records, claim).unwrap_or_default(),
         architecture: Architecture::of_kernel(&facts.architecture),
         process: seen.map_or(0, |it| it.process),
@@ -369,8 +369,8 @@ fn disks(facts: &messages::FactsReply) -> BTreeMap<String, Disk> {
     seen.filter_map(apart).collect()
 }
 
-/// What it was started with, as it was noted, and what it is by its own binary, where that is known. A process that nobody has
-/// noted runs with nobody's settings.
+/// What it was started with, as it was noted, and what it is by its own binary, where that is known. A process that no run has
+/// noted runs with no run's settings.
 fn running(
     host_state: &HostState,
     layout: &HostLayout,

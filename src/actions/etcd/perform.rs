@@ -173,7 +173,7 @@ impl EtcdCluster<'_> {
         let revision = host_state().map(|it| it.revision).max().unwrap_or_default();
         self.note(&keys, |_, it| {
             it.voters.clone_from(&voters);
-            // Whoever came later remembers it too, when nobody else is left.
+            // The host that came later remembers it too, when no other host is left.
             (it.generation, it.revision) = (generation, revision);
         })
         .await
@@ -246,7 +246,7 @@ impl EtcdCluster<'_> {
             let kept = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
             let initial = match &initial {
                 Some(initial) => initial.clone(),
-                // Somebody has removed the file. With data there nothing reads it.
+                // An administrator has removed the file. With data there nothing reads it.
                 None if kept == Initial::default() && existing => {
                     Initial::new(desired, &token, &BTreeMap::new(), false)
                 }

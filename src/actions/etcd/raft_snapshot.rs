@@ -17,7 +17,7 @@ use crate::engine::most_severe;
 const ENTRIES: usize = 1_000;
 /// On their way together: a member writes many of them with one sync.
 const AT_ONCE: usize = 128;
-/// Beyond 100,000, which 3.5 had as its default and somebody may have kept.
+/// Beyond 100,000, which 3.5 had as its default and an administrator may have kept.
 const MOST_LOOKS: usize = 120;
 
 impl EtcdCluster<'_> {

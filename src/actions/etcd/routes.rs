@@ -21,7 +21,7 @@ pub(super) struct PeerRoute {
     /// Whose member is there, or will be.
     pub(super) to: String,
     pub(super) at: SocketAddr,
-    /// A member serves there. Otherwise that its machine has an answer is proof enough: nobody listens there yet.
+    /// A member serves there. Otherwise that its machine has an answer is proof enough: no process listens there yet.
     pub(super) is_served: bool,
 }
 
@@ -47,7 +47,7 @@ impl EtcdCluster<'_> {
         let mut routes: Ways = others.map(|it| (it.clone(), vec![back.clone()])).collect();
         routes.insert(new_member.to_string(), there.collect());
         self.prove(&routes).await?;
-        self.meet_from(new_member).await
+        self.dial_from(new_member).await
     }
 
     /// Those that the last observation has reported, and where the others reach them.
@@ -62,7 +62,7 @@ impl EtcdCluster<'_> {
 
     /// On the host of a new member every member proves itself, and takes its certificate: a port that is open may be that of
     /// something between them. The certificates of members have the same names for clients as for each other.
-    async fn meet_from(&mut self, new_member: &Name) -> Result<(), HostError> {
+    async fn dial_from(&mut self, new_member: &Name) -> Result<(), HostError> {
         let port = self.run_config.desired.ports.client;
         let there = self.members().filter(|(it, _)| it.is_healthy());
         let there = there.map(|(it, peer)| (it.label(), SocketAddr::new(peer.ip(), port)));

@@ -83,7 +83,7 @@ impl EtcdCluster<'_> {
         Ok(())
     }
 
-    /// Which of these members end at the same time. As long as whoever leads sees others it waits for one to take over
+    /// Which of these members end at the same time. As long as the member that leads sees others it waits for one to take over
     /// (`TryTransferLeadershipOnShutdown` of etcd), which none of these does.
     pub(super) fn leader_last(&self, keys: &BTreeSet<String>) -> [BTreeSet<String>; 2] {
         let is_leading = |it: &String| self.status_on(it).is_ok_and(|it| it.is_leader);

@@ -289,7 +289,7 @@ mod tests {
         };
         let report = check(learner, "quorum, b leads, 43");
         assert_eq!(report.members["c"].is_learner, Some(true));
-        // One that answers was removed; one in the list is nobody's.
+        // One that answers was removed; one in the list is no member's.
         check(|it| reported(it, "c", |it| it.id = 4), "quorum, b leads, 43");
         check(|it| drop(it.remove("c")), "quorum, b leads, 42");
     }

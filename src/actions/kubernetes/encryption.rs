@@ -1,5 +1,5 @@
 //! What an encryption configuration on a host holds in addition to the key of the control plane. An administrator may have added
-//! keys, and whoever replaces the file loses every object that only those open.
+//! keys, and the run that replaces the file loses every object that only those open.
 
 use std::collections::BTreeMap;
 

@@ -234,14 +234,14 @@ pub(super) async fn hangs(host: &Host, server: Server, credentials: &Credentials
         match lease {
             Err(CallError::Status { status, .. }) => status.is_server_error(),
             Err(CallError::Late(_)) => true,
-            // One that nobody believes may still serve those who are connected.
+            // One that no client believes may still serve those who are connected.
             Ok(_) | Err(CallError::Open(_) | CallError::Broken(..)) => false,
         }
     };
     timeout(OBSERVATION_LIMIT, read).await.unwrap_or(true)
 }
 
-/// A binding that a creation makes, and somebody has deleted since.
+/// A binding that a creation makes, and an administrator has deleted since.
 async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
     let of_kubelets = Binding::of_kubelet_client(KUBELET_CLIENT);
     let all =
@@ -275,7 +275,7 @@ impl Round {
             let first = (key.clone(), Component::ApiServer);
             for component in components {
                 let at = (key.clone(), *component);
-                // The others have nobody to talk to while their API server is away.
+                // The others have no server to talk to while their API server is away.
                 let is_excused = at != first && !self.serves.contains(&first);
                 if !is_excused && !self.serves.contains(&at) {
                     let when = self.since.get(&at).copied().unwrap_or(now);
@@ -433,7 +433,7 @@ mod tests {
         };
         assert_eq!(observe(&mut round, &[]), (Unit::Starting, Unit::Starting));
         tokio::time::advance(STUCK).await;
-        // Nobody blames the controller manager for what its API server does.
+        // Nothing blames the controller manager for what its API server does.
         assert_eq!(observe(&mut round, &[]), (Unit::Stuck, Unit::Starting));
         round.started(&BTreeSet::from(["a".to_owned()]), &[SERVER]);
         assert_eq!(observe(&mut round, &[]), (Unit::Starting, Unit::Starting));

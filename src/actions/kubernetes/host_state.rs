@@ -27,7 +27,7 @@ pub(super) struct Previous {
     pub(super) version: String,
     /// Of the files of each component, as [`Started::stamp`], by the name of its program.
     pub(super) parts: BTreeMap<String, Started>,
-    /// What came after it has served: nobody needs them any more, and they may be gone already.
+    /// What came after it has served: nothing needs them any more, and they may be gone already.
     #[serde(default)]
     pub(super) is_over: bool,
 }

@@ -206,7 +206,7 @@ impl ControlPlane<'_> {
     }
 }
 
-/// One that nobody knows.
+/// One that no host knows.
 pub(super) fn fresh() -> Result<EncryptionKey, String> {
     let mut bytes = [0_u8; 32];
     let random = aws_lc_rs::default_provider().secure_random;

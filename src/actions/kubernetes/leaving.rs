@@ -18,7 +18,7 @@ use crate::engine::most_severe;
 pub(super) enum Keys {
     /// Others have them still.
     Wiped,
-    /// They may be needed again: without them nobody can read what is in etcd.
+    /// They may be needed again: without them no API server can read what is in etcd.
     Aside,
     /// A part of them may be left, for which the rest may be found. It may happen again.
     Rest,

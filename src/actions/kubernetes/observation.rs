@@ -141,7 +141,7 @@ impl HostObservation {
             && matches!(pair, Some(Pair { key: Found::Is(_), certificate: Found::Is(_) }))
     }
 
-    /// Whether what is there is not as rendered, and yet nobody's but ours: an apply has not come to its end.
+    /// Whether what is there is not as rendered, and yet no run's but ours: an apply has not come to its end.
     fn is_of_an_apply(&self, component: Component) -> bool {
         let on_disk = self.on_disk.get(&component);
         let is_what_runs = on_disk.is_some() && on_disk == self.host_state.started(component);

@@ -141,7 +141,7 @@ impl ControlPlane<'_> {
         most_severe(done.await).map(drop)
     }
 
-    /// The note comes first: whoever finds it knows that objects may have been written.
+    /// The note comes first: the run that finds it knows that objects may have been written.
     async fn begin(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         if !self.run_config.is_known
             && self.run_config.recovery.is_none()

@@ -217,7 +217,7 @@ impl Raw<'_> {
         self.runs(component).filter(|it| *it != started).map(|it| (it, started))
     }
 
-    /// What it was started with, as it was noted. A process that nobody has noted runs with nobody's settings.
+    /// What it was started with, as it was noted. A process that no run has noted runs with no run's settings.
     fn running(
         &self,
         component: Component,
@@ -267,7 +267,7 @@ impl Raw<'_> {
     }
 }
 
-/// A missing part stays the worst; nobody accepts what is invalid.
+/// A missing part stays the worst; no client accepts what is invalid.
 fn worse(so_far: Certificates, reason: Option<&Reason>) -> Certificates {
     match (so_far, reason) {
         (Certificates::Good, Some(Reason::RenewalDue(_))) => Certificates::Due,

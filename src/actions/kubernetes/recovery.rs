@@ -43,7 +43,7 @@ pub enum RecoveryError {
         /// Of the object.
         name: String,
     },
-    /// Somebody has made it by hand.
+    /// An administrator has made it by hand.
     #[error("its {0} is not what it should be")]
     Incomplete(String),
     /// Secrets could not be written as specified.

@@ -37,7 +37,7 @@ pub struct RunConfig {
     pub programs: Arc<Programs>,
     /// Who has the agents.
     pub hosts: Arc<Hosts>,
-    /// Keys from a bundle. None: there is none, or nobody needs it.
+    /// Keys from a bundle. None: there is none, or no run needs it.
     pub recovery: Option<Recovery>,
     /// The cluster that holds the objects.
     pub etcd: etcd::Access,

@@ -128,7 +128,7 @@ impl ControlPlane<'_> {
         }
     }
 
-    /// The objects stay; nobody lives off the cluster any more. A host that does not answer keeps its note.
+    /// The objects stay; no client lives off the cluster any more. A host that does not answer keeps its note.
     pub(super) async fn take_leave_of_etcd(&mut self) {
         let (claim, id) = (self.etcd_claim(), self.run_config.own.id.clone());
         let all = self.etcd.keys().map(str::to_owned).collect();

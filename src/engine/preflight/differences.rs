@@ -191,7 +191,7 @@ mod tests {
         let (a, b) = ("a 10.0.0.1/24 eth0 9000 -", "b 10.0.0.2/24 eth1 1500 -");
         let differs = "the MTU is 1500 on b, and 9000 on a: larger packets get lost between them, so set the same on all, such as `ip link set dev eth0 mtu 1500` on a, and in its network configuration";
         check(&[a, b], &[], &[differs]);
-        // A router is between them, and the kernel of one told nothing.
+        // A router is between them, and the kernel of one reported nothing.
         check(&[a, "b 10.0.1.2/24 eth0 1500 -", "c 10.0.0.3/24 eth0 0 -"], &[], &[]);
         let differs = "the MTU is 1400 on a, and 1401 on b: larger packets get lost between them, so set the same on all, such as `ip link set dev vip0 mtu 1400` on b, and in its network configuration";
         check(&[a, b], &[("a", "vip0"), ("b", "vip0")], &[differs]);

@@ -82,7 +82,7 @@ impl Fleet {
             ports.push(open);
         }
 
-        // Nobody reaches a host that is down, and no firewall is to blame for that.
+        // No host reaches a host that is down, and no firewall is to blame for that.
         let mut needs = needs.clone();
         needs.hosts.retain(|key, _| seen.contains_key(key));
         let routes = needs.routes(new);

@@ -156,7 +156,7 @@ pub(super) fn closed(
     (!is_fine).then(|| ClosedWays { is_vital, rows, strays, firewalls: BTreeMap::new() })
 }
 
-/// A machine refuses where nobody listens. Where somebody does, something before it has refused.
+/// A machine refuses where no process listens. Where a process does, something before it has refused.
 fn fault(found: &Dialled, is_open: bool) -> Option<String> {
     match found.outcome() {
         Outcome::NoAnswer => {
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2380 timed out"]), Some(true));
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2380 refused"]), Some(true));
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2381 refused"]), Some(false));
-        // Nobody listens on a host that was there before, or the service has just ended: its machine answers.
+        // No process listens on a host that was there before, or the service has just ended: its machine answers.
         assert_eq!(is_vital(&["c"], &["c 10.0.0.2:2380 refused"]), None);
         assert_eq!(is_vital(&["c"], &["c 10.0.0.2:2380 timed out"]), Some(true));
         // One server is enough.

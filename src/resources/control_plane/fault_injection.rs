@@ -169,7 +169,7 @@ scenarios! {
             scenario(&[plain("a1 b2")], spec("a1 b2", &json!({"rotations": {"encryption_key": 2}})));
     }
     repairs_nodes {
-        // Nobody believes any API server any more, and no API server is believed by etcd.
+        // No client believes any API server any more, and no API server is believed by etcd.
         renews_expired_certificates = {
             let expire = |it: &Machines| {
                 for address in HOSTS.iter().take(3) {
@@ -282,7 +282,7 @@ async fn recovers_lost_keys_twice() {
     }
 }
 
-/// An apply that stopped on its way, and nobody has edited anything.
+/// An apply that stopped on its way, and no user has edited anything.
 #[tokio::test(start_paused = true)]
 async fn ignores_own_interrupted_writes() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());

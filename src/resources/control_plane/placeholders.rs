@@ -12,7 +12,7 @@ use crate::resources::etcd_access::EtcdAccessModel;
 use crate::resources::hosts::written_address;
 use crate::resources::placeholders::Placeholders;
 
-/// Ranges and addresses that nobody else has: of the network 0, which is no place for hosts, and of the discard prefix of
+/// Ranges and addresses that no other resource has: of the network 0, which is no place for hosts, and of the discard prefix of
 /// version 6 (RFC 6666).
 struct Free {
     services: &'static str,
@@ -35,7 +35,7 @@ const V6: Free = Free {
     node: |at| IpAddr::V6(Ipv6Addr::new(0x100, 0, 0, 4, 0, 0, 0, at)),
 };
 
-/// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
+/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
 /// tells whether all is known.
 pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel, bool) {
     let mut it = model.clone();

@@ -17,7 +17,7 @@ use crate::resources::provider::{Client, Unresolved};
 use crate::resources::recorded::applied;
 use crate::resources::refused;
 
-/// When snapshots are due. In place of what is not known stands what nobody refuses.
+/// When snapshots are due. In place of what is not known stands what no check refuses.
 pub(super) fn schedule(model: &EtcdBackupModel) -> Result<Schedule, ScheduleError> {
     let text = |value: &Value<String>, otherwise: &str| {
         value.known().map_or_else(|| otherwise.to_owned(), String::clone)

@@ -1,4 +1,4 @@
-//! Members that have to be replaced though nobody edited anything: what the last observation found, for plans to report.
+//! Members that have to be replaced though no user edited anything: what the last observation found, for plans to report.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::actions::etcd::HostObservation;
 use crate::actions::{former_key, is_former};
 
-/// All members, by their ids. Empty: one voter for each member of the state, and nobody else.
+/// All members, by their ids. Empty: one voter for each member of the state, and no other member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Listed(BTreeMap<u64, Entry>);
@@ -136,7 +136,7 @@ impl Listed {
     }
 }
 
-/// What is on a host: the data of a member, or of one that was removed and belongs to nobody any more.
+/// What is on a host: the data of a member, or of one that was removed and belongs to no member any more.
 fn hold(facts: &mut Facts, data: Option<Data>) {
     match (data, &mut facts.data) {
         (Some(data), held) => *held = Some(data),

@@ -12,7 +12,7 @@ use crate::resources::placeholders::Placeholders;
 /// A version of each minor, first the one that takes most arguments.
 const VERSIONS: [(u16, &str); 3] = [(6, "3.6.16"), (7, "3.7.3"), (5, "3.5.35")];
 
-/// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
+/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
 /// tells whether all is known.
 pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, bool) {
     let mut it = model.clone();

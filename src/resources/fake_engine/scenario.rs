@@ -3,7 +3,7 @@
 //!
 //! The provider is killed before each change, which is after the one before it too: the next run continues from a copy of
 //! everything as it was at that moment. In most of those runs one of the first changes fails as well. And each change
-//! fails once in a run that nobody kills. A change fails in three ways, in turn: the connection is lost before it, or
+//! fails once in a run that no test kills. A change fails in three ways, in turn: the connection is lost before it, or
 //! after it, or it is refused.
 //!
 //! Where one run leaves everything as another has left it, the next comes to the same end: that is tried once.

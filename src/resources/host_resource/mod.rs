@@ -43,7 +43,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     const PARTS: &'static str = "nodes";
     /// What a creation leaves that is given up, as the object of "stop and remove".
     const REMAINS: &'static str;
-    /// What is told of the state after a change that came to no end.
+    /// What is reported of the state after a change that came to no end.
     const SAVED: &'static str = "What was reached is in the state.";
     /// What happens to a host that is left.
     const LEAVING: Kind = Kind::Remove;

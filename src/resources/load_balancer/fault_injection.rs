@@ -2,7 +2,7 @@
 //! the next run comes to the same end, and nothing is tainted.
 //!
 //! A provider is killed before each change, which is after the one before it too. And each change fails in a run that
-//! nobody kills, in three ways, in turn: the connection is lost before it, or after it, or it is refused.
+//! no test kills, in three ways, in turn: the connection is lost before it, or after it, or it is refused.
 //!
 //! That takes minutes. So only some of the changes are tried at each run of the tests, and all with `SWEEP=every`.
 

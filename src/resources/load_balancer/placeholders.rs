@@ -37,7 +37,7 @@ const V6: Free = Free {
     node: |at| IpAddr::V6(Ipv6Addr::new(0x100, 0, 0, 4, 0, 0, 0, at)),
 };
 
-/// In place of what was left out stands its default, and in place of what is not known what nobody refuses. The second
+/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
 /// tells whether all is known.
 pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
     let mut it = model.clone();

@@ -1,4 +1,4 @@
-//! What is told of name servers.
+//! What is reported of name servers.
 
 use std::io;
 use std::time::Duration;
@@ -163,7 +163,7 @@ pub(super) async fn records() -> Vec<String> {
     let place = || read(&json!({"zone": "example.test", "name": "api", "type": "A"}));
     let empty = Wanted::<DnsRecord> { planned: place(), config: place(), private: () };
     found.extend(made(DnsRecord.create(&client, empty, &context()).await));
-    // The record is made, and then nobody says which servers the zone has.
+    // The record is made, and then no server says which servers the zone has.
     let quirks = [
         Quirk::Fine,
         Quirk::Fine,

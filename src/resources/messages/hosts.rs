@@ -1,4 +1,4 @@
-//! What is told of hosts that do not answer, of what stays on them, and of runs that came to no end.
+//! What is reported of hosts that do not answer, of what stays on them, and of runs that came to no end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

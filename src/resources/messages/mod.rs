@@ -7,7 +7,7 @@
 //! | what a planner refuses | `refusals` |
 //! | an error of a lower layer, with which a message ends | `causes` |
 //! | what is wrong with a configuration | `configuration` |
-//! | what is told of hosts, and of name servers | `hosts`, `dns` |
+//! | what is reported of hosts, and of name servers | `hosts`, `dns` |
 
 mod causes;
 mod configuration;

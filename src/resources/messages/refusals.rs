@@ -69,7 +69,7 @@ pub(super) fn of_etcd() -> Vec<String> {
         variable(A::MalformedVariable(s("1A"))),
         R::SameMachine { name: b(), other: a() },
         R::StateUnknown(vec![a()]),
-        R::NobodyAnswers(vec![a(), b()]),
+        R::AllUnreachable(vec![a(), b()]),
         R::FormerUnreachable(vec![a()]),
         R::NothingLeft,
         R::DiskMissing { name: a(), disk },

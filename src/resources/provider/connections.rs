@@ -49,7 +49,7 @@ impl Connections {
         let usual = match &settings.ssh {
             Value::Unknown => Err(Unresolved::Unknown(Unknown::Provider(at))),
             Value::Known(ssh) => readings.connection(ssh, &at),
-            // Local hosts need none. So what it lacks is told when a host asks for it.
+            // Local hosts need none. So what it lacks is reported when a host asks for it.
             Value::Null => {
                 let written = readings.reported.clone();
                 let usual = readings.connection(&ConnectionSettings::default(), &at);

@@ -71,7 +71,7 @@ fn read(config: &Settings, environment: Environment<'_>) -> Result<Client, Diagn
     Client::read(config, environment, Arc::new(hosts))
 }
 
-/// Who works on a host, for whoever finds it locked.
+/// Who works on a host, for the run that finds it locked.
 fn caller(environment: Environment<'_>) -> String {
     let user =
         environment("USER").unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());

@@ -27,7 +27,7 @@ fn connection(it: &ConnectionSettings) -> Json {
         "certificate_file": path(&it.certificate_file),
         "agent": it.agent.known(), "agent_key": it.agent_key.known(),
         "known_hosts_file": path(&it.known_hosts_file), "config_file": path(&it.config_file),
-        // Nobody confirms the key of a host for a report.
+        // No user confirms the key of a host for a report.
         "host_key_policy": "strict",
         "bastions": bastions, "connect_timeout": duration(&it.connect_timeout),
     })

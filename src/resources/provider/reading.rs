@@ -115,7 +115,7 @@ impl<'a> Reading<'a> {
         self.unresolved.clone()
     }
 
-    /// What the object cannot do without, and was read elsewhere, where its faults were told.
+    /// What the object cannot do without, and was read elsewhere, where its faults were reported.
     pub(super) fn needs<T>(&mut self, read: Result<T, Unresolved>) -> Option<T> {
         match read {
             Ok(value) => Some(value),
@@ -129,7 +129,7 @@ impl<'a> Reading<'a> {
     /// Everything was checked.
     ///
     /// # Errors
-    /// Something is wrong, which is told now, or not known yet.
+    /// Something is wrong, which is reported now, or not known yet.
     pub(super) fn end(self, reported: &mut Diagnostics) -> Result<(), Unresolved> {
         let first = self.faults.iter().next().cloned().map(Unresolved::Invalid);
         reported.extend(self.faults);

@@ -101,7 +101,7 @@ fn install_directory() -> Check {
     })
 }
 
-/// Whoever mistakes it for the name of a file is told so at once.
+/// The user that mistakes it for the name of a file is told so at once.
 fn private_key() -> Check {
     text("the text of a private key, which begins with `-----BEGIN`", |it| {
         it.contains("-----BEGIN ") || it.contains("PuTTY-User-Key-File-")
@@ -115,7 +115,7 @@ fn connects() -> Check {
     })
 }
 
-/// What is no duration at all is told when the model is read.
+/// What is no duration at all is reported when the model is read.
 pub(super) fn not_zero() -> Check {
     text("longer than `0s`", |it| parse_duration(it) != Ok(Duration::ZERO))
 }

@@ -286,7 +286,7 @@ fn limits_effect_of_unknown_values() {
     let open =
         json!({"ssh": {"bastions": [{"address": "h", "connection": "x"}]}, "connections": "?"});
     check(open, None, Some("connections"));
-    // What is known and wrong is told although something else is unknown.
+    // What is known and wrong is reported although something else is unknown.
     let both = json!({"ssh": {"private_key": "?", "certificate_file": "~bob/x"}});
     assert_eq!(
         reported(configure(&both, USUAL)),

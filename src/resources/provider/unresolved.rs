@@ -1,4 +1,4 @@
-//! What is not there although somebody asks for it: not known yet, or not usable.
+//! What is not there although a caller asks for it: not known yet, or not usable.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 /// Of each service; the agent sends 64 KiB at most.
 const LINES: u32 = 1000;
 
-/// What is told of an object, by the names of files: its status, and a text for each host.
+/// What is reported of an object, by the names of files: its status, and a text for each host.
 pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, String> {
     let (status, fleet) = match status(known, client).await {
         Ok(found) => found,

@@ -16,7 +16,7 @@ pub(crate) const FOUND: Duration = Duration::from_millis(2500);
 /// Another node takes over after 1 s.
 pub(crate) const TAKEN_OVER: Duration = Duration::from_secs(4);
 
-/// On a machine with the first version of control groups, systemd is not told that all processes of a service have ended,
+/// On a machine with the first version of control groups, systemd is not notified that all processes of a service have ended,
 /// and waits as long as they may take, twice. With the second one it is notified at once.
 const RESTARTED: Duration = Duration::from_secs(5);
 

@@ -10,7 +10,7 @@ use crate::processes::until;
 /// Connections that say nothing.
 const NO_ANSWER: usize = 20;
 
-/// One planned change in which no address moves: nobody notices.
+/// One planned change in which no address moves: no client notices.
 #[track_caller]
 pub(crate) fn unnoticed(on: &Front, load: &Load, what: &str) {
     let began = load.begin();
@@ -121,7 +121,7 @@ fn sends_nothing_invalid(on: &Front, load: &Load) {
     for host in [0, 1] {
         on.lab.ssh(host, "sed -i s/^nobody-else:/haproxy:/ /etc/passwd");
     }
-    // The port is another party's, who shares it with nobody.
+    // The port is another party's, who shares it with no host.
     let taken = "printf 'global\\n noreuseport\\ndefaults\\n timeout client 1s\\nfrontend x\\n mode http\\n bind 0.0.0.0:9443\\n' >/root/x.cfg; \
                  systemd-run --quiet --unit=taken haproxy -db -f /root/x.cfg; \
                  until ss -tln | grep -q :9443; do :; done";

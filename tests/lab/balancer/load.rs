@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::backend::{Caller, Client};
 
-/// Whoever waits longer has found the fault on its own: no check did.
+/// The client that waits longer has found the fault on its own: no check did.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
 /// Clients with a connection that stays. One more has a new one for each request.

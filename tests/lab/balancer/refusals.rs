@@ -55,7 +55,7 @@ fn detects_conflicts_before_any_change() {
     spec("");
     on.apply_until_clean("bring-up");
     let (holder, _) = on.settled_on(&BOTH);
-    // Somebody takes it later. Whatever is changed then does not end as if all were well.
+    // A host takes it later. Whatever is changed then does not end as if all were well.
     take("add");
     spec("balance = \"roundrobin\"");
     on.at.apply_fails().prints("says that it has this address, too");

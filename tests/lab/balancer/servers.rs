@@ -9,7 +9,7 @@ use crate::lab::Lab;
 /// The port of the first one.
 const FIRST: usize = 7000;
 
-/// While somebody listens there, on their own host, no server reaches etcd.
+/// While a process listens there, on their own host, no server reaches etcd.
 const PAUSE: usize = 6999;
 
 /// Servers by their number, all on one host.

@@ -1,4 +1,4 @@
-//! Certificates that nobody accepts, put in the place of good ones.
+//! Certificates that no client accepts, put in the place of good ones.
 
 use std::fs;
 use std::net::IpAddr;

@@ -162,7 +162,7 @@ impl Cluster {
 
     /// No lead was won since then but by being handed over.
     #[track_caller]
-    pub(crate) fn elected_nobody(&self, hosts: &[usize], since: SystemTime) {
+    pub(crate) fn assert_no_election(&self, hosts: &[usize], since: SystemTime) {
         let journal = self.journal(hosts, since);
         let won = journal.matches(" became leader at term ").count();
         let handed = journal.matches("received MsgTimeoutNow from").count();

@@ -55,7 +55,7 @@ impl Reader {
         text
     }
 
-    /// Puts this in the place of the `restore` that is written. None: nothing is to be restored yet, and nobody is lost.
+    /// Puts this in the place of the `restore` that is written. None: nothing is to be restored yet, and no host is lost.
     fn restore(&mut self, restore: Option<&str>) {
         let at = self.cluster.find("  restore = {").unwrap();
         let end = at + self.cluster[at..].find("\n  }\n").unwrap() + 5;
@@ -88,7 +88,7 @@ impl Reader {
             "terraform apply" => return self.on.at.apply_until_clean().text,
             _ => {}
         }
-        // As `~/.ssh/config` of whoever has these hosts would say it.
+        // As `~/.ssh/config` of the user that has these hosts would say it.
         let options = format!(
             "-F none -o BatchMode=yes -o UserKnownHostsFile={} -i {}",
             self.on.lab.known_hosts().display(),

@@ -99,7 +99,7 @@ fn survives_lost_connections() {
     on.at.apply_until_clean();
     let client = Client::start(&on, &ALL);
 
-    // The last to be reached: its member serves all the time, and nobody says goodbye.
+    // The last to be reached: its member serves all the time, and no host says goodbye.
     let running = during_a_roll(&on, 1);
     on.lab.block(End::Here, End::Host(2));
     on.lab.block(End::Host(2), End::Here);
@@ -165,7 +165,7 @@ fn apply_elsewhere(on: &Cluster) -> Run {
     Run::new("the other apply", &apply.current_dir(elsewhere.path()).output().unwrap())
 }
 
-/// Nobody but systemd starts them.
+/// Nothing but systemd starts them.
 fn serve_by_themselves(on: &Cluster) {
     until_within(Duration::from_secs(90), "all members", || {
         ALL.iter().all(|it| on.try_etcdctl(*it, &["endpoint", "health"]).is_ok()).then_some(())

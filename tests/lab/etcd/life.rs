@@ -9,10 +9,10 @@ use super::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
 use crate::engine::Engine;
 
 /// Generous, for hosts that share two cores with each other and with another lab, of five hosts with Kubernetes: on idle
-/// ones it is below 150 ms. That nobody is elected is what shows whether a change was planned.
+/// ones it is below 150 ms. That no member is elected is what shows whether a change was planned.
 const PLANNED_GAP: Duration = Duration::from_secs(2);
 
-/// One planned change: nobody is elected, no write waits for long, and what is written stays.
+/// One planned change: no member is elected, no write waits for long, and what is written stays.
 pub(crate) fn planned(on: &Cluster, client: &Client, hosts: &[usize], what: &str) {
     within(PLANNED_GAP, on, client, hosts, what);
 }
@@ -29,7 +29,7 @@ fn within(bound: Duration, on: &Cluster, client: &Client, hosts: &[usize], what:
     on.at.apply_until_clean();
     let lap = client.lap();
     eprintln!("{what}: {:?}, {lap:?}", began.elapsed());
-    on.elected_nobody(hosts, since);
+    on.assert_no_election(hosts, since);
     assert!(lap.gap < bound, "{what}: {lap:?}");
 }
 
@@ -99,7 +99,7 @@ fn certificates_are_renewed(on: &Cluster, client: &Client) {
     assert_eq!(all.map(|it| on.pid(it)), before, "nothing restarts");
 }
 
-/// By any host. Nobody founds another cluster on these, and nothing restarts.
+/// By any host. No member founds another cluster on these, and nothing restarts.
 fn imports_after_lost_state(on: &Cluster, client: &Client) {
     let all = [0, 3, 4];
     let before = all.map(|it| on.pid(it));

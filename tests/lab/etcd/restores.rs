@@ -1,4 +1,4 @@
-//! Data that is brought back on real hosts: some are rebuilt, some lose their power, and whoever works on it is ended.
+//! Data that is brought back on real hosts: some are rebuilt, some lose their power, and the run that works on it is ended.
 
 use std::fs;
 use std::time::{Duration, SystemTime};

@@ -35,7 +35,7 @@ fn keeps_impaired_members() {
     on.at.apply_until_clean();
     assert_eq!(on.members(0).len(), 3);
 
-    // One hangs: nobody is restarted next to it, and it is not removed.
+    // One hangs: no member is restarted next to it, and it is not removed.
     let hung = follower(&on);
     let ids = on.etcdctl(0, &["member", "list"]);
     on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");

@@ -17,7 +17,7 @@ pub enum DnsError {
     /// Its address is not known.
     #[error("its name cannot be resolved")]
     Unresolved(#[source] io::Error),
-    /// Nothing was sent, or nobody was there.
+    /// Nothing was sent, or no server was there.
     #[error("it cannot be reached")]
     Unreachable(#[source] io::Error),
     /// No answer came in time.

@@ -183,7 +183,7 @@ impl Asked<'_> {
         let tsig = &signature.data;
         let answered = |code| Err(Judged::Final(DnsError::Answered(code)));
         match tsig.error {
-            // These two cannot be signed (RFC 8945, section 5.2). They change nothing, whoever sent them.
+            // These two cannot be signed (RFC 8945, section 5.2). They change nothing, no matter who sent them.
             Some(TsigError::BadKey) => return answered(Code::BadKey),
             Some(TsigError::BadSig) => return answered(Code::BadSig),
             _ => {}

@@ -71,7 +71,7 @@ impl Server {
     pub const PORT: u16 = 53;
 }
 
-/// Nobody to ask; the rest as the provider has it when nothing is written.
+/// No server to ask; the rest as the provider has it when nothing is written.
 impl Default for Settings {
     fn default() -> Self {
         let timeout = Duration::from_secs(3);

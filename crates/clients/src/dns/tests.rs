@@ -89,7 +89,7 @@ async fn reports_refused_connection_at_once() {
     }
 }
 
-/// A port on which nobody listens.
+/// A port on which no process listens.
 struct UdpPort;
 
 impl UdpPort {

@@ -65,7 +65,7 @@ impl Credentials {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shows nothing, and believes whoever answers: for questions whose answers do no harm, to programs that make
+    /// Shows nothing, and believes the server that answers: for questions whose answers do no harm, to programs that make
     /// themselves a certificate when they start.
     ///
     /// # Errors
@@ -136,7 +136,7 @@ impl std::fmt::Debug for Credentials {
 pub struct Channel(http2::SendRequest<Body>);
 
 impl Channel {
-    /// Speaks to whoever proves to have this address.
+    /// Speaks to the server that proves to have this address.
     ///
     /// # Errors
     /// It is not there, or not who it should be.
@@ -151,7 +151,7 @@ impl Channel {
         let builder = http2::Builder::new(TokioExecutor::new());
         let (sender, connection) =
             builder.handshake(TokioIo::new(stream)).await.map_err(OpenError::Http)?;
-        // It ends with the last sender; what broke it is asked to whoever has asked something.
+        // It ends with the last sender; what broke it is reported to the caller that has asked something.
         tokio::spawn(connection);
         Ok(Self(sender))
     }

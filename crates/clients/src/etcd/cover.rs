@@ -49,7 +49,7 @@ impl Api {
         })
     }
 
-    /// Says that there is a backup until this moment, unless somebody has said so, or more, since `seen`. Whether nobody has.
+    /// Says that there is a backup until this moment, unless a host has said so, or more, since `seen`. Whether no host has.
     ///
     /// # Errors
     /// As every call: then it may have been said.

@@ -1,4 +1,4 @@
-//! A member for tests: its protocol, and TLS with the certificates that lie on its host. What it answers is for whoever
+//! A member for tests: its protocol, and TLS with the certificates that lie on its host. What it answers is for the test that
 //! plays it.
 
 use std::collections::BTreeMap;

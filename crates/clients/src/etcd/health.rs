@@ -1,4 +1,4 @@
-//! What a member says of its health, over plain HTTP, to whoever reaches its port for metrics: no credentials are needed.
+//! What a member says of its health, over plain HTTP, to the client that reaches its port for metrics: no credentials are needed.
 
 use std::time::Duration;
 

@@ -285,7 +285,7 @@ impl Api {
     }
 
     /// Sends all data of the member on, with the digest at its end, which is for the receiver to prove. Ends early when
-    /// nobody receives any more.
+    /// no reader receives any more.
     ///
     /// # Errors
     /// As every call; nothing came for a while.

@@ -8,7 +8,7 @@ use tonic::body::Body;
 
 use crate::body::whole;
 
-/// What is there, whatever the status. None: nobody answers, or with more than `most` bytes.
+/// What is there, whatever the status. None: no server answers, or with more than `most` bytes.
 pub(super) async fn get(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     path: &str,

@@ -26,7 +26,7 @@ pub(super) enum Existing {
     Whole,
     /// It lacks whom it is for: the object with them added.
     Lacks(String),
-    /// It gives another role, which Kubernetes lets nobody change.
+    /// It gives another role, which Kubernetes lets no user change.
     OtherRole,
 }
 

@@ -1,4 +1,4 @@
-//! A component for tests: TLS and HTTP. What it answers is for whoever plays it.
+//! A component for tests: TLS and HTTP. What it answers is for the test that plays it.
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};

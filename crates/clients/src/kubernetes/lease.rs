@@ -9,7 +9,7 @@ use super::{Answer, Api, CallError};
 /// Where they lie.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
 
-/// A lease that somebody holds.
+/// A lease that a component holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// The name of the host, `_`, and an id of the process.
@@ -32,7 +32,7 @@ struct Spec {
 }
 
 impl Api {
-    /// Who holds the lease of this component. None: nobody has taken it, it was given back, or it has run out.
+    /// Who holds the lease of this component. None: no component has taken it, it was given back, or it has run out.
     ///
     /// # Errors
     /// It was refused, or what was answered is not a lease.

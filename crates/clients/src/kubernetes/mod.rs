@@ -32,7 +32,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// Of an answer: a page of objects without their content, each with the most annotations.
 const MOST: usize = 32 << 20;
-/// Of what is told of one that was refused.
+/// Of what is reported of one that was refused.
 const MOST_QUOTED: usize = 500;
 
 /// A connection to one API server.
@@ -71,7 +71,7 @@ pub(super) struct Answer {
 }
 
 impl Api {
-    /// Speaks to whoever proves to have this address.
+    /// Speaks to the server that proves to have this address.
     ///
     /// # Errors
     /// It is not there, or not who it should be.
@@ -206,7 +206,7 @@ impl Api {
 }
 
 /// Whether a controller manager or a scheduler serves, by its own word. Both make themselves a certificate when they start,
-/// so nobody can know them by it: such an answer may hold up a run, and give nothing away.
+/// so no client can know them by it: such an answer may hold up a run, and give nothing away.
 ///
 /// # Errors
 /// It does not answer.

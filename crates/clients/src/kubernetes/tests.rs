@@ -94,7 +94,7 @@ async fn creates_binding_once() {
         _ => (200, there.clone()),
     };
     assert!(!api_that(conflict).await.0.bind(&binding).await.unwrap());
-    // Somebody has taken the group out of it.
+    // An administrator has taken the group out of it.
     let there = binding.object().replace("\"Group\"", "\"User\"");
     let conflict = move |method: &http::Method| match *method {
         http::Method::POST => (409, "{}".to_owned()),

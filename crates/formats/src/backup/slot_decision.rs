@@ -2,7 +2,7 @@
 
 use super::schedule::{Schedule, UnixSeconds};
 
-/// The most that others wait for whoever leads.
+/// The most that others wait for the member that leads.
 const GRACE: UnixSeconds = 300;
 /// The most that each further one waits for the one before.
 const APART: UnixSeconds = 60;

@@ -6,7 +6,7 @@ use super::header::{
 };
 use super::{FileKey, Recipient};
 
-/// What a recipient and a fresh key, of which nobody keeps the private half, have in common.
+/// What a recipient and a fresh key, of which no recipient keeps the private half, have in common.
 pub struct Share {
     to: Recipient,
     public: [u8; 32],
@@ -16,7 +16,7 @@ pub struct Share {
 /// Why nothing was sealed.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
-    /// Nobody could open it.
+    /// No recipient could open it.
     #[error("there is no recipient")]
     Nobody,
     /// It would have to be cut.
@@ -37,7 +37,7 @@ impl Share {
 /// A file of age for all of these. The key and the nonce are random, and for this content alone.
 ///
 /// # Errors
-/// Nobody is to read it, or it is too large.
+/// No recipient is to read it, or it is too large.
 pub fn seal(
     plain: &[u8],
     key: &FileKey,

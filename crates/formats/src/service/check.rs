@@ -16,7 +16,7 @@ pub struct DefinitionError {
 
 type Verdict = Result<(), &'static str>;
 
-/// Longer, and somebody mistook the unit.
+/// Longer, and a user mistook the unit.
 const LONGEST_TIME: Duration = Duration::from_hours(24);
 /// The types of units that can be waited for.
 const TYPES: [&str; 6] = [".service", ".target", ".socket", ".mount", ".path", ".slice"];

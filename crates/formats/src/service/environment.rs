@@ -18,7 +18,7 @@ const SECRET: &str = "# environment_wo\n";
 pub struct Secrets {
     /// Is raised when there are new values. 0: there are none.
     pub version: i64,
-    /// By name. Empty where nobody has to write them.
+    /// By name. Empty where no run has to write them.
     pub values: BTreeMap<String, String>,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn is_in_file(name: &str) -> bool {
     !OWN.iter().any(|it| name.starts_with(it))
 }
 
-/// The file. Empty: nobody has set anything.
+/// The file. Empty: no user has set anything.
 pub fn render_environment(definition: &Definition, secrets: &Secrets) -> String {
     let mut text = lines(definition.environment.iter().filter(|(name, _)| is_in_file(name)));
     if !secrets.values.is_empty() {

@@ -39,7 +39,7 @@ pub struct Service {
     pub arguments: Vec<String>,
     /// Beside what systemd gives to every service. What users have set is in a file of its own, as it may be secret.
     pub environment: BTreeMap<String, String>,
-    /// None: root, or whoever the supervisor runs as.
+    /// None: root, or the user that the supervisor runs as.
     pub user: Option<String>,
     /// None: the main group of the user.
     pub group: Option<String>,
@@ -67,7 +67,7 @@ pub struct Service {
     pub hardening: BTreeSet<Hardening>,
     /// Directories that it may write in spite of [`Hardening::System`].
     pub writable: Vec<String>,
-    /// The only capabilities that it has, whoever its user is. None: those of its user.
+    /// The only capabilities that it has, no matter who its user is. None: those of its user.
     pub capabilities: Option<Vec<String>>,
     /// Directories below `/var/lib`, made for it and kept.
     pub state_directories: Vec<String>,
@@ -84,7 +84,7 @@ pub struct Service {
 pub enum Restart {
     /// However it ended, unless it was stopped.
     Always,
-    /// Unless it ended with status 0, or was stopped. One that somebody has killed comes back.
+    /// Unless it ended with status 0, or was stopped. One that an administrator has killed comes back.
     OnFailure,
 }
 

@@ -7,7 +7,7 @@ use super::sandbox;
 use super::{Definition, Restart, Start};
 
 /// What `on-failure` takes for a clean end in addition to status 0: signals that ask to end (`is_clean_exit` in systemd's
-/// src/shared/exit-status.c). Whoever sends one by hand does not want the service to stay down.
+/// src/shared/exit-status.c). The administrator that sends one by hand does not want the service to stay down.
 const ASKS_TO_END: &str = "SIGHUP SIGINT SIGTERM SIGPIPE";
 
 /// The unit as a file.

@@ -40,7 +40,7 @@ impl Source {
         Ok(Self { url, client })
     }
 
-    /// Sends on what comes, to its end or until nobody takes it any more.
+    /// Sends on what comes, to its end or until no reader takes it any more.
     pub(super) async fn download(
         &self,
         chunks: mpsc::Sender<Bytes>,

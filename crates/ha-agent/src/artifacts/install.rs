@@ -10,7 +10,7 @@ use rustix::fs::{
 use sha256::hex;
 
 use super::note::{self, Row};
-use super::part::Filled;
+use super::part::Downloaded;
 use super::project::{EXECUTABLE, Locked, Project};
 use super::unpack::unpack;
 use super::version;
@@ -18,7 +18,7 @@ use super::wanted::{Members, Wanted};
 use crate::error::AgentError;
 use crate::path_handle::Root;
 
-/// What becomes a version. Only whoever has locked the project uses the name.
+/// What becomes a version. Only the process that has locked the project uses the name.
 const STAGING: &str = ".ha-agent-staging";
 
 /// Whether the version has all that is wanted, as it was installed. Reads the files: their names prove nothing.
@@ -46,7 +46,7 @@ pub(super) fn is_there(root: &Root, wanted: &Wanted) -> Result<bool, AgentError>
 /// # Guarantees
 /// The version is afterwards there with the new files and those that it had before, or as it was. Nothing is unpacked,
 /// and nothing is executed, before its digest was found to be right.
-pub(super) fn install(root: &Root, wanted: &Wanted, filled: Filled) -> Result<(), AgentError> {
+pub(super) fn install(root: &Root, wanted: &Wanted, filled: Downloaded) -> Result<(), AgentError> {
     if filled.digest != wanted.digest {
         let [found, expected] = [filled.digest, wanted.digest].map(|it| hex(&it));
         return Err(AgentError::Refused(format!(
@@ -88,7 +88,7 @@ fn fill(
     project: &Locked,
     staging: BorrowedFd<'_>,
     wanted: &Wanted,
-    filled: &Filled,
+    filled: &Downloaded,
 ) -> Result<(Vec<Row>, bool), AgentError> {
     let failed = || project.failed("install a version in");
     let artifact = wanted.digest;

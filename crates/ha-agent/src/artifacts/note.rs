@@ -47,7 +47,7 @@ pub(super) fn read(project: &Project, version: &str) -> Result<Option<Vec<Row>>,
     text.lines().map(parse).collect::<Option<_>>().map(Some).ok_or_else(foreign)
 }
 
-/// Writes the note into a directory that nobody reads yet.
+/// Writes the note into a directory that no process reads yet.
 pub(super) fn write(directory: BorrowedFd<'_>, rows: &[Row]) -> std::io::Result<()> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let mut file = File::from(openat(directory, NAME, flags, Mode::RUSR | Mode::WUSR)?);

@@ -18,7 +18,7 @@ use crate::path_handle::{OWN, Root};
 /// The largest artifact, and the most that is unpacked of one.
 pub(super) const MOST_BYTES: u64 = 2 << 30;
 
-/// A file that nobody uses, removed when this is dropped. Locked while it is written: an unlocked one was left by an
+/// A file that no process uses, removed when this is dropped. Locked while it is written: an unlocked one was left by an
 /// agent that was killed, and is swept.
 #[derive(Debug)]
 pub(super) struct Part {
@@ -30,7 +30,7 @@ pub(super) struct Part {
 
 /// One that is whole, and what it is.
 #[derive(Debug)]
-pub(super) struct Filled {
+pub(super) struct Downloaded {
     pub(super) part: Part,
     pub(super) digest: [u8; 32],
     pub(super) size: u64,
@@ -44,7 +44,7 @@ impl Part {
         let flags =
             OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = match openat(locked.fd(), &name, flags, Mode::RUSR | Mode::WUSR) {
-            // What nobody writes was swept with the locking.
+            // What no process writes was swept with the locking.
             Err(Errno::EXIST) => {
                 return Err(AgentError::Refused(format!(
                     "{wanted} is being installed by another process"
@@ -64,7 +64,7 @@ impl Part {
         mut self,
         size: oneshot::Receiver<u64>,
         mut chunks: mpsc::Receiver<Bytes>,
-    ) -> Result<Filled, AgentError> {
+    ) -> Result<Downloaded, AgentError> {
         // Without one it is not known, or there is nothing to come.
         let size = size.blocking_recv().unwrap_or_default();
         if size > available(self.project.fd()) {
@@ -83,7 +83,7 @@ impl Part {
         }
         let (digest, size) = writer.finish();
         self.file.rewind().map_err(AgentError::failed(format!("read {}", self.what)))?;
-        Ok(Filled { part: self, digest, size })
+        Ok(Downloaded { part: self, digest, size })
     }
 
     fn full(&self, needed: u64) -> AgentError {

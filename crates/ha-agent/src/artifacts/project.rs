@@ -26,7 +26,7 @@ pub(super) struct Project {
     directory: OwnedFd,
 }
 
-/// Nobody else changes anything in the directory while this exists, whichever agent it is.
+/// No other process changes anything in the directory while this exists, whichever agent it is.
 #[derive(Debug)]
 pub(super) struct Locked(Project);
 
@@ -54,7 +54,7 @@ impl Project {
         Ok(Self { path, directory })
     }
 
-    /// Waits until nobody else works in it, and sweeps what killed agents left.
+    /// Waits until no other process works in it, and sweeps what killed agents left.
     pub(super) fn lock(self) -> Result<Locked, AgentError> {
         loop {
             match flock(&self.directory, FlockOperation::LockExclusive) {
@@ -129,7 +129,7 @@ impl Project {
 }
 
 impl Locked {
-    /// Removes what has a name of the agent's own, unless it is a file that somebody still writes.
+    /// Removes what has a name of the agent's own, unless it is a file that a process still writes.
     pub(super) fn remove_leftovers(&self, name: &str) -> Result<(), AgentError> {
         let failed = || self.failed("sweep what was left in");
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;

@@ -17,7 +17,7 @@ use crate::error::AgentError;
 
 const MOST_ENTRIES: usize = 100_000;
 
-/// Writes the members into a directory that nobody reads yet.
+/// Writes the members into a directory that no process reads yet.
 ///
 /// # Errors
 /// Also when something in the archive that was not asked for would be harmful elsewhere: a path that leads out of the

@@ -34,11 +34,11 @@ struct BackupLoop<'a> {
     covered: Option<UnixSeconds>,
     /// When the store is tried again, and how long after it the next time.
     again: Option<(UnixSeconds, Duration)>,
-    /// What was told last: the same is reported once.
+    /// What was logged last: the same is reported once.
     printed: String,
 }
 
-/// Stays until somebody ends the process.
+/// Stays until the process is ended.
 pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
     let root = Root::open(args.root.as_deref()).map_err(io::Error::other)?;
     let text = std::fs::read(&args.settings)?;
@@ -75,7 +75,7 @@ impl BackupLoop<'_> {
     async fn step(&mut self) -> Result<Duration, AgentError> {
         let brought = self.bring().await;
         let due = match slot_decision(self.schedule, self.covered, None, clock::seconds()) {
-            // Nobody is asked while nothing can be due.
+            // No server is asked while nothing can be due.
             SlotDecision::Wait(at) => at,
             SlotDecision::Take(_) => match self.take().await? {
                 Some(at) => at,

@@ -41,7 +41,7 @@ impl HttpConnector for Connector {
 }
 
 impl Objects {
-    /// Nobody is asked yet. No keys: what the machine may do by its role.
+    /// No server is asked yet. No keys: what the machine may do by its role.
     pub(super) fn open(
         bucket: Bucket,
         keys: Option<Keys>,
@@ -230,7 +230,7 @@ mod tests {
         let (proxy, _, heads) = serve_bucket().await;
         let (at, _, direct) = serve_bucket().await;
         let bucket = Bucket { proxy: Some(proxy), ..bucket(&at) };
-        // A proxy is told the whole URL, which this one takes for a listing of nothing.
+        // A proxy is given the whole URL, which this one takes for a listing of nothing.
         assert!(open(bucket).names("p.").await.unwrap().is_empty());
         let head = heads.lock().unwrap().pop().unwrap();
         assert!(head.starts_with(&format!("GET {at}/b?")), "{head}");

@@ -129,7 +129,7 @@ impl SnapshotDir {
         }
     }
 
-    /// A file that nobody takes for a snapshot yet, with room for so many bytes.
+    /// A file that no reader takes for a snapshot yet, with room for so many bytes.
     pub(super) fn part(&self, name: &str, needed: u64) -> Result<Part, AgentError> {
         Part::begin(&self.directory, &self.path, name, needed)
     }

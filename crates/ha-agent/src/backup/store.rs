@@ -44,7 +44,7 @@ pub(super) enum Brought {
 }
 
 impl Store {
-    /// Nobody is asked yet. No keys: what the machine may do by its role.
+    /// No server is asked yet. No keys: what the machine may do by its role.
     pub(super) fn open(bucket: Bucket, keys: Option<Keys>) -> Result<Self, AgentError> {
         Ok(Self { objects: Objects::open(bucket, keys, AmazonS3Builder::new())? })
     }
@@ -109,7 +109,7 @@ impl Store {
             let why = format!("{name} is not in the bucket, which has taken it");
             return Err(AgentError::Refused(why));
         };
-        // Somebody was faster.
+        // A host was faster.
         if object(&there) != data {
             self.objects.remove(&data).await?;
         }
@@ -155,7 +155,7 @@ impl Store {
         Ok(Some(manifest))
     }
 
-    /// Sends the data of a snapshot on, as long as somebody takes it.
+    /// Sends the data of a snapshot on, as long as a reader takes it.
     pub(super) async fn fetch(
         &self,
         manifest: &Manifest,

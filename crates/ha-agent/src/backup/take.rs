@@ -274,7 +274,7 @@ impl<R: Read> Hashing<R> {
         Self { reader, digest: Sha256::new(), size: 0 }
     }
 
-    /// With what nobody has read.
+    /// With what no reader has read.
     pub(crate) fn finish(mut self) -> io::Result<([u8; 32], u64)> {
         copy(&mut self, |_| Ok(()))?;
         Ok((self.digest.finalize(), self.size))

@@ -50,7 +50,7 @@ async fn bring(
     snapshot_dir: &Arc<SnapshotDir>,
     waiting: Vec<Found>,
 ) -> Result<Vec<String>, AgentError> {
-    // Nobody is asked for nothing.
+    // No server is asked for nothing.
     if waiting.is_empty() {
         return Ok(Vec::new());
     }

@@ -42,7 +42,7 @@ fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
 }
 
-/// Every port that something waits on, whoever it is.
+/// Every port that something waits on, no matter who it is.
 pub(super) fn listeners() -> Result<Vec<Listener>, AgentError> {
     let tables = [
         (Protocol::Tcp, "/proc/net/tcp", TCP_LISTENS),

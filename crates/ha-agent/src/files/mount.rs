@@ -1,4 +1,4 @@
-//! Directories on which a file system is mounted. Nobody can rename or remove one: it is emptied and filled instead.
+//! Directories on which a file system is mounted. No process can rename or remove one: it is emptied and filled instead.
 
 use std::ffi::{CString, OsStr, OsString};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};

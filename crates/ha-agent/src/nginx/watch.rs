@@ -30,7 +30,7 @@ struct Watch {
     is_reported: bool,
 }
 
-/// Stays until somebody ends the process.
+/// Stays until the process is ended.
 pub(crate) fn watch(args: &Nginx) -> io::Result<()> {
     let source = fs::read_to_string(&args.config)?;
     let checks = Checks::of(&source)

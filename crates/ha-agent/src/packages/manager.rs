@@ -36,7 +36,7 @@ impl Manager {
         words.find_map(|word| Some(DISTRIBUTIONS.iter().find(|(name, _)| name == word)?.1))
     }
 
-    /// Program and arguments, before the names. Asks nothing, waits up to five minutes for whoever has the packages,
+    /// Program and arguments, before the names. Asks nothing, waits up to five minutes for the process that has the packages,
     /// keeps configuration files that were changed. `env` sets what has no option.
     pub(super) fn install(self) -> &'static [&'static str] {
         match self {

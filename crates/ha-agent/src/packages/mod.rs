@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_mins(30);
 const OBSERVATION_LIMIT: Duration = Duration::from_mins(1);
 /// How long another process may hold a lock of the package manager, as in the options of [`Manager`].
 const LOCK_LIMIT: Duration = Duration::from_mins(5);
-/// Nobody is told when it is free.
+/// No caller is notified when it is free.
 const LOCK_PAUSE: Duration = Duration::from_millis(500);
 const MOST_PACKAGES: usize = 200;
 
@@ -45,7 +45,7 @@ pub(super) async fn ensure(
             return Ok(EnsurePackagesReply { changed: false, packages: before });
         }
         let _alone = mutex::alone(&here.root, LIMIT, here.life.ending()).await?;
-        // Checked again: whoever was at it before may have installed the same.
+        // Checked again: the process that was at it before may have installed the same.
         let missing = absent(&query(manager, &request.names).await?);
         if !missing.is_empty() {
             install(manager, &missing).await?;

@@ -83,7 +83,7 @@ impl Authority {
     /// A directory in the way that holds anything.
     pub(super) fn put(&self, handle: &PathHandle) -> Result<(), AgentError> {
         let beside = handle.beside(&temporary_name(handle))?;
-        // What a killed agent left. Nobody has seen it, so nothing was signed with it.
+        // What a killed agent left. No process has seen it, so nothing was signed with it.
         remove::remove(&beside, true)?;
         let written = self.write(&beside).and_then(|()| {
             renameat(beside.parent(), beside.name(), handle.parent(), handle.name()).map_err(|it| {
@@ -153,7 +153,7 @@ mod tests {
         assert!(found.der == made.der && found.certificate == made.certificate);
         let names = fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["ca"]);
-        // One that is there is not overwritten, whoever asks.
+        // One that is there is not overwritten, no matter who asks.
         let another = Authority::generate("etcd-prod", 3652, NOW).unwrap();
         another.put(&handle).unwrap_err();
         assert!(Authority::find(&root, &path).unwrap().unwrap().der == made.der);

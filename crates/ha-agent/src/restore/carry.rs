@@ -51,7 +51,7 @@ pub(crate) async fn read(
     Ok(())
 }
 
-/// Until there is no more, or nobody listens. Blocks.
+/// Until there is no more, or no reader listens. Blocks.
 fn send(mut file: File, answers: &Answers, path: &HostPath) {
     loop {
         let mut part = vec![0; CHUNK];

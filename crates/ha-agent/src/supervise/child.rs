@@ -81,7 +81,7 @@ impl Setting {
     }
 }
 
-/// Root alone can become another party, and a host in a directory has nobody else.
+/// Root alone can become another party, and a host in a directory has no other user.
 fn user(root: &Root, definition: &Definition) -> Result<Option<Owner>, AgentError> {
     let Some(name) = definition.user.as_ref().filter(|_| !root.is_own() && geteuid().is_root())
     else {
@@ -100,7 +100,7 @@ pub(super) fn number(child: &Child) -> i32 {
 /// Does nothing when it has ended.
 pub(super) fn signal(child: &Child, signal: rustix::process::Signal) {
     if let Some(id) = Pid::from_raw(number(child)) {
-        // It may be at its end, and is waited for by whoever asked.
+        // It may be at its end, and is waited for by the caller that asked.
         let _ = kill_process(id, signal);
     }
 }

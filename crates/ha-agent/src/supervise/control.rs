@@ -131,7 +131,7 @@ async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn()?;
     let output = child.stdout.take();
-    // While we live, somebody has to wait for it when it ends.
+    // While we live, a process has to wait for it when it ends.
     tokio::spawn(async move { child.wait().await });
     let mut reported = String::new();
     if let Some(output) = output {

@@ -35,7 +35,7 @@ impl Process {
         Self::of(rustix::process::getpid().as_raw_nonzero().get())
     }
 
-    /// Whether it still runs. One that nobody has waited for does not.
+    /// Whether it still runs. One that no process has waited for does not.
     pub(super) fn is_alive(&self) -> bool {
         stat(self.id).is_some_and(|it| it.started == self.started && !it.is_dead)
     }
@@ -50,7 +50,7 @@ impl Process {
         }
     }
 
-    /// The process itself, whoever gets its number later. It is checked after it was opened: what is open then is
+    /// The process itself, no matter who gets its number later. It is checked after it was opened: what is open then is
     /// what was checked.
     fn open(&self) -> Option<OwnedFd> {
         let opened = pidfd_open(Pid::from_raw(self.id)?, PidfdFlags::empty()).ok()?;

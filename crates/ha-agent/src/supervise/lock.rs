@@ -21,7 +21,7 @@ const STEP: Duration = Duration::from_millis(5);
 /// For what is left of a service to be gone.
 const REST: Duration = Duration::from_secs(5);
 
-/// Whoever has the lock is the supervisor of the unit. None when another is.
+/// The process that has the lock is the supervisor of the unit. None when another is.
 pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentError> {
     let handle = state::handle(root, SUBDIRECTORY, &format!("{unit}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;

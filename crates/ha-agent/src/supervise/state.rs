@@ -95,7 +95,7 @@ impl State {
         Ok(Some(state))
     }
 
-    /// Whoever reads it sees the whole of it.
+    /// The reader that reads it sees the whole of it.
     pub(super) fn write(&self, root: &Root, unit: &str) -> Result<(), AgentError> {
         let content = self.render();
         let mode = Mode::RUSR | Mode::WUSR;

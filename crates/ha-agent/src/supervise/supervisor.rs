@@ -95,7 +95,7 @@ struct Supervisor<'a> {
     log: Log,
     asked: Asked,
     starter: &'a mut Starter,
-    /// Somebody asked for the end.
+    /// A process asked for the end.
     stopping: bool,
 }
 

@@ -7,7 +7,7 @@ use std::io::{self, Write as _};
 use rustix::stdio::{dup2_stderr, dup2_stdout};
 use tokio::signal::unix::{self, SignalKind};
 
-/// What is asked to the agent that waits: one of these, the last with the reason behind it.
+/// What is reported to the agent that waits: one of these, the last with the reason behind it.
 pub(super) const STARTED: &str = "started";
 pub(super) const TAKEN: &str = "taken";
 pub(super) const FAILED: &str = "failed ";
@@ -37,7 +37,7 @@ impl Starter {
     }
 }
 
-/// What an agent, or whoever knows our number, asks for.
+/// What an agent, or the process that knows our number, asks for.
 pub(super) struct Asked {
     pub(super) stop: unix::Signal,
     pub(super) reload: unix::Signal,

@@ -134,9 +134,9 @@ pub(super) enum SshError {
     #[error("there is no agent for machines of the kind `{machine}`")]
     Machine { machine: String },
     #[error("the agent cannot be placed: {what}{}", printed(text))]
-    Place { what: &'static str, text: String },
+    Install { what: &'static str, text: String },
     #[error("the agent cannot be placed within {limit:?}{}", printed(text))]
-    PlaceSlow { limit: Duration, text: String },
+    InstallSlow { limit: Duration, text: String },
     #[error("the agent ended{status} at its start{}", printed(text))]
     Ended { status: Status, text: String },
     #[error("the connection was lost at the start of the agent: {cause}{}", printed(text))]

@@ -129,8 +129,8 @@ fn on_the_host() -> Vec<SshError> {
         E::Sudo { status: Status::Exit(1), text: s("sudo: a password is required") },
         E::SudoPassword,
         E::Machine { machine: s("riscv64") },
-        E::Place { what: "the disk is full", text: text() },
-        E::PlaceSlow { limit, text: text() },
+        E::Install { what: "the disk is full", text: text() },
+        E::InstallSlow { limit, text: text() },
         E::Ended { status: Status::Signal(s("KILL")), text: text() },
         E::Lost { cause: s("the host closed it"), text: text() },
     ]

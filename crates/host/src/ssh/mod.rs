@@ -132,7 +132,7 @@ pub struct Target {
     pub address: String,
     /// Its SSH port.
     pub port: u16,
-    /// Who logs in: root, or somebody with sudo.
+    /// Who logs in: root, or a user with sudo.
     pub user: String,
     /// The one key that it may show, `ssh-ed25519 AAAA…`.
     pub host_key: Option<String>,

@@ -220,7 +220,7 @@ mod tests {
     fn names_attribute_for_other_directory() {
         let (_directory, agents) = agents();
         let nonce = Nonce::new().unwrap();
-        // Nobody makes a directory there.
+        // No user makes a directory there.
         let nowhere = InstallDirectory::parse("/proc/ha").unwrap();
         let command = command(Rise::Root, &nonce, &agents, &nowhere);
         let output = Command::new("sh").args(["-c", &command]).output().unwrap();

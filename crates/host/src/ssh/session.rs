@@ -50,7 +50,7 @@ struct Hop<'a> {
     connection: &'a Connection,
 }
 
-/// A session with somebody who was verified and has let us in. It ends when this is dropped.
+/// A session with a server that was verified and has let us in. It ends when this is dropped.
 pub(super) struct Session {
     pub(super) handle: Handle<Verifier>,
     pub(super) seen: Arc<Seen>,

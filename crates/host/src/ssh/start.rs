@@ -83,7 +83,7 @@ pub(super) async fn start(
     let placed = timeout(PLACED, talk.until_hello(&session, agents)).await;
     match placed {
         Ok(placed) => placed?,
-        Err(_) => return Err(SshError::PlaceSlow { limit: PLACED, text: talk.text() }),
+        Err(_) => return Err(SshError::InstallSlow { limit: PLACED, text: talk.text() }),
     }
     let Talk { read, write, lines, printed, .. } = talk;
     Ok(Stdio::new(session, read, &write, lines.rest(), printed))
@@ -178,7 +178,7 @@ impl Talk {
                 Event::Word(Word::Machine(machine)) => return Err(SshError::Machine { machine }),
                 Event::Word(Word::Failed(what)) => {
                     let _ = timeout(LAST_WORDS, self.listen_on()).await;
-                    return Err(SshError::Place { what, text: self.text() });
+                    return Err(SshError::Install { what, text: self.text() });
                 }
                 Event::Word(Word::Login | Word::Here) | Event::Asked | Event::Refused => (),
                 Event::End => {

@@ -16,10 +16,10 @@ pub enum TemplateError {
     /// A local path, `ftp://`, or nothing.
     #[error("the URL begins neither with https:// nor with http://")]
     Scheme,
-    /// Nobody to ask.
+    /// No server to ask.
     #[error("the URL names no server")]
     Server,
-    /// They would be told to every host, and to whoever reads a log.
+    /// They would be sent to every host, and to the reader that reads a log.
     #[error(
         "the URL holds a user or a password; give them to a proxy, or protect the mirror otherwise"
     )]

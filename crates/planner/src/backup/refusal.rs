@@ -47,7 +47,7 @@ pub enum Refusal {
         /// The earlier one.
         other: Name,
     },
-    /// Nobody to ask for data.
+    /// No host to ask for data.
     #[error("a snapshot cannot be taken: etcd runs on none of the hosts that answer")]
     NoMember,
     /// Each host that could take one lacks the disk for it.

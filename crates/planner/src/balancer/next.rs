@@ -139,7 +139,7 @@ fn conflicts(desired: &Desired, observed: &Observed) -> PhaseResult {
     }
 }
 
-/// Whoever has been begun with comes first, then whoever serves least: there is nothing to lose.
+/// The node that has been begun with comes first, then the node that serves least: there is nothing to lose.
 fn proxies(desired: &Desired, observed: &Observed) -> PhaseResult {
     let mut nodes: Vec<_> = observed.seen().collect();
     let is_begun = |it: &Facts| {

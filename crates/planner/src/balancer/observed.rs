@@ -27,7 +27,7 @@ pub struct Observed {
     pub before: Option<NetworkConflicts>,
     /// Who else was there after that.
     pub after: Option<NetworkConflicts>,
-    /// Why keepalived cannot hold the virtual IP, by its own log, on each node where that is so. Asked when nobody has had it
+    /// Why keepalived cannot hold the virtual IP, by its own log, on each node where that is so. Asked when no node has had it
     /// for a while.
     pub faults: BTreeMap<Name, String>,
 }
@@ -143,7 +143,7 @@ pub struct Backend {
     pub endpoint: SocketAddr,
     /// Whether its checks succeed.
     pub is_up: bool,
-    /// Whether it is given no new connections, at the spec of somebody.
+    /// Whether it is given no new connections, at the spec of a client.
     pub is_drained: bool,
     /// Connections that it has.
     pub sessions: u64,

@@ -116,7 +116,7 @@ fn change(facts: &mut Facts, names: &[Name], to: &dyn Fn(&Name) -> Option<Backen
     }
 }
 
-/// Somebody who takes part holds the virtual IP.
+/// A node that takes part holds the virtual IP.
 fn hand_over(observed: &mut Observed) {
     let mut all: Vec<_> = observed.nodes.values_mut().chain(observed.former.values_mut()).collect();
     let is_held = all.iter().any(|it| it.seen().is_some_and(|it| it.holds));

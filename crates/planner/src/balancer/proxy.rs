@@ -1,5 +1,5 @@
 //! The configuration of HAProxy, after its `doc/configuration.txt`. It has parts with these names, whatever the load balancer
-//! is called: `front` for clients, `back` with the backends, `probe` for whoever asks whether it is alive.
+//! is called: `front` for clients, `back` with the backends, `probe` for the client that asks whether it is alive.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -182,7 +182,7 @@ const READY_SOON: &str = "/readyz?exclude=etcd";
 /// refuse requests on connections that it keeps.
 const KEPT: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
 
-/// To whoever is given no new connections, clients may be returned, other than to one that is down.
+/// To the client that is given no new connections, clients may be returned, other than to one that is down.
 const RETURNING: &str = "    stick-table type ipv6 size 10k expire 1d
     stick match src if { nbsrv(back) eq 0 }
     stick store-request src

@@ -60,7 +60,7 @@ pub enum Refusal {
     /// The map is too long.
     #[error("{0} nodes are more than there are priorities")]
     TooManyNodes(usize),
-    /// Nobody could reach a node there.
+    /// No client could reach a node there.
     #[error("{address} is not an address at which {name} can be reached")]
     Address {
         /// The node.
@@ -114,7 +114,7 @@ pub enum Refusal {
         "{0} backends are more than {MOST_BACKENDS}, which Nginx takes: remove some, or set `engine` to \"haproxy\""
     )]
     TooManyBackends(usize),
-    /// Nobody listens there.
+    /// No server listens there.
     #[error("no client can connect to {endpoint}")]
     Backend {
         /// The backend.
@@ -144,13 +144,13 @@ pub enum Refusal {
         /// Of both.
         endpoint: SocketAddr,
     },
-    /// Nobody could have it.
+    /// No node could have it.
     #[error("{0} is the address of no single host in its network")]
     VirtualIp(Network),
     /// A node has it already.
     #[error("{0} has this address for itself")]
     VirtualIpOfNode(Name),
-    /// Nobody could have it, or something else has it.
+    /// No node could have it, or something else has it.
     #[error("{address} is the address of no single host in its network, or has another place here")]
     AdditionalIp {
         /// Of the address.
@@ -249,7 +249,7 @@ pub enum Refusal {
         "no interface of {0} has the address of the node and the network of the virtual IP, or the one that is named is not there: choose another address, or name the interface"
     )]
     NoNetwork(Name),
-    /// Nobody can hold the virtual IP.
+    /// No node can hold the virtual IP.
     #[error(
         "no node can hold the virtual IP; keepalived reports {}: fix that and apply again, or run `systemctl restart keepalived-{name}` there if it persists", reasons(.faults)
     )]
@@ -291,7 +291,7 @@ pub enum Refusal {
         /// Why.
         printed: String,
     },
-    /// Nobody would serve.
+    /// No node would serve.
     #[error("{0} is the only node that serves: repair a node that stays first")]
     WouldStopLast(Name),
 }

@@ -1,6 +1,6 @@
 //! What follows from what, one line each.
 //!
-//! A node is `key:marks`, and fine but for its marks: `n` nobody's, `u` of an unfinished creation, `o` with an old
+//! A node is `key:marks`, and fine but for its marks: `n` no resource's, `u` of an unfinished creation, `o` with an old
 //! record, `f` foreign, `p` without programs, `c` with few files, `N` without a network for the virtual IP; `d` other files, `D` no files; `a` no service, `s` stopped, `S` starting,
 //! `x` stuck, `w` serves otherwise, `r` with too little room, `h` the other engine serves in its place, `H` its files are left; `g` another copy, `G` no copy; `K` no keepalived, `k` stopped, `i` not informed;
 //! `^` holds the virtual IP; `t` tried, `e` put back; `?` unreachable, `!` unreachable and behind. `-` before it: it is to leave.
@@ -217,7 +217,7 @@ fn listens_before_keepalived_changes() {
     check("lb1:u^ lb2:u", Some(&nobody), Some(&nobody), "record on lb1, lb2");
     let shared = "refuse virtual_ip.address: 02:00:00:00:00:07 says that it has this address, too";
     check("lb1:o^ lb2", None, Some(&owner), shared);
-    // With nobody left to ask there is no answer.
+    // With no node left to ask there is no answer.
     check("lb1:o^ lb2:?", None, None, "record on lb1");
 }
 
@@ -238,7 +238,7 @@ fn changes_vip_holder_last() {
     check(&it, "lb1:d^ lb2:w", "reload HAProxy on lb2");
     check(&it, "lb1:d^ lb2:tg", "keep the configuration of lb2");
     check(&it, "lb1:d^ lb2", "check and write the files of lb1");
-    // What serves nobody has nothing to lose.
+    // What serves no client has nothing to lose.
     check(&it, "lb1:d^ lb2:dx", "check and write the files of lb2");
     check(&it, "lb1:^ lb2:x", "restart HAProxy on lb2");
     check(&it, "lb1:^ lb2:s", "start HAProxy on lb2");
@@ -295,7 +295,7 @@ fn restarts_proxy_for_more_connections() {
     check(&it, "lb1:rk lb2", "wait for another node to hold the virtual IP");
     check(&it, "lb1:dx lb2:r^", "restart HAProxy on lb1");
     check(&it, "lb1:r^ lb2:?", "refuse nodes[\"lb1\"]: lb1 is the only node that serves");
-    // How much room it has was not noted by whoever has begun.
+    // How much room it has was not noted by the run that has begun.
     check(&plain(), "lb1:ruG lb2:uDaG", "check and write the files of lb2");
     check(&plain(), "lb1:ruG lb2:uaG", "start HAProxy on lb2");
     check(&plain(), "lb1:r lb2:r", "restart HAProxy on lb1");

@@ -142,7 +142,7 @@ impl Files {
         format!("{}/pid", self.run)
     }
 
-    /// Where the process takes orders, for whoever gives them.
+    /// Where the process takes orders, for the client that gives them.
     pub fn admin(&self) -> String {
         format!("{}/{}", self.run, Self::ADMIN)
     }
@@ -156,7 +156,7 @@ impl Files {
 /// Starts another program, and has no domain of SELinux of its own.
 const ENV: &str = "/usr/bin/env";
 
-/// Nobody serves clients until a proxy that ended is started again.
+/// No node serves clients until a proxy that ended is started again.
 pub(super) const SOON: Duration = Duration::from_millis(200);
 
 /// A proxy ends its processes at once when it is asked to.
@@ -214,7 +214,7 @@ fn haproxy(desired: &Desired, files: &Files) -> Service {
     it
 }
 
-/// What moves the virtual IP. However it ends, the address goes with it: nobody else would take it back. None: no
+/// What moves the virtual IP. However it ends, the address goes with it: no other node would take it back. None: no
 /// virtual IP is specified.
 ///
 /// It starts once the host has its `own` address, however late after boot that is: keepalived opens the socket on which it

@@ -16,7 +16,7 @@ const FAULT: &str = "    unicast_fault_no_peer\n";
 /// they do again, the one that keeps it may never learn that there was another: without that, clients would continue asking
 /// the other one until their systems doubt its address, for up to a minute.
 ///
-/// Whoever has the address keeps it, so that a node that comes back moves nothing. Without a living proxy a node does
+/// The node that has the address keeps it, so that a node that comes back moves nothing. Without a living proxy a node does
 /// not take part. None: no virtual IP is specified. `interface` is where the address of the node is.
 ///
 /// A virtual IPv6 address is deprecated from the start, which keepalived 2.0.20 and newer can say: otherwise the host would

@@ -52,7 +52,7 @@ pub enum DataError {
     Cname(String, #[source] NameError),
 }
 
-/// All records of one name and type, with the time that they may be kept by whoever asked for them.
+/// All records of one name and type, with the time that they may be kept by the client that asked for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
     /// In seconds.

@@ -49,7 +49,7 @@ pub enum Refusal {
     /// A set that was never ours.
     #[error("it exists already, and holds {0}")]
     Foreign(Records),
-    /// Ours, until somebody changed it.
+    /// Ours, until an administrator changed it.
     #[error("it was changed outside Terraform meanwhile: it holds {0}")]
     Changed(Records),
     /// An alias.
@@ -60,7 +60,7 @@ pub enum Refusal {
     Occupied,
 }
 
-/// The next message; none when all is as desired. A TTL that somebody changed is repaired, and never a reason to
+/// The next message; none when all is as desired. A TTL that an administrator changed is repaired, and never a reason to
 /// refuse.
 ///
 /// # Errors

@@ -157,7 +157,7 @@ impl Default for Ports {
 }
 
 impl Ports {
-    /// One that is 0 or has the number of another: rather one that somebody chose than one that was left as it is.
+    /// One that is 0 or has the number of another: rather one that a user chose than one that was left as it is.
     fn invalid(self) -> Option<Port> {
         let all = |it: Self| {
             [(Port::Client, it.client), (Port::Peer, it.peer), (Port::Metrics, it.metrics)]

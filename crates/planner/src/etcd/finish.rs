@@ -10,7 +10,7 @@ use super::version::Version;
 use super::view::{MemberView, View};
 use crate::Next;
 
-/// Notes the quorum, renews what nobody accepts any more, and leads the one learner to its vote or out.
+/// Notes the quorum, renews what no client accepts any more, and leads the one learner to its vote or out.
 pub(super) fn next(view: &View) -> PhaseResult {
     let members: Vec<_> = view.member_views.iter().filter_map(member_host).collect();
     // With `new` on its disk, a member that loses its data could start a second cluster.
@@ -38,7 +38,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
 }
 
-/// What nobody accepts is renewed before all else.
+/// What no client accepts is renewed before all else.
 pub(super) fn renew_refused(view: &View) -> Option<Step> {
     let is_refused = |it: &&MemberView| {
         let is_degraded = it.member.is_some_and(|it| !it.is_healthy());
@@ -49,12 +49,12 @@ pub(super) fn renew_refused(view: &View) -> Option<Step> {
     (!hosts.is_empty()).then_some(Step::IssueCertificates { hosts })
 }
 
-/// Nobody accepts its certificates, so nothing else can be done with its member.
+/// No client accepts its certificates, so nothing else can be done with its member.
 pub(super) fn is_refused(facts: &Facts) -> bool {
     matches!(facts.certificates, Certificates::Missing | Certificates::Invalid)
 }
 
-/// Nobody may find the name in its certificates by which the member is reached.
+/// No client may find the name in its certificates by which the member is reached.
 pub(super) fn is_for_others(facts: &Facts) -> bool {
     facts.certificates == Certificates::OtherNames
 }
@@ -95,7 +95,7 @@ fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) 
     if facts.data.is_some() {
         return Some(drop(view, learner));
     }
-    // The host was checked before the members were asked: in between it may have made its data and told its name.
+    // The host was checked before the members were asked: in between it may have made its data and reported its name.
     if facts.unit == Unit::Starting {
         return Some(Next::Wait(format!("{} to join", member_view.name)));
     }

@@ -27,7 +27,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     {
         return Some(Next::Refuse(Refusal::Version(fault)));
     }
-    // Its member is not in the list any more, so nobody can ever use it again. Without its data it may still be started
+    // Its member is not in the list any more, so no member can ever use it again. Without its data it may still be started
     // over and over by systemd, and would be taken for a learner that hangs.
     if let Some((member_view, _)) =
         new.iter().find(|(_, it)| it.data.is_some() || !it.unit.is_down())

@@ -10,7 +10,7 @@ use super::refusal::Refusal;
 use super::version::Version;
 use crate::name::List;
 
-/// What a host told of its member.
+/// What a host reported of its member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberHealth {
     /// What the member says is wrong with it, in etcd's words. None: nothing, or it does not answer.
@@ -24,7 +24,7 @@ pub struct MemberHealth {
 pub enum HealthIssue {
     /// These members have no leader, or cannot read.
     NoQuorum(Vec<Name>),
-    /// Data of a member differs from that of the others, and nobody tells which, or it cannot be replaced.
+    /// Data of a member differs from that of the others, and no host tells which, or it cannot be replaced.
     Corrupt,
     /// The data of these members is gone, and the others are too few to replace them.
     Lost(Vec<Name>),
@@ -154,7 +154,7 @@ mod tests {
         check("a", 3, false);
         check("a b", 3, true);
         check("a", 2, true);
-        // It needs nobody to find it.
+        // It needs no member to find it.
         check("a", 1, false);
     }
 

@@ -35,7 +35,7 @@ pub(super) fn name_disk(observed: &Observed, refusal: Refusal) -> Refusal {
     let mut missing = observed.missing_disks.iter();
     let disk = match &refusal {
         Refusal::StateUnknown(names)
-        | Refusal::NobodyAnswers(names)
+        | Refusal::AllUnreachable(names)
         | Refusal::FormerUnreachable(names)
         | Refusal::Unreachable(names)
         | Refusal::Unhealthy(names)
@@ -134,7 +134,7 @@ fn refuse(view: &View) -> PhaseResult {
     if let Some(unmanaged) = unmanaged {
         return Some(Next::Refuse(Refusal::UnmanagedVoter(unmanaged.member.label())));
     }
-    // It may be the machine of a member under a new name and address: nobody leaves before it was checked.
+    // It may be the machine of a member under a new name and address: no member leaves before it was checked.
     let unknown = view.member_views.iter().filter(|it| it.member.is_none() && it.facts.is_none());
     let unknown: Vec<_> = unknown.map(|it| it.name.clone()).collect();
     if !unknown.is_empty() {

@@ -22,7 +22,7 @@ pub struct Observed {
     pub former: BTreeMap<Name, Former>,
     /// The id of the cluster that the state or a record on a host knows. None while it was never formed.
     pub known: Option<ClusterId>,
-    /// The voters of the last list that the state or a journal knows of, with whoever may have been given a vote since.
+    /// The voters of the last list that the state or a journal knows of, with the member that may have been given a vote since.
     pub last_voters: BTreeSet<MemberId>,
     /// What the cluster itself says. None when no linearizable list could be had.
     pub cluster: Option<Cluster>,

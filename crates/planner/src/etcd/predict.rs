@@ -139,7 +139,7 @@ fn enlist(observed: &mut Observed, step: &Step) {
             }
         }
         Step::UpdatePeerUrl { member, peer_url, .. } => {
-            // Nobody finds it there until it has restarted.
+            // No member finds it there until it has restarted.
             let is_alone = observed.cluster.as_ref().is_some_and(|it| it.voters() == 1);
             edit(observed, *member, |it| {
                 it.peer_urls = vec![peer_url.clone()];

@@ -62,7 +62,7 @@ pub enum Refusal {
         "a new cluster has 1, 3, 5 or 7 members, not {0}: an even number tolerates no more failures than one member fewer"
     )]
     EvenStart(usize),
-    /// Nobody could reach a member there.
+    /// No member could reach a member there.
     #[error("{address} is not an address at which members can reach {name}")]
     Address {
         /// The member.
@@ -144,7 +144,7 @@ pub enum Refusal {
         /// The spec.
         quota: u64,
     },
-    /// etcd would be told none at all.
+    /// etcd would be given none at all.
     #[error(
         "a retention of {0:?} is not a whole number of seconds: choose one, or `0s` to let clients compact"
     )]
@@ -182,7 +182,7 @@ pub enum Refusal {
         "none of {} answers: start their machines, or correct their `host`",
         List(.0)
     )]
-    NobodyAnswers(Vec<Name>),
+    AllUnreachable(Vec<Name>),
     /// The host of these keys was another before, and none that answers holds data.
     #[error(
         "no host that answers holds data of the cluster, and the former one of {} does not answer: start it, or set `host` back",
@@ -241,7 +241,7 @@ pub enum Refusal {
         /// What the state says.
         known: ClusterId,
     },
-    /// Somebody added a member by other means.
+    /// An administrator added a member by other means.
     #[error(
         "{0} is a voter that this resource has not made: add it to `members` by its address, or remove it with etcdctl"
     )]
@@ -326,7 +326,7 @@ impl Refusal {
             | Self::TooManyMembers(_)
             | Self::EvenStart(_)
             | Self::NothingInCommon
-            | Self::NobodyAnswers(_)
+            | Self::AllUnreachable(_)
             | Self::AddressesGone(_)
             | Self::UnmanagedVoter(_) => Subject::Members,
             Self::OneOfTwoMoves(name)

@@ -1,4 +1,4 @@
-//! What nobody notices: certificates before their time is up, and the records.
+//! What no client notices: certificates before their time is up, and the records.
 
 use super::bootstrap::names_of;
 use super::next::PhaseResult;

@@ -51,7 +51,7 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     if !down.is_empty() {
         return Next::Act(Step::Start { hosts: down });
     }
-    // A learner helps nobody to find a leader.
+    // A learner helps no member to find a leader.
     let counts = |it: &Facts| has_vote(it) || observed.last_voters.is_empty();
     let is_stuck = |it: &Facts| it.unit == Unit::Stuck && counts(it);
     if let Some((name, _)) = intact.iter().find(|(_, it)| is_stuck(it)) {
@@ -71,7 +71,7 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
 }
 
 /// Members whose hosts have other addresses now. Where they would be a quorum, all that is missing is that they find each other,
-/// and without a quorum nobody can tell them where.
+/// and without a quorum no member can tell them where.
 fn unfindable(
     desired: &Desired,
     observed: &Observed,
@@ -88,7 +88,7 @@ fn unfindable(
     let needed = quorum(observed.last_voters.len());
     match gone.as_slice() {
         [] => None,
-        // It needs nobody to find it.
+        // It needs no member to find it.
         [(name, address)] if needed == 1 => {
             let specified = desired.members.get(name).map(|it| it.address);
             let (name, address) = (name.clone(), *address);
@@ -112,11 +112,11 @@ fn unknown_to_all(desired: &Desired, observed: &Observed) -> Refusal {
         (true, true) => Refusal::NothingLeft,
         (true, false) => Refusal::FormerUnreachable(moved),
         (false, _) if is_anybody_seen => Refusal::StateUnknown(unobserved),
-        (false, _) => Refusal::NobodyAnswers(unobserved),
+        (false, _) => Refusal::AllUnreachable(unobserved),
     }
 }
 
-/// A member must be where the others look for it, and without a list nobody can tell them of another place. One that is alone
+/// A member must be where the others look for it, and without a list no member can tell them of another place. One that is alone
 /// goes where it is to be.
 fn relocate(
     name: &Name,

@@ -48,7 +48,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     Some(Next::Act(Step::AcceptWrites))
 }
 
-/// It answers nobody meanwhile, so another one leads.
+/// It answers no client meanwhile, so another one leads.
 fn defragment(view: &View, member: &Member) -> Step {
     if let Some((to, helper)) = view.next_leader(member.id)
         && member.is_leader()

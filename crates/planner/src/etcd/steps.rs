@@ -56,7 +56,7 @@ pub enum Step {
     Snapshot { from: Name, cluster: ClusterName },
     /// Let members put the log of 3.5 behind them, which 3.7 could not read.
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
-    /// Write files that somebody has edited.
+    /// Write files that an administrator has edited.
     Rewrite { hosts: Vec<Name> },
     /// Clear the alarm of a corrupt member that is not there any more.
     Disarm { member: MemberId },

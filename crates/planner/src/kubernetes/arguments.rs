@@ -52,7 +52,7 @@ pub enum ArgumentError {
         /// What means the same.
         block: String,
     },
-    /// It opens the cluster to whoever reaches it.
+    /// It opens the cluster to the client that reaches it.
     #[error("--{0} is never passed on: it lets in who has no credentials of the cluster")]
     Unsafe(String),
     /// The later one would win silently, or both would count.

@@ -73,7 +73,7 @@ pub struct Rule {
     pub message: Option<String>,
 }
 
-/// Kubernetes keeps these names for itself, and `system:masters` may do everything: whatever an issuer says, nobody gets them.
+/// Kubernetes keeps these names for itself, and `system:masters` may do everything: whatever an issuer says, no client gets them.
 const RESERVED: [(&str, &str); 2] = [
     ("!user.username.startsWith('system:')", "names of users may not begin with system:"),
     (
@@ -112,7 +112,7 @@ anonymous:
 }
 
 /// What of a file only a start makes effective. API servers read issuers again while they run, which come last in their file,
-/// and nothing else of it. Credentials that are as they were written are told from others by their version.
+/// and nothing else of it. Credentials that are as they were written are distinguished from others by their version.
 pub fn read_at_start<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
     const ISSUERS: &[u8] = b"\njwt:\n";
     if super::serving::is_serving_file(path) {

@@ -19,7 +19,7 @@ pub const OWN_AUTHORIZERS: [(&str, &str); 2] = [("Node", "node"), ("RBAC", "rbac
 pub struct Authorizer {
     /// As metrics call it.
     pub name: Domain,
-    /// Where it is, and what it is told who asks.
+    /// Where it is, and what it is informed who asks.
     pub kubeconfig: SecretFile,
     /// How long it may take.
     pub timeout: Duration,
@@ -27,7 +27,7 @@ pub struct Authorizer {
     pub authorized_ttl: Duration,
     /// The same for what is not.
     pub unauthorized_ttl: Duration,
-    /// What does not get an answer is refused, whoever else is asked after it.
+    /// What does not get an answer is refused, no matter what else is asked after it.
     pub denies_on_failure: bool,
     /// Expressions in CEL, all of which a request has to meet.
     pub match_conditions: Vec<String>,
@@ -47,7 +47,7 @@ impl Authorizer {
             ("kubeConfigFile", Some(text(&at.config(&self.file())))),
         ]);
         // Without an answer of a webhook, requests that RBAC does not allow end with an error. Before administrators have their
-        // rights, and after somebody took them away, that would hide that they lack them.
+        // rights, and after an administrator took them away, that would hide that they lack them.
         let own = format!("!('{ADMINISTRATORS}' in request.groups)");
         // An API server refuses a condition that is there twice.
         let others = self.match_conditions.iter().filter(|it| **it != own);

@@ -63,7 +63,7 @@ fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
     (!far.is_empty()).then_some(Refusal::Unreachable(far))
 }
 
-/// A node that was begun is finished; then whoever does not lead.
+/// A node that was begun is finished; then the node that does not lead.
 fn order(view: &View, (name, facts): &(&Name, &Facts)) -> (bool, [bool; 2]) {
     let version = view.desired.version;
     let is_begun = !facts.part(Component::ApiServer).runs_other(version);

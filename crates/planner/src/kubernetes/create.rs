@@ -22,7 +22,7 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
         return Next::Refuse(Refusal::StateUnknown(unobserved));
     }
     let is_begun = all_hosts(observed).any(|(_, it)| it.owner.is_us() && it.is_begun);
-    // Whoever has the keys of what is there may continue with it. A former node may have begun, and lost its keys too.
+    // The host that has the keys of what is there may continue with it. A former node may have begun, and lost its keys too.
     let holds = |it: &Facts| it.owner.is_us() && it.is_begun && it.keys.is_some();
     let recovers = observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it));
     if !is_begun && !recovers {

@@ -147,7 +147,7 @@ pub struct Spec {
     pub rotations: Generations,
     /// Whether tokens of earlier keys stay valid.
     pub trusts_previous_account_key: bool,
-    /// For whoever asks.
+    /// For the client that asks.
     pub anonymous_paths: BTreeSet<UrlPath>,
     /// Whose tokens API servers accept.
     pub jwt: Vec<Jwt>,

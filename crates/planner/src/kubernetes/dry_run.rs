@@ -32,7 +32,7 @@ pub enum Verdict {
     Open,
 }
 
-/// Nobody answers there.
+/// No server answers there.
 const NOWHERE: &str = "https://127.0.0.1:1";
 /// What an API server says next after it has judged everything. It may be ended then.
 pub const LOADED: &str = "mutating admission controller(s)";

@@ -19,7 +19,7 @@ pub struct ConfigFile {
     pub path: String,
     /// Whole.
     pub content: String,
-    /// Nobody else may read it.
+    /// No other user may read it.
     pub is_secret: bool,
 }
 

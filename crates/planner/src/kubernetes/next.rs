@@ -21,7 +21,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - Nothing is started, removed or made because a host did not answer.
 /// - An API server serves before, during and after each step, if one did; but a control plane that had one node and keeps
 ///   it has to pause while it restarts.
-/// - One API server is away at most by our own hand, and no component is stopped while nobody leads.
+/// - One API server is away at most by our own hand, and no component is stopped while no component leads.
 /// - No node is given a version that is more than a minor away from another's, and its controller manager and scheduler
 ///   are never later than its API server.
 /// - No encryption configuration is replaced while one has keys that are not ours.
@@ -138,7 +138,7 @@ fn refuse(view: &View) -> PhaseResult {
         };
         return Some(Next::Refuse(refusal));
     }
-    // Whoever uses the addresses of these nodes must be able to follow.
+    // The client that uses the addresses of these nodes must be able to follow.
     let stays = |it: &super::view::NodeView| it.facts.map_or(it.last.is_some(), has_keys);
     (!view.node_views.iter().any(stays)).then_some(Next::Refuse(Refusal::NothingInCommon))
 }

@@ -104,7 +104,7 @@ pub(super) fn jwt(issuer: &str) -> Jwt {
     }
 }
 
-/// Somebody who can open a recovery bundle.
+/// A recipient who can open a recovery bundle.
 pub(super) fn recipient() -> Recipient {
     "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj".parse().unwrap()
 }

@@ -142,7 +142,7 @@ pub struct Settings {
 /// What is in etcd below the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// Nobody could tell.
+    /// No host could tell.
     Unknown,
     /// Nothing.
     Absent,
@@ -272,7 +272,7 @@ impl Part {
 }
 
 impl Leaders {
-    /// A component of which nobody leads.
+    /// A component of which no component leads.
     pub fn missing(&self) -> Option<Component> {
         let all = [
             (Component::ControllerManager, &self.controller_manager),

@@ -246,7 +246,7 @@ mod tests {
         let newest = MINORS.last().unwrap().number;
         let none = format!("Kubernetes 1.{newest} has no feature gate NoSuchThing");
         check(FeatureGate, "NoSuchThing", "", &none);
-        // Which minors there are is told elsewhere.
+        // Which minors there are is defined elsewhere.
         check(FeatureGate, "NoSuchThing", "1.33.0", "");
     }
 

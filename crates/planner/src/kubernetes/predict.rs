@@ -163,7 +163,7 @@ fn begin(facts: &mut Facts) {
     run(facts, &[Component::ApiServer]);
 }
 
-/// Where nobody led, whoever starts does.
+/// Where no component led, the component that starts does.
 fn elect_leaders(observed: &mut Observed, hosts: &[Name], components: &[Component]) {
     let Some(first) = hosts.first() else { return };
     let nobody = Leaders { controller_manager: Leader::Nobody, scheduler: Leader::Nobody };

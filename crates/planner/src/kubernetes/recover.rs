@@ -9,7 +9,7 @@ use super::view::{View, others};
 use crate::Next;
 use crate::host::Owner;
 
-/// Whether it was whole once, and nobody who answers has its keys, though there is a bundle.
+/// Whether it was whole once, and no host that answers has its keys, though there is a bundle.
 pub(super) fn is_needed(observed: &Observed) -> bool {
     let holds = |it: &Facts| matches!(it.owner, Owner::Ours { .. }) && it.keys.is_some();
     observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it))

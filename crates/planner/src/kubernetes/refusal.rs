@@ -64,7 +64,7 @@ pub enum Refusal {
     /// The map is empty.
     #[error("a control plane has at least one node")]
     NoNodes,
-    /// Nobody could reach a node there.
+    /// No client could reach a node there.
     #[error("{address} is not an address at which others can reach {name}")]
     Address {
         /// The node.
@@ -219,7 +219,7 @@ pub enum Refusal {
         "no host holds the keys of this control plane any more: set recover_from to its recovery bundle, or restore /etc/kubernetes-<name> of one host from a copy"
     )]
     KeysLost,
-    /// The keys are not lost while somebody may have them.
+    /// The keys are not lost while a host may have them.
     #[error(
         "{} cannot be checked, and may hold keys of this control plane still: make it reachable, or add it to `lost_hosts`", List(.0)
     )]

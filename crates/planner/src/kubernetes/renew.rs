@@ -1,4 +1,4 @@
-//! What nobody notices: certificates before their time is up, the recovery bundle, and the records.
+//! What no client notices: certificates before their time is up, the recovery bundle, and the records.
 
 use super::bundle;
 use super::next::PhaseResult;

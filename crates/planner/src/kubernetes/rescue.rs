@@ -16,7 +16,7 @@ pub(super) const CONTROLLERS: [Component; 2] = [Component::ControllerManager, Co
 
 /// API servers first, for the others need them.
 pub(super) fn next(view: &View) -> PhaseResult {
-    // Nobody accepts them, and nothing restarts for new ones.
+    // No client accepts them, and nothing restarts for new ones.
     let is_refused =
         |it: &Facts| matches!(it.certificates, Certificates::Missing | Certificates::Invalid);
     let refused = view.names_of(|it| takes_part(it) && is_refused(it));
@@ -27,7 +27,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
         .or_else(|| heal(view, &CONTROLLERS, |it| takes_part(it) && it.serves()))
 }
 
-/// Somebody has deleted their binding. Without it the provider, too, may ask no API server who leads, and every restart would wait.
+/// An administrator has deleted their binding. Without it the provider, too, may ask no API server who leads, and every restart would wait.
 pub(super) fn administrators(view: &View) -> PhaseResult {
     let can_bind = |it: &Facts| it.serves() && it.keys.is_some();
     let (on, _) = view.seen().find(|(_, it)| can_bind(it))?;

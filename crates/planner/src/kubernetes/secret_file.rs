@@ -10,7 +10,7 @@ use sha256::{Sha256, hex};
 pub struct SecretFile {
     /// Is raised for another content.
     pub version: i64,
-    /// None where nobody has to write it.
+    /// None where no run has to write it.
     pub content: Option<String>,
 }
 

@@ -16,7 +16,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
         [Component::ControllerManager, Component::Scheduler].map(|it| view.is_leader(name, it))
     };
     let (name, facts) = ours.min_by_key(|(name, _)| is_leader(name))?;
-    // It may be that machine under another key and address: nobody leaves before it was checked.
+    // It may be that machine under another key and address: no node leaves before it was checked.
     let unobserved = view.never_seen();
     if !unobserved.is_empty() {
         return Some(Next::Refuse(Refusal::StateUnknown(unobserved)));

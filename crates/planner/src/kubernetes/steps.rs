@@ -44,11 +44,11 @@ pub enum Step {
     Rollback { host: Name, version: Version },
     /// Stop what was a node, and wipe its keys.
     Decommission { host: Name, was_whole: bool },
-    /// Write files that somebody has edited.
+    /// Write files that an administrator has edited.
     Rewrite { hosts: Vec<Name> },
     /// Keep the recovery bundle of a node on others too, or a new one.
     StoreBundle { from: Option<Name>, hosts: Vec<Name> },
-    /// Remove recovery bundles that nobody is to open.
+    /// Remove recovery bundles that no recipient is to open.
     ForgetBundle { hosts: Vec<Name> },
     /// Copy the latest keyring.
     ShareKeyring { hosts: Vec<Name> },
@@ -76,7 +76,7 @@ impl crate::Step for Step {
             | Self::ShareKeyring { .. }
             | Self::RotateKeys { .. }
             | Self::Record { .. }
-            // What an unfinished creation left: no plan could have reported it, and nobody used it.
+            // What an unfinished creation left: no plan could have reported it, and no client used it.
             | Self::Decommission { was_whole: false, .. } => Kind::Prepare,
             Self::Begin { .. } | Self::Join { .. } => Kind::Join,
             Self::Start { .. }

@@ -17,7 +17,7 @@ const GENERATION: &str = "HA_ETCD_GENERATION";
 /// What an API server needs beyond the delay: requests that are under way, up to `--request-timeout`, and some time.
 const REST_OF_STOP: Duration = Duration::from_secs(85);
 
-/// The others serve nobody who would have to be waited for. One that hangs is killed then.
+/// The others serve no client that would have to be waited for. One that hangs is killed then.
 const STOP: Duration = Duration::from_secs(20);
 
 /// What runs there for this component, in this version.

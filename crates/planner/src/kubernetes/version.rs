@@ -33,7 +33,7 @@ pub struct Version {
     pub patch: u16,
 }
 
-/// Why a version is not what somebody gets.
+/// Why a version is not what a user gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// It does not read as one.

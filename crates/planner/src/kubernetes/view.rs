@@ -55,7 +55,7 @@ impl<'a> View<'a> {
         never.map(|it| it.name.clone()).collect()
     }
 
-    /// Whether it is the only node that is wanted: nobody can take its place for a moment.
+    /// Whether it is the only node that is wanted: no node can take its place for a moment.
     fn is_alone(&self, name: &Name) -> bool {
         self.desired.nodes.len() == 1 && self.desired.nodes.contains_key(name)
     }

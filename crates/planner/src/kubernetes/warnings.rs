@@ -14,7 +14,7 @@ pub enum Warning {
     NoAnswer(Name),
     /// The host of a former node does not answer.
     LeftBehind(Name),
-    /// Nobody takes the place of the only node while it restarts.
+    /// No node takes the place of the only node while it restarts.
     Pauses(Name),
     /// A load balancer cannot see who is ready.
     NoReadyz,

@@ -36,7 +36,7 @@ pub struct Spec {
 /// Why that cannot be specified for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DesiredError {
-    /// Nobody could sign.
+    /// No host could sign.
     #[error("no host is to hold the CA")]
     NoHolder,
 }
@@ -53,7 +53,7 @@ impl Desired {
         Err(DesiredError::NoHolder)
     }
 
-    /// For whoever makes it.
+    /// For the caller that makes it.
     pub fn authority(&self) -> &Authority {
         &self.authority
     }

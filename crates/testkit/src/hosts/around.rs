@@ -1,4 +1,4 @@
-//! What happens around a host in memory: whoever runs its programs, and whoever lets its calls fail.
+//! What happens around a host in memory: the test that runs its programs, and the test that lets its calls fail.
 
 use std::sync::{Arc, Weak};
 
@@ -16,7 +16,7 @@ pub trait Around: Send + Sync {
     /// continue to where they are by now. How the call fails, if it does.
     fn comes(&self, host: &FakeHost, change: Option<&str>) -> Option<Failure>;
 
-    /// A connection to a port or to a socket of the host. None: nobody listens there.
+    /// A connection to a port or to a socket of the host. None: no process listens there.
     fn connect(&self, host: &FakeHost, address: &str) -> Option<DuplexStream>;
 
     /// A program is to check a file of the host. What it finds wrong; None: nothing.
@@ -34,7 +34,7 @@ pub struct Rejection {
 }
 
 impl FakeHost {
-    /// From now on this happens around it, for as long as somebody keeps it.
+    /// From now on this happens around it, for as long as a caller keeps it.
     pub fn put_into(&self, around: Weak<dyn Around>) {
         self.state().around = Some(around);
     }
@@ -55,7 +55,7 @@ impl FakeHost {
         self.around()?.check(self, program, path)
     }
 
-    /// A host with all that is on this one now, to go its own way. Nobody is connected to it, and nothing happens around it.
+    /// A host with all that is on this one now, to go its own way. No test is connected to it, and nothing happens around it.
     #[must_use]
     pub fn fork(&self) -> Self {
         let mut state = self.state().clone();
@@ -82,7 +82,7 @@ impl FakeHost {
     }
 
     /// What tells one reading of its files by a service from the next: the number of its process, and how often that was
-    /// told to read them again. None: it does not run.
+    /// asked to read them again. None: it does not run.
     pub fn reads(&self, unit: &str) -> Option<(u32, u32)> {
         let state = self.state();
         let unit = state.units.get(unit).filter(|it| it.is_active)?;

@@ -1,4 +1,4 @@
-//! A host in memory, for tests: what it was asked to change is in a transcript, and it fails when told to.
+//! A host in memory, for tests: what it was asked to change is in a transcript, and it fails when asked to.
 //!
 //! The real client speaks to it, over a pipe instead of a connection, so a test of a planner with its actions runs all
 //! of that. It runs no program and serves no socket; what happens [around](Around) it may do so for it.
@@ -145,7 +145,7 @@ impl FakeHost {
         self.state().clock_ahead = ahead;
     }
 
-    /// From now on none of its packets reach this address and port. All others are reached, and somebody listens there.
+    /// From now on none of its packets reach this address and port. All others are reached, and a process listens there.
     pub fn wall_off(&self, target: &str) {
         self.state().walls.insert(target.to_owned());
     }

@@ -127,7 +127,7 @@ fn issue_certificates(
     Ok(params.signed_by(public, issuer).map_err(failed)?.pem())
 }
 
-/// Nobody opens it: it stands for what is in it, and for whom.
+/// No test opens it: it stands for what is in it, and for whom.
 pub(super) fn seal_files(
     state: &State,
     request: &SealFilesRequest,
@@ -209,7 +209,7 @@ fn known(state: &State, path: &str) -> Option<bytes::Bytes> {
     Some(digest)
 }
 
-/// A key that nobody has had at this place.
+/// A key that no host has had at this place.
 fn new_key(state: &mut State, path: &str) -> Result<String, Status> {
     let made = state.keys.entry(path.to_owned()).or_default();
     *made += 1;

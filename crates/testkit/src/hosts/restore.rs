@@ -1,4 +1,4 @@
-//! Snapshots and what is made of them, on a host in memory. Nobody looks into one.
+//! Snapshots and what is made of them, on a host in memory. No test looks into one.
 
 use agent_api::put_snapshot_request::Message;
 use agent_api::{
@@ -93,7 +93,7 @@ impl State {
         })
     }
 
-    /// Says of which cluster the data is, for whoever plays etcd.
+    /// Says of which cluster the data is, for the test that plays etcd.
     pub(super) fn prepare_member(
         &mut self,
         request: &PrepareMemberRequest,

@@ -182,7 +182,7 @@ pub enum Read<R: Resource> {
 pub enum Deleted<R: Resource> {
     /// Nothing remains; warnings may tell what was kept aside.
     Gone(Diagnostics),
-    /// This remains, for the reason told.
+    /// This remains, for the reason reported.
     Remains(Applied<R>),
 }
 

@@ -172,8 +172,8 @@ mod tests {
 
     #[test]
     fn summarizes_first_paragraph() {
-        let text = "A [shelf](https://a.example) of\n`books`, **all** [1] of them.\n\nMore.";
-        assert_eq!(summary(text), "A shelf of books, all [1] of them.");
+        let text = "A [rack](https://a.example) of\n`books`, **all** [1] of them.\n\nMore.";
+        assert_eq!(summary(text), "A rack of books, all [1] of them.");
         assert_eq!(summary(""), "");
     }
 }

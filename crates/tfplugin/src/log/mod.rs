@@ -59,7 +59,7 @@ pub(super) fn start(about: &About, environment: impl Fn(&str) -> Option<String>)
         // Nothing passes the filter, so nothing is ever in it.
         Arc::default()
     } else {
-        // Without a thread there is nobody to write, and a provider without logs is better than none.
+        // Without a thread there is no process to write, and a provider without logs is better than none.
         let Ok(queue) = Queue::start(about.name) else { return Logs::default() };
         queue
     };
@@ -114,7 +114,7 @@ pub(super) fn watch(
 }
 
 impl Logs {
-    /// Waits until all lines are written, or for `limit` if nobody reads them.
+    /// Waits until all lines are written, or for `limit` if no process reads them.
     pub(super) fn flush(&self, limit: Duration) {
         if let Some(queue) = &self.queue {
             queue.flush(limit);

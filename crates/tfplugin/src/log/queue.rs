@@ -110,7 +110,7 @@ fn write_all(to: &impl AsFd, mut bytes: &[u8]) -> rustix::io::Result<()> {
         match rustix::io::write(to, bytes) {
             Ok(count) => bytes = &bytes[count..],
             Err(rustix::io::Errno::INTR) => (),
-            // Somebody who shares the descriptor made it non-blocking.
+            // A process that shares the descriptor made it non-blocking.
             Err(rustix::io::Errno::AGAIN) => {
                 poll(&mut [PollFd::new(to, PollFlags::OUT)], None)?;
             }

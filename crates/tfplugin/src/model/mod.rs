@@ -7,16 +7,16 @@
 //! use tfplugin::value::Value;
 //!
 //! model! {
-//!     /// A shelf.
-//!     pub struct Shelf {
-//!         /// Name of the shelf. Cannot change.
+//!     /// A rack.
+//!     pub struct Rack {
+//!         /// Name of the rack. Cannot change.
 //!         name: Value<String> = required().refuses_change(),
 //!         /// Books by a stable key.
 //!         books: Value<BTreeMap<String, String>> = optional(),
 //!     }
 //! }
 //!
-//! assert_eq!(Shelf::schema(0).attributes.len(), 2);
+//! assert_eq!(Rack::schema(0).attributes.len(), 2);
 //! ```
 
 mod collections;

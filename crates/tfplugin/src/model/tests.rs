@@ -13,7 +13,7 @@ use crate::wire::notation::datum;
 
 model! {
     /// One field of each kind.
-    struct Shelf {
+    struct Rack {
         name: Value<String> = required(),
         r#type: Value<String> = optional(),
         flag: Value<bool> = optional(),
@@ -59,13 +59,13 @@ model! {
     }
 }
 
-fn shelf(json: &Json) -> Datum {
-    datum(json, Shelf::schema(0).ty())
+fn rack(json: &Json) -> Datum {
+    datum(json, Rack::schema(0).ty())
 }
 
 #[test]
 fn round_trips_every_type() {
-    let original = shelf(&json!({
+    let original = rack(&json!({
         "name": "a", "type": "oak", "flag": true, "port": 65535, "small": 255, "total": -9,
         "bytes": 18_446_744_073_709_551_615_u64, "ratio": 0.5, "wait": "1h30m", "key": "k",
         "tags": ["x", "y"], "lines": ["1", "2"], "open": ["1", null, "?"], "labels": {"l": "v"},
@@ -73,7 +73,7 @@ fn round_trips_every_type() {
         "pile": [{"title": "p", "lent": "3s"}], "first": {"title": "f"},
         "limits": {"depth": 1, "inner": {"mode": "hard"}},
     }));
-    let model: Shelf = decode(&original).unwrap();
+    let model: Rack = decode(&original).unwrap();
     assert_eq!(Datum::Map(model.encode_object()), original);
     assert_eq!(model.r#type, "oak".into());
     assert_eq!(model.port, 65_535.into());
@@ -81,23 +81,23 @@ fn round_trips_every_type() {
     assert_eq!(model.open, vec!["1".into(), Value::Null, Value::Unknown].into());
     assert_eq!(model.pile.known().unwrap().0[0].lent, Duration::from_secs(3).into());
     assert!(!format!("{model:?}").contains("\"k\""), "a secret is printed");
-    let nothing: Shelf = decode(&Datum::Null).unwrap();
-    assert_eq!(nothing, Shelf::default());
+    let nothing: Rack = decode(&Datum::Null).unwrap();
+    assert_eq!(nothing, Rack::default());
 }
 
 #[test]
 fn separates_null_from_unknown() {
     for (json, value) in [(json!(null), Value::Null), (json!("?"), Value::Unknown)] {
-        let model: Shelf = decode(&shelf(&json!({"port": json, "name": "a"}))).unwrap();
+        let model: Rack = decode(&rack(&json!({"port": json, "name": "a"}))).unwrap();
         assert_eq!(model.port, value);
-        assert_eq!(Datum::Map(model.encode_object()), shelf(&json!({"port": json, "name": "a"})));
+        assert_eq!(Datum::Map(model.encode_object()), rack(&json!({"port": json, "name": "a"})));
     }
 }
 
 #[test]
 fn reports_every_path() {
     let check = |json: Json, faults: &[(&str, &str)]| {
-        let diags = decode::<Shelf>(&shelf(&json)).unwrap_err();
+        let diags = decode::<Rack>(&rack(&json)).unwrap_err();
         let reported: Vec<_> =
             diags.iter().map(|it| (it.path().to_string(), it.detail().to_owned())).collect();
         let faults: Vec<_> =
@@ -140,12 +140,12 @@ fn reports_every_path() {
 
 #[test]
 fn keeps_partly_unknown_value() {
-    let original = shelf(&json!({
+    let original = rack(&json!({
         "name": "a", "lines": ["1", "?"], "tags": ["x", "?"], "labels": {"k": "?", "l": "v"},
         "books": {"b": "?", "c": {"title": "?", "lent": "90m"}}, "rows": ["?"],
         "pile": [{"title": "?"}, "?"], "wait": "90m",
     }));
-    let mut model: Shelf = decode(&original).unwrap();
+    let mut model: Rack = decode(&original).unwrap();
     assert_eq!(model.lines, Value::Unknown);
     assert_eq!(model.tags, Value::Unknown);
     assert_eq!(model.labels, Value::Unknown);
@@ -161,18 +161,18 @@ fn keeps_partly_unknown_value() {
 #[test]
 fn keeps_spelling_of_unchanged_value() {
     let book = |title: &str, lent: &str| json!({"title": title, "lent": lent});
-    let original = shelf(&json!({
+    let original = rack(&json!({
         "name": "a", "rows": [book("r", "90m"), book("s", "60s")],
         "books": {"b": book("t", "90m"), "c": book("u", "60s")}, "first": book("f", "90m"),
     }));
-    let mut model: Shelf = decode(&original).unwrap();
+    let mut model: Rack = decode(&original).unwrap();
     let Value::Known(rows) = &mut model.rows else { unreachable!() };
     rows[1].title = "S".into();
     let Value::Known(books) = &mut model.books else { unreachable!() };
     books.insert("d".to_owned(), Book::default());
     let Value::Known(first) = &mut model.first else { unreachable!() };
     first.title = "F".into();
-    let expected = shelf(&json!({
+    let expected = rack(&json!({
         "name": "a", "rows": [book("r", "90m"), book("S", "60s")],
         "books": {"b": book("t", "90m"), "c": book("u", "60s"), "d": {}}, "first": book("F", "90m"),
     }));
@@ -182,18 +182,18 @@ fn keeps_spelling_of_unchanged_value() {
 #[test]
 fn normalizes_unicode() {
     let labels = BTreeMap::from([("e\u{301}".to_owned(), "u\u{308}".to_owned())]);
-    let model = Shelf { name: "e\u{301}".into(), labels: labels.into(), ..Shelf::default() };
-    let expected = shelf(&json!({"name": "\u{e9}", "labels": {"\u{e9}": "\u{fc}"}}));
+    let model = Rack { name: "e\u{301}".into(), labels: labels.into(), ..Rack::default() };
+    let expected = rack(&json!({"name": "\u{e9}", "labels": {"\u{e9}": "\u{fc}"}}));
     assert_eq!(Datum::Map(model.encode_object()), expected);
 }
 
 #[test]
 fn defaults_object_from_attributes() {
     let plan = |config: Json, prior: Json| {
-        let planned = propose(&Shelf::attributes(), &shelf(&config), &shelf(&prior));
+        let planned = propose(&Rack::attributes(), &rack(&config), &rack(&prior));
         planned.get("limits").cloned().unwrap()
     };
-    let limits = |json: Json| shelf(&json!({"limits": json})).get("limits").cloned().unwrap();
+    let limits = |json: Json| rack(&json!({"limits": json})).get("limits").cloned().unwrap();
     let none = json!({"name": "a"});
     let new = json!({"depth": 7, "found": "?", "inner": {"mode": "soft"}});
     assert_eq!(plan(none.clone(), Json::Null), limits(new));
@@ -207,14 +207,14 @@ fn defaults_object_from_attributes() {
 
 #[test]
 fn maps_keyword_fields() {
-    let schema = Shelf::schema(0);
+    let schema = Rack::schema(0);
     assert!(schema.attribute("type").is_some());
     assert_eq!(schema.flaws(), vec![]);
 }
 
 #[test]
 fn separates_empty_object_from_null() {
-    let nothing = encode_over(&Shelf::default(), &Datum::Null);
+    let nothing = encode_over(&Rack::default(), &Datum::Null);
     assert!(nothing.entries().is_some_and(|it| it.values().all(Datum::is_null)), "{nothing:?}");
 }
 
@@ -237,7 +237,7 @@ fn hides_sensitive_fields() {
 
 #[test]
 fn takes_attributes_by_their_rules() {
-    let read = |json: Json| decode::<Shelf>(&shelf(&json)).unwrap();
+    let read = |json: Json| decode::<Rack>(&rack(&json)).unwrap();
     let mut one = read(json!({"name": "a", "key": "k"}));
     one.take(&read(json!({"name": "b", "key": "l"})), |rules| rules.sensitive);
     assert_eq!(one, read(json!({"name": "a", "key": "l"})));

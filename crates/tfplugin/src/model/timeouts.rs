@@ -23,6 +23,6 @@ model! {
 
 /// A read without time always fails, and with it each plan that could set another limit.
 fn not_zero() -> Check {
-    // What is no duration at all is told when the model is read.
+    // What is no duration at all is reported when the model is read.
     text("longer than `0s`", |it| parse_duration(it) != Ok(Duration::ZERO))
 }

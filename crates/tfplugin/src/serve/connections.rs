@@ -27,7 +27,7 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 /// default of HTTP/2, 64 KiB, would take hundreds.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Terraform runs 10 calls at a time unless told otherwise, and Go servers know no limit.
+/// Terraform runs 10 calls at a time unless set otherwise, and Go servers know no limit.
 const CALLS_AT_A_TIME: u32 = 10_000;
 
 /// How many calls the client may give up before we have checked them. With more the connection ends, and with it

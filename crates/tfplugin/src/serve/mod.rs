@@ -4,7 +4,7 @@
 //! plugin binds a unix socket, prints one line about it to stdout, and serves gRPC until it is asked to shut down.
 //!
 //! # Guarantees
-//! - Nobody but the client that started the process can call it, unless that client switched TLS off.
+//! - No client but the client that started the process can call it, unless that client switched TLS off.
 //! - Nothing is written to stdout after the handshake line, and a full stderr blocks nothing.
 //! - Ctrl-C does not end the process in the middle of an operation: the client tells by `StopProvider`.
 //! - The process does not outlive its parent, except to let running mutations reach a safe point.
@@ -89,11 +89,11 @@ impl About {
 
 /// Does what arguments and environment ask for, and answers with the exit code of the process.
 ///
-/// `make` builds the provider. It runs before the client is told where to call, so it must be quick and must not
+/// `make` builds the provider. It runs before the client is informed where to call, so it must be quick and must not
 /// touch the network: Terraform starts a process several times per run.
 ///
 /// # Errors
-/// A failed start is told in the first line of stdout, which the client shows to the user, and on stderr.
+/// A failed start is reported in the first line of stdout, which the client shows to the user, and on stderr.
 pub fn run<P: Provider>(about: &About, make: impl FnOnce(Lifecycle) -> P) -> ExitCode {
     run_with_commands(about, &[], make)
 }
@@ -261,7 +261,7 @@ fn cannot_start(error: &dyn Error) -> ExitCode {
 }
 
 fn failure(stdout: &[u8], stderr: &str) -> ExitCode {
-    // Nobody is left to report errors.
+    // No process is left to report errors.
     let _ = io::stdout().write_all(stdout).and_then(|()| io::stdout().flush());
     let _ = io::stderr().write_all(stderr.as_bytes());
     ExitCode::FAILURE

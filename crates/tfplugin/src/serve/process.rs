@@ -29,7 +29,7 @@ pub(super) enum Ending {
     Shutdown,
     /// SIGTERM.
     Terminated,
-    /// The parent is gone: nobody will call again, and nobody will end us.
+    /// The parent is gone: no client will call again, and no process will end us.
     Orphaned,
     /// Ctrl-C in debug mode.
     Interrupted,
@@ -69,7 +69,7 @@ pub(super) fn endings() -> (Endings, Reported) {
 
 impl Endings {
     pub(super) fn report(&self, ending: Ending) {
-        // Nobody hears it when the end has come already.
+        // No process hears it when the end has come already.
         let _ = self.0.send(ending);
     }
 }
@@ -111,7 +111,7 @@ impl Reported {
 pub(super) enum CtrlC {
     /// The client decides, and tells us by `StopProvider`.
     Ignored,
-    /// There is nobody but the human at the keyboard.
+    /// There is nothing but the human at the keyboard.
     Ends,
 }
 
@@ -119,12 +119,12 @@ pub(super) enum CtrlC {
 ///
 /// Handlers, and not the disposition "ignore": the latter would be inherited by every child. SIGPIPE needs none: Rust
 /// ignores it in this process and restores it in children. A hangup says nothing new: if it ends the client, the
-/// watch of the parent notices, and under nohup nobody is to end.
+/// watch of the parent notices, and under nohup no process is to end.
 pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     if ctrl_c == CtrlC::Ignored {
-        // The handler stays in place although nobody looks at it.
+        // The handler stays in place although nothing looks at it.
         drop(signal(SignalKind::hangup())?);
     }
     tokio::spawn(async move {

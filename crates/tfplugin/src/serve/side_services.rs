@@ -44,7 +44,7 @@ impl GrpcStdio for Stdio {
     }
 }
 
-/// Whoever reaches the process finds it serving: `plugin` is the name that go-plugin asks for, empty means the whole.
+/// The client that reaches the process finds it serving: `plugin` is the name that go-plugin asks for, empty means the whole.
 pub(super) struct Alive(pub(super) CancellationToken);
 
 #[tonic::async_trait]

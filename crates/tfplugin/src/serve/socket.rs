@@ -90,7 +90,7 @@ impl FreshDir {
 
 impl Drop for FreshDir {
     fn drop(&mut self) {
-        // Not recursive: nothing else belongs here, and what does not is not ours. Nobody is left to report errors.
+        // Not recursive: nothing else belongs here, and what does not is not ours. No process is left to report errors.
         let _ = fs::remove_file(self.0.join(FILE));
         let _ = fs::remove_dir(&self.0);
     }

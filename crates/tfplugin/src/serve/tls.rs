@@ -42,7 +42,7 @@ pub(super) enum TlsError {
     Configuration(#[source] rustls::Error),
 }
 
-/// Makes a key and a certificate, and lets nobody in but the owner of `client`.
+/// Makes a key and a certificate, and lets no client in but the owner of `client`.
 pub(super) fn only_for(client: CertificateDer<'static>) -> Result<Tls, TlsError> {
     let (certificate, key) = identity().map_err(TlsError::Certificate)?;
     // Given explicitly: with two providers in one build, asking for the default one panics.

@@ -42,7 +42,7 @@ impl<P: Provider> Shared<P> {
         leased.diags.extend(gate::explain(&violations));
         if leased.diags.has_errors() {
             result = None;
-            // No client closes what it was told of with an error, so that it is closed here.
+            // No client closes what it was informed of with an error, so that it is closed here.
             if let Some(lease) = leased.lease.clone() {
                 let closed = ephemeral.close(&client, &lease, &self.read_context()).await;
                 leased.lease = leased.lease.filter(|_| closed.has_errors());

@@ -69,7 +69,7 @@ impl<P: Provider> Shared<P> {
     }
 }
 
-/// The checks of the schema, then those of the type itself. What is deprecated is told here and
+/// The checks of the schema, then those of the type itself. What is deprecated is reported here and
 /// nowhere else: Terraform validates in each run.
 fn validated(
     config: Option<&DynamicValue>,

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use planner::etcd::{Name, PeerUrl, quorum};
 
-/// How many entries a member holds back before it writes down its state. It is told of so many by one observation of the provider.
+/// How many entries a member holds back before it writes down its state. It is informed of so many by one observation of the provider.
 const WRITES_AFTER: u64 = 1_000;
 
 /// etcd changes no membership until its voters have been connected for so long.
@@ -71,7 +71,7 @@ impl Cluster {
         quorum(voters) <= self.voters().filter(|it| present.contains_key(it)).count()
     }
 
-    /// Somebody leads while a quorum is there: whoever did, otherwise the one that is first by its URL.
+    /// A member leads while a quorum is there: the member that did, otherwise the one that is first by its URL.
     pub(super) fn keep_up(&mut self, present: &Present) {
         self.has_quorum = self.has_majority(present);
         let is_fit = |id: &u64| self.is_voter(*id) && present.contains_key(id);

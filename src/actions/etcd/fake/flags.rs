@@ -102,7 +102,7 @@ impl Flags {
             .map(|it| format!("{}{it}.restore/member/ha-restored", self.data_dir))
     }
 
-    /// The list that it is told of has it under this name and URL.
+    /// The list that it is informed of has it under this name and URL.
     pub(super) fn lists_itself(&self) -> bool {
         self.initial
             .iter()

@@ -12,7 +12,7 @@ impl Programs {
         Some(format!("etcd_debugging_snap_save_total_duration_seconds_count {written}\n"))
     }
 
-    /// An entry for all. Whoever has enough of them, and can read those before, writes down its state.
+    /// An entry for all. The member that has enough of them, and can read those before, writes down its state.
     pub(super) fn pass(&self, id: u64, cluster: &mut Cluster, present: &Present) {
         let before = Cluster::written(cluster.entries);
         cluster.entries += 1;

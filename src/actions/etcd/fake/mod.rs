@@ -2,7 +2,7 @@
 //! the data of its host, and clusters that they form. All that the provider does to it goes through the agent and
 //! through etcd's own protocol.
 //!
-//! It is no optimist: a process that is told the wrong list ends, nothing comes back automatically, and
+//! It is no optimist: a process that is given the wrong list ends, nothing comes back automatically, and
 //! [what must never happen](Machines::violations) is noted.
 
 mod cluster;

@@ -342,7 +342,7 @@ impl Programs {
                 self.disarm(&mut cluster, id, alarm);
                 Ok(())
             }
-            // There are no keys here. Whoever asks learns that there is a quorum.
+            // There are no keys here. The client that asks learns that there is a quorum.
             Question::Count => return Ok(Answer::Count(0)),
             Question::Pass => {
                 self.pass(id, &mut cluster, &present);

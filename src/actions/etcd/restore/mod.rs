@@ -81,7 +81,7 @@ impl<'a, 'b> Restore<'a, 'b> {
         Self { cluster, requested, found, reach, clients, are_started, unreadable: Vec::new() }
     }
 
-    /// What the snapshot holds and nobody can read, as far as that is known; in words.
+    /// What the snapshot holds and no API server can read, as far as that is known; in words.
     pub fn unreadable(&self) -> &[String] {
         &self.unreadable
     }

@@ -55,7 +55,7 @@ impl Restore<'_, '_> {
         none: &str,
     ) -> Result<(String, Manifest), HostError> {
         if let Some(name) = snapshot {
-            // Of whatever cluster: that is told when it was proven.
+            // Of whatever cluster: that is reported when it was proven.
             let named = found.snapshots.into_iter().find(|it| it.1.name == name);
             return named.ok_or_else(|| {
                 self.failed(&match found.unverified.remove(name) {

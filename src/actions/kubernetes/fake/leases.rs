@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use planner::kubernetes::Component;
 
-/// Until a lease that nobody renews has run out.
+/// Until a lease that no component renews has run out.
 const LASTS: Duration = Duration::from_secs(15);
 
 /// The lease of a component.
@@ -18,7 +18,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Whoever holds it renews it as long as it can. Otherwise it runs out, and the first that can takes it: `able` are hosts
+    /// The component that holds it renews it as long as it can. Otherwise it runs out, and the first that can takes it: `able` are hosts
     /// with a process each.
     pub(super) fn go_on(&mut self, component: Component, able: &[(String, u32)], now: Instant) {
         if self.holder.as_ref().is_some_and(|it| able.contains(it)) {

@@ -70,7 +70,7 @@ impl Machines {
         self.programs().hang(at);
     }
 
-    /// Somebody deletes the binding of the administrators.
+    /// An administrator deletes the binding of the administrators.
     pub(crate) fn delete_binding(&self) {
         self.programs().has_admins = false;
     }

@@ -30,7 +30,7 @@ pub(crate) struct Programs {
     /// The keys that Secrets may be encrypted with.
     secrets: BTreeSet<String>,
     leases: [Lease; 2],
-    /// Somebody has led since the first of those that are established.
+    /// A component has led since the first of those that are established.
     was_led: bool,
     /// Hosts whose API servers have been ready, and have not left.
     established: BTreeSet<String>,

@@ -19,7 +19,7 @@ use crate::resources::provider::tests::{USUAL, client};
 
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
 
-/// Somebody who can open a recovery bundle.
+/// A recipient who can open a recovery bundle.
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 /// One of them.
 const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";

@@ -197,7 +197,7 @@ async fn keeps_bundle_until_changed() {
     assert!(joins.contains(&"keep the recovery bundle of a on c too".to_owned()), "{joins:?}");
 }
 
-/// Nobody who has answered the last read has the keys.
+/// No host that has answered the last read has the keys.
 #[tokio::test]
 async fn predicts_recovery() {
     let bare = |names: &[&str]| PrivateState {

@@ -60,7 +60,7 @@ scenarios! {
             let last = spec("a1 b2 c3", json!({"certificates": {"extra_sans": ["etcd.example"]}}));
             scenario(&[plain("a1 b2 c3")], last)
         };
-        // Nobody believes any member any more.
+        // No client believes any member any more.
         renews_expired_certificates = {
             let event = |it: &super::Machines| {
                 for (number, host) in HOSTS.iter().enumerate().take(3) {

@@ -25,7 +25,7 @@ fn checked(image: &Vec<u8>) -> Result<Facts, Damage> {
 fn reads_revision_of_snapshot() {
     let facts = Facts { revision: 9, changes: 6, version: Some((3, 6)), size: 8 * 4096 };
     assert_eq!(checked(&image()).unwrap(), facts);
-    // What lies behind the pages belongs to nobody.
+    // What lies behind the pages belongs to no bucket.
     let mut longer = image();
     longer.resize(9 * PAGE, 1);
     assert_eq!(checked(&longer).unwrap(), facts);
@@ -63,7 +63,7 @@ fn recognises_revision_bump() {
     let reported =
         |at| Err(format!("its page 3 has something else than a change at revision {at}"));
     assert_eq!(with(1_000_000_004, 1_000_000_003), reported(1_000_000_004));
-    // By hand somebody raised them by one.
+    // By hand an administrator raised them by one.
     assert_eq!(with(5, 5), Ok((5, 1)));
     assert_eq!(with(5, 4), reported(5));
 }

@@ -36,7 +36,7 @@ impl Setting {
 pub(super) struct Search<'a> {
     file: &'a ConfigFile,
     host: &'a str,
-    /// Who logs in where the file names nobody.
+    /// Who logs in where the file names no user.
     user: &'a str,
     settled: Vec<Keyword>,
     found: Vec<Setting>,

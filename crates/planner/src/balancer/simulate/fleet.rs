@@ -224,7 +224,7 @@ impl Fleet {
         self.elect();
     }
 
-    /// Whoever has the address keeps it, as long as it may.
+    /// The node that has the address keeps it, as long as it may.
     pub(super) fn elect(&mut self) {
         let may = |it: &Name| self.machines.get(it).is_some_and(Machine::may_hold);
         if self.holder.as_ref().is_some_and(may) {

@@ -147,7 +147,7 @@ fn pinned<'a>(wanted: &Wanted, hosts: &'a [MemberView]) -> Option<&'a Begun> {
         return begun(switched);
     }
     let is_it = |it: &&Begun| it.generation == wanted.generation && it.source == wanted.source;
-    // Somebody has the snapshot: otherwise it has to be found once more.
+    // A host has the snapshot: otherwise it has to be found once more.
     hosts.iter().filter(|it| it.progress.has_file).filter_map(begun).find(is_it)
 }
 

@@ -62,7 +62,7 @@ pub enum Refusal {
         /// The spec.
         wanted: Version,
     },
-    /// There is nobody to take a snapshot of.
+    /// There is no member to take a snapshot of.
     #[error("no host that answers holds data of the cluster: restore a snapshot")]
     NoSurvivor,
 }

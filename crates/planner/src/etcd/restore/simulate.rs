@@ -259,7 +259,7 @@ impl World {
             0 => machine.is_visible = visible,
             // The host restarts.
             1 => machine.runs = machine.is_enabled && machine.data.is_some(),
-            // Somebody removes what waits there.
+            // An administrator removes what waits there.
             2 => machine.prepared = None,
             _ => self.wanted.source = ["x", "y"][wanted].to_owned(),
         }

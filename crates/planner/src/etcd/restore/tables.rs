@@ -220,7 +220,7 @@ fn wakes_survivors_at_new_addresses() {
 fn raises_revision() {
     assert_eq!(bump(1, 500, 600), BUMP + 100);
     assert_eq!(bump(1, 500, 0), BUMP);
-    // A snapshot of before the last restore, when nobody remembers that any more.
+    // A snapshot of before the last restore, when no host remembers that any more.
     assert_eq!(bump(2, 500, 0), 2 * BUMP);
     assert_eq!(bump(2, 500, 2 * BUMP), 3 * BUMP - 500);
     assert_eq!(bump(MOST_GENERATION, 1, 0), MOST_GENERATION * BUMP);
@@ -272,7 +272,7 @@ fn updates_outdated_host() {
     let planned = |observed: &Observed| next(&want("a b c", "3.6"), &wanted(), observed);
     set(&mut observed, 0, "1", false);
     set(&mut observed, 1, "1", false);
-    // Nobody has it: it is found once more.
+    // No host has it: it is found once more.
     assert!(matches!(planned(&observed), Next::Act(Step::Find { .. })));
     set(&mut observed, 1, "1", true);
     let like = Some(begun("1"));

@@ -227,7 +227,9 @@ impl World {
         };
         match refusal {
             Refusal::StateUnknown(names) | Refusal::Unreachable(names) => lacks(names),
-            Refusal::NobodyAnswers(names) => names.iter().all(|it| lacks(std::slice::from_ref(it))),
+            Refusal::AllUnreachable(names) => {
+                names.iter().all(|it| lacks(std::slice::from_ref(it)))
+            }
             Refusal::Unhealthy(_) => is_down,
             Refusal::WouldLoseQuorum { .. } => is_down || self.is_final(refusal),
             Refusal::QuorumLost { .. } | Refusal::NothingLeft | Refusal::FormerUnreachable(_) => {

@@ -97,7 +97,7 @@ fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     if !world.is_known && rng.one_in(20) {
         world.data = Some(KeysId("of others".to_owned()));
     }
-    // The bundle of what is in etcd, whoever has put it there.
+    // The bundle of what is in etcd, no matter who has put it there.
     if rng.one_in(3) {
         world.recovery.clone_from(&world.data);
         if world.is_known && rng.one_in(2) {

@@ -123,7 +123,7 @@ impl World {
         Ok(())
     }
 
-    /// Those of whoever answers and has them; new ones where nobody does.
+    /// Those of the host that answers and has them; new ones where no host does.
     fn keys(&mut self) -> KeysId {
         let visible = (0..self.machines.len()).filter(|at| self.is_visible(*at));
         let mut ours: Vec<_> = visible.filter(|at| self.is_ours(*at)).collect();
@@ -290,7 +290,7 @@ impl World {
 
     /// A component may be away for a moment only if others serve, and none of them is away as well.
     fn may_stop(&self, at: usize, components: &[Component]) -> Result<(), String> {
-        // Nobody uses it before it is whole.
+        // No client uses it before it is whole.
         let is_alone = self.places.len() == 1 && self.is_wanted(at);
         if is_alone || !self.is_whole() {
             return Ok(());
