@@ -16,7 +16,8 @@ use super::model::{
     EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, keys, members, name,
 };
 use super::{
-    EtcdCluster, PrivateState, access, degraded, imported, remember, restore, spec, step_plan,
+    EtcdCluster, PrivateState, access, degraded, imported, is_about_missing_host, remember,
+    restore, spec, step_plan,
 };
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
@@ -369,12 +370,7 @@ impl HostResource for EtcdCluster {
     }
 
     fn lacks_hosts(run_result: &RunResult, before: &EtcdClusterModel) -> bool {
-        lacks_hosts::<Self, _>(
-            run_result,
-            before,
-            super::is_about_missing_host,
-            HostObservation::is_blank,
-        )
+        lacks_hosts::<Self, _>(run_result, before, is_about_missing_host, HostObservation::is_blank)
     }
 
     fn found_on(stopped: &Stopped) -> Option<&str> {

@@ -110,11 +110,14 @@ fn escapes_special_characters() {
     assert_eq!(parse("etcd", FULL, ENVIRONMENT), Ok(definition));
 }
 
+fn without_sandbox() -> String {
+    let (begin, end) = (FULL.find("# Sandbox").unwrap(), FULL.find("\n[Install]").unwrap());
+    [&FULL[..begin], &FULL[end..]].concat()
+}
+
 #[test]
 fn reads_unit_without_sandbox() {
-    let (begin, end) = (FULL.find("# Sandbox").unwrap(), FULL.find("\n[Install]").unwrap());
-    let earlier = [&FULL[..begin], &FULL[end..]].concat();
-    assert_eq!(*parse("etcd", &earlier, ENVIRONMENT).unwrap(), full());
+    assert_eq!(*parse("etcd", &without_sandbox(), ENVIRONMENT).unwrap(), full());
 }
 
 #[test]
@@ -133,7 +136,7 @@ fn hides_secret_variables() {
 #[test]
 fn reads_released_unit() {
     let definition = Definition::new(full()).unwrap();
-    let released = FULL
+    let released = without_sandbox()
         .replace("RestartForceExitStatus=SIGHUP SIGINT SIGTERM SIGPIPE\n", "")
         .replace("LimitCORE=0\n", "")
         .replace("Environment=\"HA", "Environment=\"A=\"\nEnvironment=\"HA")
