@@ -108,8 +108,10 @@ fn rotates_keys_and_restores_older_snapshot() {
     assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
 }
 
+/// With the most connections ended that an API server allows, so that a rewrite has to connect again.
 fn kms(on: &ControlPlaneEnv) -> String {
-    format!("kms = {{ socket = \"{}\" }}", on.path("kms.sock").display())
+    let goaway = "api_server = { extra_args = [\"--goaway-chance=0.02\"] }";
+    format!("{goaway}\nkms = {{ socket = \"{}\" }}", on.path("kms.sock").display())
 }
 
 /// The plugin speaks the real protocol; its key service is a mock.

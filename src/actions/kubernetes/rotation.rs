@@ -18,6 +18,8 @@ pub(super) const KEYRING: &str = "keyring.json";
 
 /// Secrets that are rewritten at once.
 const BATCH: usize = 20;
+/// Connections in a row that may break without any progress.
+const MOST_FAILURES: usize = 10;
 
 /// The file, by the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -113,20 +115,37 @@ impl ControlPlane<'_> {
         let away = || failed("its API server does not answer".to_owned());
         let credentials = self.credentials.as_ref().ok_or_else(away)?;
         let done = self.fleet.one(through.as_str(), async |_, host| {
-            let api = server.open(&host, credentials).await.ok_or_else(away)?;
-            async { rewrite_all(&api?).await }.await.map_err(|it| failed(it.to_string()))
+            let (mut left, mut failures) = (None, 0);
+            loop {
+                let before = left.as_ref().map(Vec::len);
+                let api = server.open(&host, credentials).await.ok_or_else(away)?;
+                let result = async { rewrite_rest(&api?, &mut left).await }.await;
+                failures = if left.as_ref().map(Vec::len) == before { failures + 1 } else { 0 };
+                // `--goaway-chance` ends a connection after about a thousand requests.
+                if !matches!(result, Err(CallError::Broken(..))) || failures == MOST_FAILURES {
+                    return result.map_err(|it| failed(it.to_string()));
+                }
+            }
         });
         done.await?.ok_or_else(away)
     }
 }
 
-async fn rewrite_all(api: &Api) -> Result<(), CallError> {
-    let (all, mut done) = (api.secrets().await?, 0);
-    for batch in all.chunks(BATCH) {
-        try_join_all(batch.iter().map(|it| api.rewrite_secret(&it.0, &it.1))).await?;
-        done += batch.len();
-        if done % (50 * BATCH) == 0 || done == all.len() {
-            tracing::info!("{done} of {} Secrets are encrypted again", all.len());
+/// `left` are the Secrets that are still to be written. None: they were not listed yet.
+async fn rewrite_rest(
+    api: &Api,
+    left: &mut Option<Vec<(String, String)>>,
+) -> Result<(), CallError> {
+    let left = match left {
+        Some(left) => left,
+        None => left.insert(api.secrets().await?),
+    };
+    while !left.is_empty() {
+        let rest = left.len().saturating_sub(BATCH);
+        try_join_all(left[rest..].iter().map(|it| api.rewrite_secret(&it.0, &it.1))).await?;
+        left.truncate(rest);
+        if rest % (50 * BATCH) < BATCH {
+            tracing::info!("{rest} Secrets are left to encrypt again");
         }
     }
     Ok(())
