@@ -60,7 +60,7 @@ async fn attempt(
     for file in &wanted.files {
         let copy = copy_of(&file.path);
         for line in &mut lines {
-            *line = line.replace(&reported(&file.path), &reported(&copy));
+            *line = replace_path(line, &reported(&file.path), &reported(&copy));
         }
         // Credentials that a file names lie elsewhere too.
         let mut content = String::from_utf8_lossy(&file.content).into_owned();
@@ -116,4 +116,28 @@ async fn free_port(host: &Locked, layout: &HostLayout) -> Result<u16, HostError>
         call: "find a port that is free".to_owned(),
         reason: format!("none from {FIRST_PORT} on is"),
     })
+}
+
+/// Only where it is a whole value of the flag: a file of the user may begin or end alike.
+fn replace_path(flag: &str, from: &str, to: &str) -> String {
+    const SEPARATORS: [char; 3] = ['=', ',', ':'];
+    let whole = flag.match_indices(from).find_map(|(at, _)| {
+        let (before, after) = (&flag[..at], &flag[at + from.len()..]);
+        let is_whole =
+            before.ends_with(SEPARATORS) && (after.is_empty() || after.starts_with(SEPARATORS));
+        is_whole.then(|| format!("{before}{to}{after}"))
+    });
+    whole.unwrap_or_else(|| flag.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::replace_path;
+
+    #[test]
+    fn replaces_only_whole_paths() {
+        let flags = ["--x=/a", "--x=/a,/c:d", "--x=/c,/a:d", "--x=/a.mine", "--x=/srv/a"];
+        let expected = ["--x=/b", "--x=/b,/c:d", "--x=/c,/b:d", "--x=/a.mine", "--x=/srv/a"];
+        assert_eq!(flags.map(|it| replace_path(it, "/a", "/b")), expected);
+    }
 }
