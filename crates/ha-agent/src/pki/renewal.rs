@@ -18,7 +18,7 @@ use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put};
 use crate::path_handle::{HostPath, Root};
-use crate::snapshot::{credentials, read_pem, unasked};
+use crate::snapshot::{credentials, read_pem};
 use crate::{clock, lock};
 
 /// After this the next member is asked.
@@ -134,7 +134,10 @@ impl Renewal<'_> {
                     stream.await.map_err(AgentError::failed(format!("connect to {endpoint}")))?;
                 let called =
                     async { call(&Api::open(stream, address.ip(), &credentials).await?).await };
-                called.await.map_err(|it| unasked(&endpoint, it))
+                called
+                    .await
+                    .map_err(io::Error::other)
+                    .map_err(AgentError::failed(format!("ask etcd at {endpoint}")))
             };
             answer = attempt.await;
             if answer.is_ok() {
