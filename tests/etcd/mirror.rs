@@ -95,7 +95,7 @@ fn downloads_once_and_uploads_to_hosts(on: &Local) {
     assert!(archives[0].starts_with("http://mirror.invalid/whole/etcd-v"), "{asked:?}");
 }
 
-/// Whoever would fetch something would have to ask the proxy, which hears of no client.
+/// Any download would have to ask the proxy, which gets no request.
 fn installs_from_directory_without_network(on: &Local) {
     let (port, asked) = serve(&on.programs);
     let directory = on.programs.display();

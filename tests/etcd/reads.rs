@@ -110,7 +110,7 @@ fn reads_status_and_connects(on: &Local) {
     held();
     assert_eq!(status(on)["healthy"], true);
 
-    // A member that is down is reported, and is in nobody's way.
+    // A member that is down is reported, and blocks nothing.
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes("b", program) {
             // It may have gone with its supervisor.

@@ -95,7 +95,7 @@ pub enum Refusal {
         "{0} cannot get another address while there are two members: add a third one before, or remove one"
     )]
     OneOfTwoMoves(Name),
-    /// An address that nobody can be determined of without a quorum.
+    /// An address that members cannot learn of without a quorum.
     #[error(
         "there is no quorum, and the members expect {name} at {reported}: give it that address again, apply, and change it then, or set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
