@@ -249,3 +249,62 @@ resource "ha_etcd_backup" "this" {
   on_destroy = var.on_destroy
   timeouts   = var.backup.timeouts
 }
+
+# Nodes, and the maintenance of all hosts.
+
+locals {
+  control_plane_role = "node-role.kubernetes.io/control-plane"
+  pool_nodes         = { workers = keys(var.nodes), control-plane = local.control_plane_nodes }
+}
+
+resource "ha_node_pool" "this" {
+  for_each = toset(compact([length(var.nodes) == 0 ? "" : "workers", var.control_plane_as_nodes ? "control-plane" : ""]))
+
+  name          = each.key
+  control_plane = ha_control_plane.this.access
+  version       = coalesce(var.node_pool.version, var.kubernetes_version)
+
+  nodes = {
+    for name in local.pool_nodes[each.key] : name => {
+      host    = each.key == "workers" ? var.nodes[name] : var.hosts[name]
+      address = lookup(var.addresses, name, null)
+    }
+  }
+
+  labels = each.key == "workers" ? var.node_pool.labels : { (local.control_plane_role) = "" }
+  taints = each.key == "workers" ? var.node_pool.taints : [{ key = local.control_plane_role, value = null, effect = "NoSchedule" }]
+
+  max_unavailable   = var.node_pool.max_unavailable
+  drain             = var.node_pool.drain
+  kubelet           = var.node_pool.kubelet
+  container_runtime = var.node_pool.container_runtime
+  packages          = var.node_pool.packages
+  registry          = var.node_pool.registry
+  image_archives    = var.node_pool.image_archives
+  network_addons    = var.node_pool.network_addons
+  kube_proxy        = var.node_pool.kube_proxy
+
+  lost_hosts          = var.lost_hosts
+  deletion_protection = var.deletion_protection
+  timeouts            = var.node_pool.timeouts
+
+  # Kubelets connect to the endpoint.
+  depends_on = [ha_load_balancer.this, ha_dns_record.this]
+}
+
+resource "ha_maintenance" "this" {
+  count = var.maintenance == null ? 0 : 1
+
+  triggers = var.maintenance.triggers
+  command  = var.maintenance.command
+  reboot   = var.maintenance.reboot
+  drain    = var.node_pool.drain
+  timeouts = var.maintenance.timeouts
+
+  etcd          = ha_etcd_cluster.this.access
+  control_plane = ha_control_plane.this.access
+  load_balancer = one(ha_load_balancer.this[*].access)
+  nodes         = { for name in keys(var.nodes) : name => { host = var.nodes[name], address = null } }
+
+  depends_on = [ha_node_pool.this, ha_etcd_backup.this]
+}

@@ -702,6 +702,67 @@ variable "dns_timeouts" {
 
 # Backup, recovery and deletion
 
+variable "nodes" {
+  description = "Machines that run pods, by their names in Kubernetes, each as in `hosts`."
+  type = map(object({
+    address    = string
+    port       = optional(number)
+    user       = optional(string)
+    connection = optional(string)
+    host_key   = optional(string)
+    transport  = optional(string)
+    root       = optional(string)
+  }))
+  default  = {}
+  nullable = false
+}
+
+variable "control_plane_as_nodes" {
+  description = "Makes the hosts of the API servers tainted nodes, so that these reach webhooks and aggregated APIs that run as pods."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
+variable "node_pool" {
+  description = "Settings of all nodes, as `ha_node_pool` has them. `labels` and `taints` are for `nodes` alone. Default of `version`: `kubernetes_version`."
+  type = object({
+    version           = optional(string)
+    labels            = optional(map(string))
+    taints            = optional(list(object({ key = string, value = optional(string), effect = string })))
+    max_unavailable   = optional(number)
+    drain             = optional(object({ timeout = optional(string), force = optional(bool) }))
+    container_runtime = optional(object({ version = optional(string), config = optional(string) }))
+    packages          = optional(list(string))
+    registry          = optional(string)
+    image_archives    = optional(map(string))
+    network_addons    = optional(bool)
+    kube_proxy        = optional(bool)
+    timeouts          = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
+
+    kubelet = optional(object({
+      max_pods        = optional(number)
+      cgroup_driver   = optional(string)
+      system_reserved = optional(map(string))
+      eviction_hard   = optional(map(string))
+      config          = optional(any)
+    }))
+  })
+  default  = {}
+  nullable = false
+}
+
+variable "maintenance" {
+  description = "A `command`, a `reboot` or both on all hosts, one at a time, whenever `triggers` changes. The first apply with it does nothing."
+  type = object({
+    triggers = map(string)
+    command  = optional(list(string))
+    reboot   = optional(bool)
+    timeouts = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
+  })
+  default = null
+}
+
 variable "backup" {
   description = "Snapshots of etcd that its hosts take on a cron `schedule`, into an object `store` of the provider or a `directory` of each host, and how many of them are kept. Any change of `triggers` takes one now. Default: no snapshots."
   type = object({
@@ -760,7 +821,7 @@ variable "recover_from" {
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster and the control plane."
+  description = "Refuses to destroy the etcd cluster, the control plane and the node pools."
   type        = bool
   default     = true
   nullable    = false

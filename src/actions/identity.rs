@@ -7,14 +7,20 @@ use rustls::crypto::aws_lc_rs;
 /// # Errors
 /// The system has no randomness, in words.
 pub fn random_id() -> Result<String, String> {
-    let mut bytes = [0_u8; 16];
-    let random = aws_lc_rs::default_provider().secure_random;
-    random.fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+    let mut bytes: [u8; 16] = random_bytes()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     let hex = format!("{:032x}", u128::from_be_bytes(bytes));
     let parts = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]];
     Ok(parts.join("-"))
+}
+
+/// Fit for a secret.
+pub(super) fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    let random = aws_lc_rs::default_provider().secure_random;
+    random.fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -13,9 +13,11 @@ pub mod local_file;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a program knows since when it runs")]
 pub(crate) mod machines;
+pub mod maintenance;
 mod own;
 mod own_files;
 mod ownership;
+pub mod pool;
 pub mod programs;
 mod renewal;
 mod services;

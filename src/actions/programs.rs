@@ -8,7 +8,9 @@ use bytes::Bytes;
 use clients::fetch;
 use clients::http::Route;
 use host::{HostError, Locked, Origin, messages};
-use planner::artifacts::{self, Artifact, Checksum, Digest, Located, Release, Source, find};
+use planner::artifacts::{
+    self, Architecture, Artifact, Checksum, Digest, Located, Release, Source, Version, find,
+};
 use tokio::sync::Mutex;
 
 use crate::engine::chain;
@@ -66,6 +68,26 @@ impl fmt::Debug for Downloads {
 }
 
 impl Programs {
+    /// Installs the files that a version has for the architecture of a host.
+    pub(super) async fn install_version(
+        &self,
+        host: &Locked,
+        version: &str,
+        architecture: Option<Architecture>,
+        releases: impl FnOnce(Version, Architecture) -> Vec<Release>,
+    ) -> Result<(), HostError> {
+        let (parsed, architecture) =
+            version.parse().ok().zip(architecture).ok_or_else(|| HostError::Failed {
+                host: host.name().clone(),
+                call: format!("install version {version}"),
+                reason: "nothing is released for its architecture".to_owned(),
+            })?;
+        for release in releases(parsed, architecture) {
+            self.install(host, &release).await?;
+        }
+        Ok(())
+    }
+
     /// Installs a release, which nothing runs yet. Nothing is installed whose digest is another, or whose binaries print
     /// another version.
     ///

@@ -58,9 +58,6 @@ pub(super) struct PrivateState {
     /// Hosts on which an apply that was stopped has begun a node.
     #[serde(default)]
     begun: Begun,
-    /// Too little was known to list the steps: the plan inside the apply does it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    lacks_steps: bool,
 }
 
 /// What the API server of a node ran.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use host::HostName;
 use planner::kubernetes::Endpoint;
 use planner::name::ClusterName;
 use tfplugin::diagnostics::Diagnostic;
@@ -14,7 +15,7 @@ use tfplugin::value::Value;
 use super::host::{HostModel, known, target};
 use super::hosts::cluster_address;
 use super::provider::{Client, Unresolved};
-use crate::actions::kubernetes::{Access, KIND};
+use crate::actions::kubernetes::{Access, KIND, Session};
 use crate::engine::Fleet;
 
 model! {
@@ -78,6 +79,22 @@ pub(super) fn open(
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
     Ok((Access { name, authority, nodes }, fleet))
+}
+
+/// The API of the control plane in the attribute `control_plane`. Nothing is contacted.
+pub(super) fn session(
+    model: &Value<ControlPlaneAccessModel>,
+    client: &Client,
+) -> Result<Session, Unresolved> {
+    let at = Path::root("control_plane");
+    let (access, fleet) = open(model, &at, client)?;
+    let called = format!("kubernetes-{}", access.name).parse::<HostName>();
+    let called = called.map_err(|it| {
+        Unresolved::Invalid(
+            Diagnostic::error("This is not the `access` of a control plane", &it).at(at),
+        )
+    })?;
+    Ok(Session::new(called, access, fleet, model.or_default().endpoint.or_default()))
 }
 
 #[cfg(test)]

@@ -32,9 +32,6 @@ pub(super) struct PrivateState {
     /// The keys that hosts have shown, where none was given.
     #[serde(rename = "pins")]
     host_key_pins: HostKeyPins,
-    /// Too little was known to list the steps: the plan inside the apply does it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    lacks_steps: bool,
 }
 
 /// The snapshots of a backup; what waits for a store does not count.

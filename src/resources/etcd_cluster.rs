@@ -60,9 +60,6 @@ pub(super) struct PrivateState {
     /// The quota is used up.
     #[serde(default)]
     is_full: bool,
-    /// Too little was known to list the steps: the plan inside the apply does it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    lacks_steps: bool,
 }
 
 /// What ran on a member.

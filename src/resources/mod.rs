@@ -31,6 +31,7 @@ mod kubeconfig_ephemeral;
 mod kubeconfig_file;
 mod load_balancer;
 mod load_balancer_status;
+mod maintenance;
 #[cfg(test)]
 #[allow(
     clippy::disallowed_methods,
@@ -39,6 +40,8 @@ mod load_balancer_status;
 )]
 mod messages;
 mod network;
+mod node_join;
+mod node_pool;
 mod placeholders;
 #[cfg(test)]
 mod planned;
@@ -68,6 +71,8 @@ pub fn registry() -> Registry<Ha> {
         .resource(OnHosts(etcd_cluster::EtcdCluster))
         .resource(kubeconfig_file::KubeconfigFile)
         .resource(OnHosts(load_balancer::LoadBalancer))
+        .resource(maintenance::HostMaintenance)
+        .resource(OnHosts(node_pool::NodePool))
         .data_source(control_plane_status::ControlPlaneStatus)
         .data_source(dns_lookup::DnsLookup)
         .data_source(etcd_snapshots::EtcdSnapshots)
@@ -75,4 +80,5 @@ pub fn registry() -> Registry<Ha> {
         .data_source(load_balancer_status::LoadBalancerStatus)
         .ephemeral(etcd_client::EtcdClient)
         .ephemeral(kubeconfig_ephemeral::Kubeconfig)
+        .ephemeral(node_join::NodeJoin)
 }

@@ -40,6 +40,7 @@ pub(super) fn forgeable(
     let forgeable = |on: Architecture| {
         let releases = match project {
             Project::Etcd => vec![Release::etcd(version.clone(), on)],
+            Project::Containerd => vec![Release::containerd(version.clone(), on)],
             Project::Kubernetes => {
                 let of = |it: &Component| Release::kubernetes(version.clone(), on, it.program());
                 Component::ALL.iter().map(of).collect()
@@ -82,6 +83,7 @@ fn source(settings: &Artifacts, project: Project) -> Result<Source, Unresolved> 
     let mut source = Source::upstream(project);
     let (name, url) = match project {
         Project::Etcd => ("artifacts.etcd_url", &settings.etcd_url),
+        Project::Containerd => ("artifacts", &None),
         Project::Kubernetes => ("artifacts.kubernetes_url", &settings.kubernetes_url),
     };
     if let Some(url) = url {

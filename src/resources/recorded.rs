@@ -45,7 +45,11 @@ pub(super) fn value_of(value: &Datum, nested: Option<(Nesting, &[Attribute])>) -
         (Datum::Map(items), _) => {
             items.iter().map(|(key, it)| (key.clone(), value_of(it, element))).collect()
         }
-        (Datum::Dynamic(it), _) => value_of(&it.1, None),
+        // As a state has it.
+        (Datum::Dynamic(it), _) => {
+            let kind: Json = serde_json::from_slice(&it.0.to_json()).unwrap_or_default();
+            json!({ "type": kind, "value": value_of(&it.1, None) })
+        }
     }
 }
 

@@ -9,7 +9,11 @@ use tfplugin::docs::contract;
 use crate::repository;
 
 /// What the module does not set, by how the paths begin, and why.
-const LEFT_OUT: [(&str, &str); 3] = [
+const LEFT_OUT: [(&str, &str); 7] = [
+    ("ha_node_pool.control_plane.", "`access` is passed whole"),
+    ("ha_maintenance.control_plane.", "`access` is passed whole"),
+    ("ha_maintenance.etcd.", "`access` is passed whole"),
+    ("ha_maintenance.load_balancer.", "`access` is passed whole"),
     ("ha_control_plane.etcd.", "`access` of the cluster is passed whole"),
     ("ha_etcd_backup.cluster.", "`access` of the cluster is passed whole"),
     ("ha_kubeconfig_file.", "not every user of the module wants credentials in a file"),

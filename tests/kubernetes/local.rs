@@ -110,6 +110,7 @@ impl Local {
     fn programs(&self, project: Project) -> Arc<Programs> {
         let directory = match project {
             Project::Etcd => self.etcd_programs.clone(),
+            Project::Containerd => unreachable!("a control plane has none"),
             Project::Kubernetes => self.programs.clone(),
         };
         let route = Route { proxy: Proxy::Direct, authorities: None };

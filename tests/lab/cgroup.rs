@@ -20,13 +20,15 @@ fn directories(name: &str) -> Vec<PathBuf> {
     if unified() {
         return vec![Path::new(ROOT).join(name)];
     }
-    // A cpuset would have to be filled before a process may enter it; nothing here needs one.
-    ["systemd", "unified", "cpu", "cpuacct", "memory", "pids", "devices", "freezer", "blkio"]
-        .iter()
-        .map(|it| Path::new(ROOT).join(it))
-        .filter(|it| it.join("cgroup.procs").exists())
-        .map(|it| it.join(name))
-        .collect()
+    [
+        "systemd", "unified", "cpu", "cpuacct", "cpuset", "memory", "pids", "devices", "freezer",
+        "blkio",
+    ]
+    .iter()
+    .map(|it| Path::new(ROOT).join(it))
+    .filter(|it| it.join("cgroup.procs").exists())
+    .map(|it| it.join(name))
+    .collect()
 }
 
 /// Makes the cgroup; a process enters it by writing its number to each of these files.
@@ -34,6 +36,13 @@ pub(crate) fn create(name: &str) -> Vec<PathBuf> {
     let all = directories(name);
     for directory in &all {
         fs::create_dir_all(directory).unwrap();
+        // No process may enter an empty cpuset.
+        if directory.parent().unwrap().ends_with("cpuset") {
+            for file in ["cpuset.cpus", "cpuset.mems"] {
+                fs::write(directory.join(file), fs::read(directory.with_file_name(file)).unwrap())
+                    .unwrap();
+            }
+        }
     }
     all.iter().map(|it| it.join("cgroup.procs")).collect()
 }

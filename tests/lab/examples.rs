@@ -20,7 +20,11 @@ const HOSTS: [(&str, usize); 5] = [("a", 0), ("b", 1), ("c", 2), ("lb1", 3), ("l
 pub(crate) const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
 /// An example with what each of them asks for; `hosts` are those that it has.
-fn example<'a>(on: &'a EndpointEnv, dir: &'a str, hosts: &[(&str, usize)]) -> Published<'a> {
+pub(crate) fn example<'a>(
+    on: &'a EndpointEnv,
+    dir: &'a str,
+    hosts: &[(&str, usize)],
+) -> Published<'a> {
     let cluster = &on.plane.on;
     let provider = env!("CARGO_BIN_EXE_terraform-provider-ha");
     cluster.at.overrides(std::path::Path::new(provider).parent().unwrap());

@@ -147,6 +147,9 @@ impl Host {
         command.arg(format!("--directory={}", self.root().display()));
         command.arg(format!("--machine={}", self.machine));
         command.arg(format!("--hostname={}", self.name));
+        if layout.layers.contains("/nodes:") {
+            self.allow_containers(&mut command);
+        }
         command.env("LAB_CGROUPS", cgroups.join(" ")).env("LAB_PORT", port(&self.machine));
         // Its lock files stay behind when it is killed; a name is claimed in another way here.
         command.env("SYSTEMD_NSPAWN_LOCK", "0");
@@ -157,6 +160,30 @@ impl Host {
         }
         command.stdin(Stdio::null()).stdout(console.try_clone().unwrap()).stderr(console);
         *self.life.lock().unwrap() = Some(command.spawn().unwrap());
+    }
+
+    fn allow_containers(&self, nspawn: &mut Command) {
+        nspawn.args(["--capability=all", "--system-call-filter=@keyring bpf"]);
+        // An overlay cannot be on an overlay.
+        for name in ["containerd", "kubelet"] {
+            let disk = self.directory.join(name);
+            fs::create_dir_all(&disk).unwrap();
+            nspawn.arg(format!("--bind={}:/var/lib/{name}", disk.display()));
+        }
+        let etc = self.root().join("etc");
+        fs::create_dir_all(etc.join("systemd/system/sysinit.target.d")).unwrap();
+        fs::write(
+            etc.join("systemd/system/sysinit.target.d/lab.conf"),
+            "[Unit]\nWants=lab-node.service\n",
+        )
+        .unwrap();
+        fs::write(
+            etc.join("systemd/system/lab-node.service"),
+            include_str!("nodes/lab-node.service"),
+        )
+        .unwrap();
+        // CoreDNS needs a name server to forward to. None answers there.
+        fs::write(etc.join("resolv.conf"), format!("nameserver {}\n", self.address)).unwrap();
     }
 
     /// Whether it is on, be it frozen, booting or in the middle of a reboot.

@@ -51,6 +51,11 @@ impl Lab {
         or_skip(Self::new(SUITE, count, &["rpm", "base"]))
     }
 
+    /// Hosts with HAProxy and keepalived that can install containerd, and run containers.
+    pub(crate) fn with_nodes(count: usize) -> Option<Self> {
+        or_skip(Self::new(SUITE, count, &["nodes", "base"]))
+    }
+
     /// Hosts without HAProxy and keepalived.
     pub(crate) fn with_plain_hosts(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["base"]))

@@ -61,6 +61,7 @@ mod engines;
 mod etcd;
 mod examples;
 mod hosts;
+mod nodes;
 mod regressions;
 mod renewal;
 mod secrets;

@@ -6,6 +6,7 @@ pub mod backup;
 pub mod consumers;
 pub mod disk;
 pub mod nginx;
+pub mod node;
 pub mod recovery;
 pub mod renewal;
 pub mod service;

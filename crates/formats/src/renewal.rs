@@ -22,4 +22,18 @@ pub struct Settings {
     pub credentials: [String; 3],
     /// The directory of the CA with which this host answers the requests of nodes. None: it is not a host of etcd.
     pub signs_with: Option<String>,
+    /// None: it is not a node of a control plane.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approver: Option<Approver>,
+}
+
+/// How a node of a control plane approves the serving certificates of kubelets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Approver {
+    /// Its own API server.
+    pub server: SocketAddr,
+    /// The directory with `ca`, `ca.crt` and `apiserver.crt`.
+    pub pki: String,
+    /// As whom it asks.
+    pub group: String,
 }

@@ -62,7 +62,7 @@ fn directory(program: &str) -> Option<&str> {
     let (above, name) = program.strip_prefix('/').and(program.rsplit_once('/'))?;
     let levels = match name {
         "ha-agent" => 1,
-        "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => 2,
+        "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" | "kubelet" => 2,
         _ => return None,
     };
     (0..levels).try_fold(above, |it, _| Some(it.rsplit_once('/')?.0))

@@ -96,6 +96,9 @@ fn name(program: Program) -> Result<&'static str, AgentError> {
         Program::KubeApiserver => Ok("kube-apiserver"),
         Program::KubeControllerManager => Ok("kube-controller-manager"),
         Program::KubeScheduler => Ok("kube-scheduler"),
+        Program::Ctr => Ok("ctr"),
+        Program::Findmnt => Ok("findmnt"),
+        Program::Umount => Ok("umount"),
     }
 }
 

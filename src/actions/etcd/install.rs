@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use host::HostError;
-use planner::artifacts::{self, Release};
+use planner::artifacts::Release;
 use planner::etcd::Version;
 
 use super::EtcdCluster;
@@ -17,17 +17,12 @@ impl EtcdCluster<'_> {
     ) -> Result<(), HostError> {
         let (observations, programs) = (&self.observations, &self.run_config.programs);
         let done = self.fleet.some(keys, async |key, host| {
-            let failed = |reason: String| HostError::Failed {
-                host: host.name().clone(),
-                call: format!("install etcd {version}"),
-                reason,
-            };
             let architecture = observations.get(&key).and_then(|it| it.architecture);
-            let architecture = architecture
-                .ok_or_else(|| failed("nothing is released for its architecture".to_owned()))?;
-            let parsed = version.to_string().parse();
-            let parsed = parsed.map_err(|it: artifacts::VersionError| failed(it.to_string()))?;
-            programs.install(&host, &Release::etcd(parsed, architecture)).await
+            programs
+                .install_version(&host, &version.to_string(), architecture, |version, on| {
+                    vec![Release::etcd(version, on)]
+                })
+                .await
         });
         most_severe(done.await).map(drop)
     }

@@ -54,6 +54,7 @@ impl RunConfig {
                 .into(),
             endpoints: vec![(layout.placement.address, self.desired.ports.client).into()],
             credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
+            approver: None,
             signs_with: Some(layout.authority()),
         });
         let of = format!("etcd-{}", self.desired.name);

@@ -8,12 +8,12 @@ use host::{File, HostError};
 use planner::kubernetes::{Authority, Component, Encryption, EncryptionKey, KeysId};
 use planner::pki::{Digest, Found, Seen};
 use rcgen::KeyPair;
-use rustls::crypto::aws_lc_rs;
 use sha256::{Sha256, hex};
 
 use super::layout::user;
 use super::raw::Raw;
 use super::{ControlPlane, HostObservation};
+use crate::actions::identity::random_bytes;
 use crate::engine::most_severe;
 
 /// The key that Secrets are encrypted with, in base64; only the agent reads it. The API server has a file of its own.
@@ -208,9 +208,7 @@ impl ControlPlane<'_> {
 
 /// One that no host knows.
 pub(super) fn fresh() -> Result<EncryptionKey, String> {
-    let mut bytes = [0_u8; 32];
-    let random = aws_lc_rs::default_provider().secure_random;
-    random.fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+    let bytes: [u8; 32] = random_bytes()?;
     let key = EncryptionKey::new(&BASE64_STANDARD.encode(bytes));
     key.ok_or_else(|| "32 bytes are no key".to_owned())
 }

@@ -24,6 +24,7 @@ mod recovery;
 mod restart;
 mod rotation;
 mod run_config;
+mod session;
 mod status;
 mod store;
 
@@ -44,6 +45,7 @@ pub(super) use self::layout::api_server_unit;
 pub use self::observation::HostObservation;
 pub use self::recovery::{Recovery, RecoveryError};
 pub use self::run_config::RunConfig;
+pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, parted, seen};
 use crate::engine::{Fleet, World};

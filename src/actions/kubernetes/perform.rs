@@ -121,22 +121,14 @@ impl ControlPlane<'_> {
     ) -> Result<(), HostError> {
         let (observations, programs) = (&self.observations, &self.run_config.programs);
         let done = self.fleet.some(keys, async |key, host| {
-            let failed = |reason: String| HostError::Failed {
-                host: host.name().clone(),
-                call: format!("install Kubernetes {version}"),
-                reason,
-            };
             let architecture = observations.get(&key).and_then(|it| it.architecture);
-            let architecture = architecture
-                .ok_or_else(|| failed("nothing is released for its architecture".to_owned()))?;
-            let parsed: Result<artifacts::Version, _> = version.to_string().parse();
-            let parsed = parsed.map_err(|it| failed(it.to_string()))?;
-            for component in Component::ALL {
-                let program = component.program();
-                let release = Release::kubernetes(parsed.clone(), architecture, program);
-                programs.install(&host, &release).await?;
-            }
-            Ok(())
+            let releases = |version: artifacts::Version, on| {
+                Component::ALL
+                    .iter()
+                    .map(|it| Release::kubernetes(version.clone(), on, it.program()))
+                    .collect()
+            };
+            programs.install_version(&host, &version.to_string(), architecture, releases).await
         });
         most_severe(done.await).map(drop)
     }

@@ -61,6 +61,11 @@ impl RunConfig {
             endpoints: self.etcd.members.values().copied().collect(),
             credentials: credentials.map(|it| layout.pki(it)),
             signs_with: None,
+            approver: Some(renewal::Approver {
+                server: self.desired.socket(layout.placement),
+                pki: format!("{}/pki", layout.dir()),
+                group: super::ADMINISTRATORS.to_owned(),
+            }),
         });
         let of = format!("kubernetes-{}", self.desired.name);
         Renewal { of, root: &layout.root, binaries: layout.reported().binaries(), settings }

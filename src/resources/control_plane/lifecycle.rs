@@ -119,7 +119,6 @@ impl HostResource for ControlPlane {
         found.extend(options::check(planned));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.lacks_steps = true;
                 change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
                 let early = step_plan::early(prior, planned).map(Refusal::Version);
                 found.extend(early.iter().map(spec::explain));

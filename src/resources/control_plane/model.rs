@@ -36,8 +36,8 @@ model! {
     /// node, and without them no snapshot of etcd can be read. With `recovery_recipients` there is a bundle that restores them: keep
     /// a copy of it, and the private key that opens it, away from the nodes and the state.
     ///
-    /// Controller manager and scheduler talk to the API server of their own node. There is no kubelet on the nodes: webhooks
-    /// and aggregated APIs need an address that the nodes reach.
+    /// Controller manager and scheduler talk to the API server of their own node. Webhooks and aggregated APIs in
+    /// pods are reached once these hosts are in an `ha_node_pool`.
     ///
     /// A create that stops partway is not recorded; what was done is noted on the hosts, and an apply continues from there.
     pub(crate) struct ControlPlaneModel {

@@ -107,7 +107,6 @@ impl HostResource for EtcdBackup {
             || planned.cluster.known().is_none_or(|it| it.hosts.is_unknown())
             || hosts(planned).any(|(_, it)| it.host.is_unknown());
         if is_open {
-            change.private.lacks_steps = true;
             change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
             return found;
         }

@@ -114,7 +114,6 @@ impl HostResource for EtcdCluster {
         found.extend(forgeable(client, Project::Etcd, version, &planned.version));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.lacks_steps = true;
                 change.private.approved =
                     all_may_go::<Self>(&[Kind::Remove, Kind::MoveAside], before);
                 found.extend(step_plan::early(before, planned).iter().map(spec::explain));

@@ -76,7 +76,6 @@ impl HostResource for LoadBalancer {
         found.extend(too_short::<Self>(prior, &planned.timeouts));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.lacks_steps = true;
                 change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
                 return found;
             }

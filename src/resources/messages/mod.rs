@@ -8,11 +8,13 @@
 //! | an error of a lower layer, with which a message ends | `causes` |
 //! | what is wrong with a configuration | `configuration` |
 //! | what is reported of hosts, and of name servers | `hosts`, `dns` |
+//! | all about nodes and maintenance | `nodes` |
 
 mod causes;
 mod configuration;
 mod dns;
 mod hosts;
+mod nodes;
 mod refusals;
 mod sources;
 
@@ -46,6 +48,7 @@ fn lists_every_message() {
         chapter("Refusals: ha_control_plane", async { refusals::of_control_planes() }),
         chapter("Refusals: ha_load_balancer", async { refusals::of_load_balancers() }),
         chapter("Refusals: ha_etcd_backup", async { refusals::of_backups() }),
+        chapter("Nodes and maintenance", nodes::all()),
         chapter("An apply or destroy that failed", hosts::runs()),
         chapter("Why it failed", async { hosts::stops() }),
         chapter("After a destroy", async { hosts::left_behind() }),

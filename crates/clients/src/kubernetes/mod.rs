@@ -1,4 +1,4 @@
-//! The API of Kubernetes, as far as a control plane itself needs it: one connection to one API server, over any stream.
+//! The API of Kubernetes, as far as a control plane and its nodes need it: one connection to one API server, over any stream.
 //!
 //! Nothing is repeated here: what a lost answer has done shows when it is checked again.
 
@@ -6,6 +6,7 @@ mod binding;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod lease;
+mod objects;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use tonic::codegen::Service as _;
 use self::binding::Existing;
 pub use self::binding::{Binding, NameError, Subject};
 pub use self::lease::Lease;
+pub use self::objects::Request;
 use super::body;
 pub use super::etcd::{Channel, Credentials, OpenError};
 
@@ -179,7 +181,9 @@ impl Api {
     ) -> Result<Answer, CallError> {
         let broken =
             |err: Box<dyn std::error::Error + Send + Sync>| CallError::Broken(call.to_owned(), err);
-        let media = if method == Method::PATCH {
+        let media = if path.ends_with(objects::APPLY) {
+            "application/apply-patch+yaml"
+        } else if method == Method::PATCH {
             "application/merge-patch+json"
         } else {
             "application/json"

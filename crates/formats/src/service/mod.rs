@@ -22,7 +22,7 @@ pub use self::environment::{
     Secrets, environment_path, has_secrets, render_environment, with_secrets,
 };
 pub use self::parse::{ParseError, parse};
-pub use self::render::{render, render_inline, render_released};
+pub use self::render::{render, render_command, render_inline, render_released};
 pub use self::stamp::stamp_text;
 
 /// What is to run, and how. Paths are those of the system that runs it: nothing is put in front of them, since only

@@ -26,6 +26,12 @@ pub fn render_released(definition: &Definition) -> String {
     text(definition, Edition { is_released: true, has_sandbox: false })
 }
 
+/// A unit that runs a command once, whose start ends when that does. Lines of a script stay in their argument.
+pub fn render_command(argv: &[String]) -> String {
+    let command = command(argv).replace('\n', r"\n").replace('\r', r"\r");
+    format!("[Service]\nType=oneshot\nExecStart={command}\n")
+}
+
 /// Which of the later additions a unit has.
 #[derive(Clone, Copy)]
 pub(super) struct Edition {

@@ -67,7 +67,7 @@ fn identity(file: &File) -> std::io::Result<Identity> {
 /// With which a binary prints its version and ends.
 fn arguments(name: &str) -> Option<&'static str> {
     match name {
-        "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => {
+        "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" | "kubelet" => {
             Some("--version")
         }
         "etcdctl" | "etcdutl" => Some("version"),

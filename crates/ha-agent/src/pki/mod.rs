@@ -2,11 +2,13 @@
 //!
 //! A private key is read and written, and never part of an answer, an error or the journal.
 
+mod approver;
 mod authority;
 mod certificate;
 mod key;
 mod leaf;
 mod renewal;
+mod serving_request;
 mod subject;
 
 use agent_api::{
@@ -103,18 +105,29 @@ pub(super) fn of_masters(
     directory: &HostPath,
     now: i64,
 ) -> Result<Credentials, AgentError> {
-    let (authority, key) = (find(root, directory)?, key::generate()?);
+    let authority = find(root, directory)?;
+    credentials(&authority, &authority.certificate, MASTERS, now)
+}
+
+/// The same for any group, and servers of the `trusted` CAs.
+fn credentials(
+    authority: &Authority,
+    trusted: &str,
+    group: &str,
+    now: i64,
+) -> Result<Credentials, AgentError> {
+    let key = key::generate()?;
     let subject = Some(Subject {
         common_name: "ha-agent".to_owned(),
-        organization: MASTERS.to_owned(),
+        organization: group.to_owned(),
         ..Subject::default()
     });
     let csr = subject::params(subject.as_ref())?.serialize_request(&key);
     let csr = csr.and_then(|it| it.pem()).map_err(failed("make a request for a certificate"))?;
     let request =
         SignRequest { csr, subject, client: true, lifetime: MINUTES, ..SignRequest::default() };
-    let certificate = certificate::sign(&authority, &request, now)?;
-    Credentials::new(&authority.certificate, &certificate, &key.serialize_pem()).map_err(|it| {
+    let certificate = certificate::sign(authority, &request, now)?;
+    Credentials::new(trusted, &certificate, &key.serialize_pem()).map_err(|it| {
         AgentError::Refused(format!("there is nothing to ask an API server with: {it}"))
     })
 }

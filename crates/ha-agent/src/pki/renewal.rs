@@ -34,7 +34,7 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
     let renewal = Renewal { root: Root::open(root).map_err(io::Error::other)?, settings };
     // A request takes three pauses, which have to fit between two fifths and a third of the lifetime.
     let pause = Duration::from_secs((settings.lifetime / 300).clamp(1, 30).into());
-    daemon::run(async {
+    let renew = async {
         let mut logged = Vec::new();
         loop {
             sleep(pause).await;
@@ -42,7 +42,13 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
             errors.iter().filter(|it| !logged.contains(*it)).for_each(|it| log(it));
             logged = errors;
         }
-    })
+    };
+    let approve = async {
+        if let Some(it) = &settings.approver {
+            super::approver::run(&renewal.root, it).await;
+        }
+    };
+    daemon::run(async { tokio::join!(renew, approve).0 })
 }
 
 impl Renewal<'_> {

@@ -10,6 +10,8 @@ pub enum Project {
     Etcd,
     /// Each program is a file of its own.
     Kubernetes,
+    /// One archive with the runtime, its shim and its client.
+    Containerd,
 }
 
 impl Project {
@@ -18,6 +20,7 @@ impl Project {
         match self {
             Self::Etcd => "etcd",
             Self::Kubernetes => "kubernetes",
+            Self::Containerd => "containerd",
         }
     }
 }
@@ -114,6 +117,16 @@ impl Release {
         Self { project: Project::Etcd, version, architecture, name: Project::Etcd.name() }
     }
 
+    /// The archive of containerd.
+    pub fn containerd(version: Version, architecture: Architecture) -> Self {
+        Self {
+            project: Project::Containerd,
+            version,
+            architecture,
+            name: Project::Containerd.name(),
+        }
+    }
+
     /// One program of Kubernetes, as `kubelet`.
     pub fn kubernetes(version: Version, architecture: Architecture, program: &'static str) -> Self {
         Self { project: Project::Kubernetes, version, architecture, name: program }
@@ -144,6 +157,13 @@ impl Release {
         let Self { project, version, architecture, name } = self;
         match project {
             Project::Kubernetes => vec![Member { path: None, name: (*name).to_owned() }],
+            Project::Containerd => {
+                let member = |name: &str| Member {
+                    path: Some(format!("bin/{name}")),
+                    name: name.to_owned(),
+                };
+                ["containerd", "containerd-shim-runc-v2", "ctr"].map(member).to_vec()
+            }
             Project::Etcd => {
                 let dir = format!("etcd-v{version}-linux-{}", architecture.name());
                 let member = |name: &str| Member {

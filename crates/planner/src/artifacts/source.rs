@@ -60,6 +60,10 @@ impl Source {
                 "https://github.com/etcd-io/etcd/releases/download/v{version}/etcd-v{version}-{os}-{arch}.tar.gz",
                 "https://github.com/etcd-io/etcd/releases/download/v{version}/SHA256SUMS",
             ),
+            Project::Containerd => (
+                "https://github.com/containerd/containerd/releases/download/v{version}/containerd-static-{version}-{os}-{arch}.tar.gz",
+                "https://github.com/containerd/containerd/releases/download/v{version}/containerd-static-{version}-{os}-{arch}.tar.gz.sha256sum",
+            ),
             Project::Kubernetes => (
                 "https://dl.k8s.io/v{version}/bin/{os}/{arch}/{name}",
                 "https://dl.k8s.io/v{version}/bin/{os}/{arch}/{name}.sha256",

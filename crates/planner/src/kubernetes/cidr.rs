@@ -55,9 +55,14 @@ impl Cidr {
 
     /// The address after the first one: that of the service `kubernetes`, when services have this range.
     pub fn second(self) -> IpAddr {
+        self.at(1)
+    }
+
+    /// The address so far after the first one.
+    pub fn at(self, offset: u8) -> IpAddr {
         match self.first {
-            IpAddr::V4(it) => IpAddr::V4((u32::from(it) | 1).into()),
-            IpAddr::V6(it) => IpAddr::V6((u128::from(it) | 1).into()),
+            IpAddr::V4(it) => IpAddr::V4((u32::from(it) | u32::from(offset)).into()),
+            IpAddr::V6(it) => IpAddr::V6((u128::from(it) | u128::from(offset)).into()),
         }
     }
 }

@@ -1,0 +1,173 @@
+//! Whether a kubelet may have the serving certificate that it asks for. Pure.
+//!
+//! The CA of the API servers signs it, and a kubelet writes its addresses into its Node object itself. So it must not get a name of
+//! the API or of another node, whatever that object says.
+
+use std::net::IpAddr;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use formats::node::{ADDRESS_LABEL, address_label};
+use serde_json::Value;
+use x509_parser::pem::parse_x509_pem;
+use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
+
+const USAGES: [&str; 3] = ["server auth", "digital signature", "key encipherment"];
+
+/// The elements of a list that may be left out.
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The DNS names and addresses of a certificate in PEM.
+pub(super) fn names_in(certificate: &str) -> Option<Vec<String>> {
+    let pem = parse_x509_pem(certificate.as_bytes()).ok()?.1;
+    pem.parse_x509()
+        .ok()?
+        .subject_alternative_name()
+        .ok()??
+        .value
+        .general_names
+        .iter()
+        .map(spelled)
+        .collect()
+}
+
+/// In the one spelling that names are compared by. None: it is of another kind.
+fn spelled(name: &GeneralName<'_>) -> Option<String> {
+    match name {
+        GeneralName::DNSName(it) => Some(it.trim_end_matches('.').to_ascii_lowercase()),
+        GeneralName::IPAddress(it) => Some(super::leaf::address(it)?.to_canonical().to_string()),
+        _ => None,
+    }
+}
+
+/// The names in a CSR, if its subject is this user in the group of nodes.
+fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
+    let pem = parse_x509_pem(&BASE64_STANDARD.decode(base64).ok()?).ok()?.1;
+    let csr = X509CertificationRequest::from_der(&pem.contents).ok()?.1;
+    let info = &csr.certification_request_info;
+    // Of several attributes with extensions the signer reads all, and this parser the first.
+    let is_own = info.attributes().len() == 1
+        && info.subject.iter_common_name().map(|it| it.as_str().ok()).eq([Some(user)])
+        && info.subject.iter_organization().map(|it| it.as_str().ok()).eq([Some("system:nodes")]);
+    match csr.requested_extensions()?.collect::<Vec<_>>()[..] {
+        [ParsedExtension::SubjectAlternativeName(it)] if is_own => {
+            it.general_names.iter().map(spelled).collect()
+        }
+        _ => None,
+    }
+}
+
+/// Why a CertificateSigningRequest is not approved. `reserved` are the names and addresses of the API.
+pub(super) fn check(request: &Value, nodes: &[Value], reserved: &[String]) -> Result<(), String> {
+    let is_plain =
+        |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
+    let spec = &request["spec"];
+    let user = spec["username"].as_str().unwrap_or_default();
+    let name = user
+        .strip_prefix("system:node:")
+        .filter(|_| items(&spec["groups"]).any(|it| it == "system:nodes"));
+    let name = name.ok_or("that user is not a node")?;
+    let (own, others): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|it| it["metadata"]["name"] == name);
+    let own = own.first().ok_or("its node is not registered")?;
+    // It becomes part of a URL.
+    if !request["metadata"]["name"].as_str().is_some_and(is_plain) {
+        return Err("it is not named as kubelets name theirs".to_owned());
+    }
+    if !items(&spec["usages"]).all(|it| USAGES.iter().any(|usage| it == usage)) {
+        return Err("it has other usages than those of a server".to_owned());
+    }
+    let names = spec["request"].as_str().and_then(|it| requested(it, user));
+    for asked in names.ok_or("its subject or its extensions are not those of that kubelet")? {
+        let reports =
+            |node: &&Value| items(&node["status"]["addresses"]).any(|it| it["address"] == asked);
+        let wildcard = asked.split_once('.').map(|it| format!("*.{}", it.1));
+        let is_reserved = reserved.iter().any(|it| *it == asked || Some(it) == wildcard.as_ref());
+        let is_granted =
+            match (own["metadata"]["labels"][ADDRESS_LABEL].as_str(), asked.parse::<IpAddr>()) {
+                // Its pool vouches for it, also on a host of the control plane.
+                (Some(label), Ok(address)) => label == address_label(address),
+                (Some(_), Err(_)) => asked == name,
+                (None, _) => {
+                    is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports)
+                }
+            };
+        if !is_granted {
+            return Err(format!("{asked:?} is not a name or address of that node alone"));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DnType, KeyPair};
+    use serde_json::json;
+
+    use super::*;
+
+    fn request(node: &str, name: &str) -> Value {
+        let mut params = CertificateParams::new([node.to_owned(), name.to_owned()]).unwrap();
+        let user = format!("system:node:{node}");
+        params.distinguished_name.push(DnType::CommonName, &user);
+        params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
+        let pem = params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap();
+        let spec = json!({ "username": user, "groups": ["system:nodes"], "usages": USAGES, "request": BASE64_STANDARD.encode(pem) });
+        json!({ "metadata": { "name": "csr-1" }, "spec": spec })
+    }
+
+    /// `a` is of a pool, on a host of the control plane. `b` claims more than it has.
+    fn is_approved(request: &Value) -> bool {
+        let node = |name: &str, label: Option<&str>, addresses: &str| {
+            let addresses: Vec<_> =
+                addresses.split(' ').map(|it| json!({ "address": it })).collect();
+            json!({ "metadata": { "name": name, "labels": { ADDRESS_LABEL: label } }, "status": { "addresses": addresses } })
+        };
+        let claimed = "b 10.0.0.2 b.internal a 10.0.0.100 ::ffff:10.0.0.100 kubernetes Kubernetes. *.default x.api.test";
+        let nodes =
+            [node("a", Some("10.0.0.1"), "a 10.0.0.1 10.0.0.9 more"), node("b", None, claimed)];
+        check(
+            request,
+            &nodes,
+            &["10.0.0.1", "10.0.0.100", "kubernetes", "*.api.test"].map(str::to_owned),
+        )
+        .is_ok()
+    }
+
+    #[test]
+    fn approves_own_names_alone() {
+        for (node, names, expected) in [
+            ("a", "10.0.0.1", true),
+            ("a", "10.0.0.9 more", false),
+            ("b", "10.0.0.2 b.internal", true),
+            (
+                "b",
+                "10.0.0.3 a 10.0.0.100 ::ffff:10.0.0.100 kubernetes Kubernetes. *.default x.api.test",
+                false,
+            ),
+            ("c", "10.0.0.3", false),
+        ] {
+            for name in names.split(' ') {
+                assert_eq!(is_approved(&request(node, name)), expected, "{node}: {name}");
+            }
+        }
+    }
+
+    #[test]
+    fn refuses_other_requesters_and_usages() {
+        for (path, value) in [
+            ("/spec/username", json!("system:node:b")),
+            ("/spec/username", json!("a")),
+            ("/spec/groups", json!([])),
+            ("/spec/usages", json!(["server auth", "client auth"])),
+            ("/spec/request", json!("AAAA")),
+            ("/metadata/name", json!("a?b")),
+        ] {
+            let mut request = request("a", "10.0.0.1");
+            *request.pointer_mut(path).unwrap() = value;
+            assert!(!is_approved(&request), "{path}");
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! Objects that let kubelets join a cluster, under the names that kubeadm knows, and who may change them.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use formats::node::APPROVER_LEASE;
+use serde_json::{Value, json};
+use sha256::{Sha256, hex};
+
+use super::ClusterSettings;
+use super::node::text;
+use crate::kubernetes::Cidr;
+
+/// Has the digest of what was applied. An object without it is another party's.
+const DIGEST: &str = "terraform-ha.io/digest";
+/// Has the pool that keeps an add-on up to date.
+const OWNER: &str = "terraform-ha.io/pool";
+const RBAC: &str = "rbac.authorization.k8s.io";
+const TOKEN_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
+pub(super) const SYSTEM: &str = "kube-system";
+
+/// An object as it is to be.
+#[derive(Clone, Debug)]
+pub struct Object {
+    /// Where the API has it.
+    pub path: String,
+    /// For server-side apply.
+    pub body: Value,
+    is_wanted: bool,
+}
+
+/// What an object needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// To be written.
+    Apply,
+    /// To be deleted.
+    Delete,
+    /// To lose its owner, by [`release`].
+    Release,
+}
+
+impl Object {
+    /// An empty namespace is none.
+    pub(super) fn new(
+        version: &str,
+        kind: &str,
+        (namespace, name): (&str, &str),
+        mut body: Value,
+    ) -> Self {
+        (body["apiVersion"], body["kind"], body["metadata"]["name"]) =
+            (version.into(), kind.into(), name.into());
+        body["metadata"]["annotations"][DIGEST] =
+            hex(&Sha256::digest(body.to_string())[..16]).into();
+        let root = if version == "v1" { "api" } else { "apis" };
+        let scope =
+            if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
+        Self {
+            path: format!("/{root}/{version}{scope}/{}s/{name}", kind.to_lowercase()),
+            body,
+            is_wanted: true,
+        }
+    }
+
+    pub(super) fn owned(mut self, pool: &str, is_wanted: bool) -> Self {
+        self.body["metadata"]["annotations"][OWNER] = pool.into();
+        Self { is_wanted, ..self }
+    }
+
+    /// As `DaemonSet kube-proxy`.
+    pub fn title(&self) -> String {
+        format!("{} {}", text(&self.body["kind"]), text(&self.body["metadata"]["name"]))
+    }
+
+    /// Given what the API has. Edits by hand stay until the object is to be another one. `leaves`: the pool is destroyed.
+    pub fn change(&self, found: Option<&Value>, leaves: bool) -> Option<Change> {
+        let Some(found) = found else {
+            return (self.is_wanted && !leaves).then_some(Change::Apply);
+        };
+        let (found, own) =
+            (&found["metadata"]["annotations"], &self.body["metadata"]["annotations"]);
+        let is_owner = found[OWNER].is_string() && found[OWNER] == own[OWNER];
+        if leaves || !self.is_wanted {
+            return is_owner.then_some(if leaves { Change::Release } else { Change::Delete });
+        }
+        let is_free = found[DIGEST].is_string() && found[OWNER].is_null();
+        ((is_owner || is_free) && [DIGEST, OWNER].iter().any(|it| found[it] != own[it]))
+            .then_some(Change::Apply)
+    }
+}
+
+/// The merge patch that leaves an object to the next pool that wants it.
+pub fn release() -> Value {
+    json!({ "metadata": { "annotations": { OWNER: null } } })
+}
+
+pub(super) fn config_map(at: (&str, &str), data: &Value) -> Object {
+    Object::new("v1", "ConfigMap", at, json!({ "data": data }))
+}
+
+fn role_kind(namespace: &str) -> &'static str {
+    if namespace.is_empty() { "ClusterRole" } else { "Role" }
+}
+
+pub(super) fn binding(at: (&str, &str), role: &str, subjects: &Value) -> Object {
+    let kind = role_kind(at.0);
+    let body = json!({ "roleRef": { "apiGroup": RBAC, "kind": kind, "name": role }, "subjects": subjects });
+    Object::new(&format!("{RBAC}/v1"), &format!("{kind}Binding"), at, body)
+}
+
+/// A role, and a binding of the same name.
+pub(super) fn grant(at: (&str, &str), rules: &Value, subjects: &Value) -> [Object; 2] {
+    [
+        Object::new(&format!("{RBAC}/v1"), role_kind(at.0), at, json!({ "rules": rules })),
+        binding(at, at.1, subjects),
+    ]
+}
+
+fn groups(names: &[&str]) -> Value {
+    names.iter().map(|it| json!({ "apiGroup": RBAC, "kind": "Group", "name": it })).collect()
+}
+
+pub(super) fn joined(ranges: &[Cidr]) -> String {
+    ranges.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// A kubeconfig for the endpoint, with the credentials of a user or without any.
+pub fn kubeconfig(cluster: &ClusterSettings, user: Option<&Value>) -> Value {
+    let server = json!({
+        "server": format!("https://{}", cluster.endpoint),
+        "certificate-authority-data": BASE64_STANDARD.encode(&cluster.authority),
+    });
+    // Clients of cluster-info look for the cluster without a name.
+    let name = if user.is_some() { "default" } else { "" };
+    let mut file = json!({ "apiVersion": "v1", "kind": "Config", "clusters": [{ "name": name, "cluster": server }] });
+    if let Some(user) = user {
+        file["users"] = json!([{ "name": name, "user": user }]);
+        file["contexts"] = json!([{ "name": name, "context": { "cluster": name, "user": name } }]);
+        file["current-context"] = name.into();
+    }
+    file
+}
+
+/// What every kubelet needs to get and renew its certificates.
+pub fn for_kubelets() -> Vec<Object> {
+    let role = "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient";
+    vec![
+        Object::new("coordination.k8s.io/v1", "Lease", (SYSTEM, APPROVER_LEASE), json!({})),
+        binding(
+            ("", "kubeadm:node-autoapprove-certificate-rotation"),
+            role,
+            &groups(&["system:nodes"]),
+        ),
+    ]
+}
+
+/// The same, and what `kubeadm join` reads.
+pub fn for_kubeadm(cluster: &ClusterSettings) -> Vec<Object> {
+    let configuration = json!({
+        "apiVersion": "kubeadm.k8s.io/v1beta4",
+        "kind": "ClusterConfiguration",
+        "clusterName": cluster.name,
+        "kubernetesVersion": format!("v{}", cluster.version),
+        "controlPlaneEndpoint": cluster.endpoint,
+        "networking": {
+            "dnsDomain": cluster.domain,
+            "podSubnet": joined(&cluster.pod_cidrs),
+            "serviceSubnet": joined(&cluster.service_cidrs),
+        },
+    });
+    let kubelet = cluster.kubelet_configuration("/etc/kubernetes/pki/ca.crt");
+    let read = |resource: &str, names: &[&str]| json!([{ "apiGroups": [""], "resources": [resource], "resourceNames": names, "verbs": ["get"] }]);
+    let tokens = groups(&[TOKEN_GROUP]);
+    let approval = "system:certificates.k8s.io:certificatesigningrequests:nodeclient";
+    let mut all = for_kubelets();
+    all.extend([
+        binding(("", "kubeadm:kubelet-bootstrap"), "system:node-bootstrapper", &tokens),
+        binding(("", "kubeadm:node-autoapprove-bootstrap"), approval, &tokens),
+        config_map(
+            (SYSTEM, "kubeadm-config"),
+            &json!({ "ClusterConfiguration": configuration.to_string() }),
+        ),
+        config_map((SYSTEM, "kubelet-config"), &json!({ "kubelet": kubelet.to_string() })),
+        config_map(
+            ("kube-public", "cluster-info"),
+            &json!({ "kubeconfig": kubeconfig(cluster, None).to_string() }),
+        ),
+    ]);
+    all.extend(grant(("", "kubeadm:get-nodes"), &read("nodes", &[]), &tokens));
+    all.extend(grant(
+        (SYSTEM, "kubeadm:nodes-kubeadm-config"),
+        &read("configmaps", &["kubeadm-config", "kubelet-config"]),
+        &groups(&[TOKEN_GROUP, "system:nodes"]),
+    ));
+    all.extend(grant(
+        ("kube-public", "kubeadm:bootstrap-signer-clusterinfo"),
+        &read("configmaps", &["cluster-info"]),
+        &groups(&["system:unauthenticated"]),
+    ));
+    all
+}
+
+/// A bootstrap token, which the controller manager deletes once it has expired.
+pub fn token(id: &str, secret: &str, expiration: &str) -> Object {
+    let data = json!({
+        "description": "ha_node_join",
+        "token-id": id,
+        "token-secret": secret,
+        "expiration": expiration,
+        "usage-bootstrap-authentication": "true",
+        "usage-bootstrap-signing": "true",
+        "auth-extra-groups": TOKEN_GROUP,
+    });
+    let mut object = Object::new(
+        "v1",
+        "Secret",
+        (SYSTEM, &format!("bootstrap-token-{id}")),
+        json!({ "type": "bootstrap.kubernetes.io/token" }),
+    );
+    // After the digest, which is to tell nothing of it.
+    object.body["stringData"] = data;
+    object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_only_own_objects() {
+        let free = |data: u8| config_map((SYSTEM, "x"), &json!(data));
+        let of = |pool: &str, data| Some(free(data).owned(pool, true).body);
+        let [apply, delete, release] = [Change::Apply, Change::Delete, Change::Release].map(Some);
+        for (found, expected) in [
+            (None, [apply, None, None]),
+            (of("a", 1), [None, delete, release]),
+            (of("a", 2), [apply, delete, release]),
+            (of("b", 2), [None; 3]),
+            (Some(free(1).body), [apply, None, None]),
+            (Some(json!({})), [None; 3]),
+        ] {
+            let change =
+                |(is_wanted, leaves)| free(1).owned("a", is_wanted).change(found.as_ref(), leaves);
+            assert_eq!(
+                [(true, false), (false, false), (true, true)].map(change),
+                expected,
+                "{found:?}"
+            );
+        }
+    }
+}

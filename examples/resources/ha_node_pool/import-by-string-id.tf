@@ -1,0 +1,4 @@
+import {
+  to = ha_node_pool.workers
+  id = "workers@192.0.2.21"
+}

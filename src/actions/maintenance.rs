@@ -1,0 +1,311 @@
+//! The maintenance of hosts: what is seen of them and of their cluster, and how each step is done.
+#![expect(clippy::disallowed_methods, reason = "waits for hosts by the clock")]
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use formats::service::render_command;
+use host::messages::FactsRequest;
+use host::messages::service_request::Action as Service;
+use host::{File, HostError, Locked};
+use planner::Next;
+use planner::maintenance::{Action, Facts, Observed, Phase, Step, Unhealthy, next};
+use planner::name::ClusterName;
+use planner::pool::Cordon;
+use planner::pool::node::{Drainer, Node};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::host_state::Journal;
+use super::kubernetes::Session;
+use super::pool::{DrainPolicy, drain, nodes, update_node};
+use super::{balancer, etcd, kubernetes, parted};
+use crate::engine::record::Claim;
+use crate::engine::{Fleet, Run, World};
+
+/// What its lock and its notes are called.
+pub const KIND: &str = "maintenance";
+const UNIT: &str = "ha-maintenance.service";
+/// For a cluster that is found unhealthy, which an apply may have just repaired.
+const FIRST_LIMIT: Duration = Duration::from_mins(1);
+/// For a host to boot and to serve.
+const RETURN_LIMIT: Duration = Duration::from_mins(20);
+const STATUS_LIMIT: Duration = Duration::from_secs(20);
+
+/// What is done, and the cluster that has to stay healthy.
+#[derive(Debug)]
+pub struct RunConfig {
+    /// Stands for this maintenance, also in the apply that continues it.
+    pub id: String,
+    /// The keys of the fleet, in their order.
+    pub order: Vec<String>,
+    /// Empty: none.
+    pub command: Vec<String>,
+    /// After the command.
+    pub reboots: bool,
+    /// How nodes are drained.
+    pub drain: DrainPolicy,
+    /// The control plane.
+    pub session: Session,
+    /// Its etcd cluster.
+    pub etcd: (etcd::Access, Fleet),
+    /// Name, id and hosts of its load balancer.
+    pub balancer: Option<(ClusterName, String, Fleet)>,
+}
+
+/// What a host remembers of its last maintenance.
+#[derive(Debug, Default, Serialize, Deserialize)]
+enum Note {
+    #[default]
+    None,
+    Begun,
+    Ran {
+        id: String,
+        boot_id: String,
+    },
+    Done {
+        id: String,
+    },
+}
+
+impl Journal for Note {}
+
+fn claim() -> Claim {
+    Claim { kind: KIND.to_owned(), name: "host".to_owned(), id: None, given: None }
+}
+
+#[derive(Debug)]
+struct HostObservation {
+    facts: Facts,
+    boot_id: String,
+    /// Those that it has, in the order in which they stop.
+    units: Vec<String>,
+    node: Option<Node>,
+}
+
+/// The world of one run.
+#[derive(Debug)]
+pub struct Maintenance<'a> {
+    fleet: &'a mut Fleet,
+    config: RunConfig,
+    run: &'a Run,
+    observations: BTreeMap<String, HostObservation>,
+    healthy_by: Instant,
+}
+
+impl<'a> Maintenance<'a> {
+    /// Nothing is checked yet.
+    pub fn new(fleet: &'a mut Fleet, config: RunConfig, run: &'a Run) -> Self {
+        Self {
+            fleet,
+            config,
+            run,
+            observations: BTreeMap::new(),
+            healthy_by: Instant::now() + FIRST_LIMIT,
+        }
+    }
+}
+
+impl RunConfig {
+    /// As each ends, keepalived hands over the virtual IP, the API server leaves the load balancers, and etcd transfers leadership.
+    fn units(&self) -> Vec<String> {
+        let front = self
+            .balancer
+            .iter()
+            .flat_map(|it| ["keepalived", "haproxy", "nginx"].map(|unit| (unit, &it.0)));
+        let middle = ["kube-scheduler", "kube-controller-manager", "kube-apiserver"]
+            .map(|it| (it, &self.session.access.name));
+        front
+            .chain(middle)
+            .chain([("etcd", &self.etcd.0.name)])
+            .map(|(unit, name)| format!("{unit}-{name}.service"))
+            .collect()
+    }
+
+    async fn observe(
+        &self,
+        name: String,
+        host: &Locked,
+        nodes: &[Node],
+    ) -> Result<HostObservation, HostError> {
+        let units = self.units().into_iter().chain([UNIT.to_owned()]).collect();
+        let reply = host.facts(FactsRequest { units, ..FactsRequest::default() }).await?;
+        let phase = match Note::of(&host.records(&[&Note::name(&claim())]).await?, &claim()) {
+            _ if reply.units.iter().any(|it| it.name == UNIT && it.active == "activating") => {
+                Phase::Working
+            }
+            Some(Note::Done { id }) if id == self.id => Phase::Done,
+            Some(Note::Ran { id, boot_id })
+                if id == self.id && !(self.reboots && boot_id == reply.boot_id) =>
+            {
+                Phase::Maintained
+            }
+            Some(Note::None | Note::Done { .. }) => Phase::Pending,
+            _ => Phase::Begun,
+        };
+        let units = || reply.units.iter().filter(|it| it.enabled == "enabled");
+        let runs = units().all(|it| ["active", "activating"].contains(&it.active.as_str()));
+        let node = nodes
+            .iter()
+            .find(|it| it.machine().is_some_and(|it| it.0 == reply.machine_id))
+            .cloned();
+        Ok(HostObservation {
+            facts: Facts {
+                name,
+                phase,
+                runs,
+                cordon: node.as_ref().map(|it| it.cordon(Drainer::Maintenance)),
+            },
+            boot_id: reply.boot_id.clone(),
+            units: units().map(|it| it.name.clone()).collect(),
+            node,
+        })
+    }
+
+    async fn trouble(&self) -> Option<&'static str> {
+        let by = || Instant::now() + STATUS_LIMIT;
+        if !etcd::status(&self.etcd.1, &self.etcd.0, by()).await.is_healthy {
+            return Some("`ha_etcd_status` is not `healthy`");
+        }
+        if !kubernetes::status(&self.session.fleet, &self.session.access, by()).await.is_ready {
+            return Some("`ha_control_plane_status` is not `ready`");
+        }
+        let (name, id, fleet) = self.balancer.as_ref()?;
+        let report = balancer::status(fleet, name, id, STATUS_LIMIT).await;
+        let serves = report.nodes.values().all(|it| it.serves)
+            && report.backends.values().all(|it| it.state == "UP");
+        (!serves).then_some("`ha_load_balancer_status` has a node or backend that does not serve")
+    }
+
+    async fn maintain(
+        &self,
+        host: &Locked,
+        seen: &HostObservation,
+        by: Instant,
+    ) -> Result<(), HostError> {
+        for unit in &seen.units {
+            host.service(Service::Stop, unit).await?;
+        }
+        if !self.command.is_empty()
+            && let Err(error) = execute(host, &self.command, by).await
+        {
+            start(host, seen).await?;
+            let HostError::Failed { host: called, .. } = error else { return Err(error) };
+            let reason = format!(
+                "its services run again, and a node stays cordoned. `journalctl -u {UNIT}` ends with:\n{}",
+                host.logs(UNIT, 15).await?.trim_end()
+            );
+            return Err(HostError::Failed {
+                host: called,
+                call: "run `command`".to_owned(),
+                reason,
+            });
+        }
+        Note::Ran { id: self.id.clone(), boot_id: seen.boot_id.clone() }
+            .put(host, &claim())
+            .await?;
+        if !self.reboots {
+            return Ok(());
+        }
+        // The answer may go with the host. Until it is gone, it would look like one that has not rebooted.
+        let asked =
+            execute(host, &["systemctl", "--no-block", "reboot"].map(str::to_owned), by).await;
+        let limit = by.min(Instant::now() + RETURN_LIMIT);
+        while host.is_open() && Instant::now() < limit {
+            sleep(Duration::from_millis(200)).await;
+        }
+        if host.is_open() { asked } else { Ok(()) }
+    }
+}
+
+/// As a unit, so that it outlives the connection and has a log.
+async fn execute(host: &Locked, command: &[String], by: Instant) -> Result<(), HostError> {
+    let content = render_command(command).into_bytes();
+    host.put(File {
+        path: format!("/run/systemd/system/{UNIT}"),
+        content,
+        mode: 0o600,
+        ..File::default()
+    })
+    .await?;
+    host.service(Service::ReadUnits, "").await?;
+    let limit = (by - Instant::now()).as_secs().try_into().unwrap_or(u32::MAX);
+    host.service_within(Service::Start, UNIT, limit).await.map(drop)
+}
+
+async fn start(host: &Locked, seen: &HostObservation) -> Result<(), HostError> {
+    for unit in seen.units.iter().rev() {
+        host.service(Service::Start, unit).await?;
+    }
+    Ok(())
+}
+
+impl World for Maintenance<'_> {
+    type Observed = Observed;
+    type Step = Step;
+    type Refusal = Unhealthy;
+
+    async fn observe(&mut self) -> Result<Observed, HostError> {
+        let config = &self.config;
+        let listed = nodes(&config.session).await.ok();
+        let answers = self.fleet.each(async |key, host| {
+            config.observe(key, &host, listed.as_deref().unwrap_or_default()).await
+        });
+        let (observations, unreachable) = parted(answers.await);
+        let serves = |it: &HostObservation| {
+            it.facts.runs
+                && it
+                    .node
+                    .as_ref()
+                    .is_none_or(|node| node.is_ready() && node.has_reported(&it.boot_id))
+        };
+        let trouble = if let Some((key, why)) = unreachable.first_key_value() {
+            Some(format!("{key} does not answer ({why})"))
+        } else if let Some((key, _)) = observations.iter().find(|it| !serves(it.1)) {
+            Some(format!("a service on {key} is stopped, or its node is not Ready"))
+        } else if listed.is_none() {
+            Some("no API server answers".to_owned())
+        } else {
+            config.trouble().await.map(str::to_owned)
+        };
+        let hosts = config
+            .order
+            .iter()
+            .filter_map(|it| Some(observations.get(it)?.facts.clone()))
+            .collect();
+        self.observations = observations;
+        Ok(Observed { hosts, trouble, is_overdue: self.healthy_by < Instant::now() })
+    }
+
+    fn next(&self, observed: &Observed) -> Next<Step, Unhealthy> {
+        next(observed)
+    }
+
+    async fn perform(&mut self, Step(action, key): &Step) -> Result<(), HostError> {
+        let (config, seen, run) = (&self.config, &self.observations[key], self.run);
+        let done = self
+            .fleet
+            .one(key, async |_, host| match (action, &seen.node) {
+                (Action::Begin, _) => Note::Begun.put(&host, &claim()).await,
+                (Action::Drain, Some(node)) => {
+                    drain(&config.session, node.name(), Drainer::Maintenance, config.drain, run)
+                        .await
+                }
+                (Action::Drain, None) => Ok(()),
+                (Action::Maintain, _) => config.maintain(&host, seen, run.by).await,
+                (Action::Start, _) => start(&host, seen).await,
+                (Action::Finish, node) => {
+                    if let Some(node) = node {
+                        update_node(&config.session, node.name(), |it| {
+                            Some(it.set_cordon(Drainer::Maintenance, Cordon::None))
+                        })
+                        .await?;
+                    }
+                    Note::Done { id: config.id.clone() }.put(&host, &claim()).await
+                }
+            })
+            .await;
+        self.healthy_by = Instant::now() + RETURN_LIMIT;
+        done.map(drop)
+    }
+}

@@ -1,0 +1,225 @@
+//! One host of a pool in one observation.
+
+use host::messages::{FactsReply, FactsRequest, OperatingSystem, file};
+use host::{File, Host, HostError};
+use planner::artifacts::{Architecture, Project};
+use planner::host::{MachineId, Owner};
+use planner::pool::node::Node;
+use planner::pool::{Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, paths};
+use sha256::{Sha256, hex};
+
+use super::cluster::ClusterView;
+use super::{KUBELET, RUNTIME, RunConfig};
+use crate::actions::installed::installed;
+use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
+
+/// There with cgroup v2 alone.
+const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
+const SERVING: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
+/// The reference plugins, as most distributions call them, and as SUSE does.
+const PLUGINS: [&str; 2] = ["containernetworking-plugins", "cni-plugins"];
+
+/// A host that answered completely.
+#[derive(Clone, Debug)]
+pub struct HostObservation {
+    /// As the planner sees it.
+    pub facts: Facts,
+    /// The key that the host has proven to have.
+    pub host_key: Option<String>,
+    pub(super) marker: Option<Marker>,
+    pub(super) architecture: Option<Architecture>,
+    /// As they are to be.
+    pub(super) files: Vec<File>,
+    pub(super) packages: Vec<String>,
+    /// Why its kubelet does not serve.
+    pub(super) trouble: Option<String>,
+    pub(super) restarts: u32,
+}
+
+impl HostObservation {
+    /// The first thing that an apply would repair here.
+    pub(super) fn drift(&self, node: Option<&NodeFacts>) -> Option<&str> {
+        let facts = &self.facts;
+        let all = [
+            (!facts.owner.is_us(), "the host has no record of the pool"),
+            (!facts.is_installed, "packages or binaries are missing"),
+            (
+                facts.files == Files::Outdated,
+                "units or configuration files are outdated or were edited",
+            ),
+            (node.is_none(), "its Node object is missing"),
+            (self.trouble.is_some(), self.trouble.as_deref().unwrap_or_default()),
+            (facts.lacks_images, "an archive of images was not imported"),
+            (node.is_some_and(|it| !it.matches_spec), "labels or taints differ"),
+            (
+                node.is_some_and(|it| it.cordon != Cordon::None),
+                "an apply that was stopped has left it cordoned",
+            ),
+            (facts.owner != Owner::Ours { is_current: true }, "its record is not up to date"),
+        ];
+        all.into_iter().find_map(|(is_so, text)| is_so.then_some(text))
+    }
+}
+
+/// Without the cluster, only whose it is counts.
+pub(super) async fn observe(
+    host: &Host,
+    layout: &HostSettings,
+    config: &RunConfig,
+    cluster: Option<&ClusterView>,
+) -> Result<HostObservation, HostError> {
+    let render = |has_resolved| -> Vec<File> {
+        let all = cluster
+            .into_iter()
+            .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved));
+        all.map(|(path, text)| File {
+            path: path.to_owned(),
+            content: text.into_bytes(),
+            mode: 0o600,
+            ..File::default()
+        })
+        .collect()
+    };
+    let images: Vec<_> = config
+        .images
+        .values()
+        .map(|it| format!("{}/{}", paths::IMAGES, hex(&it.bytes()[..])))
+        .collect();
+    let others = [CGROUP_V2, SERVING, paths::RESOLVED, &stamp_path(KUBELET)].map(str::to_owned);
+    let request = FactsRequest {
+        units: vec![KUBELET.to_owned(), RUNTIME.to_owned()],
+        files: render(false)
+            .into_iter()
+            .map(|it| it.path)
+            .chain(others)
+            .chain(images.clone())
+            .map(Into::into)
+            .collect(),
+        projects: [Project::Kubernetes, Project::Containerd].map(|it| it.name().to_owned()).into(),
+        packages: packages(config, &PLUGINS),
+        ..FactsRequest::default()
+    };
+    let claim = &config.own.claim;
+    let (reply, records, swaps) = tokio::try_join!(
+        host.facts(request),
+        async { host.records(&[&record_name(claim)]).await },
+        host.read("/proc/swaps", 0)
+    )?;
+    if let Some(it) = reply.files.iter().find(|it| it.kind() == file::Kind::StateUnknown) {
+        let call = format!("inspect {}", String::from_utf8_lossy(&it.path));
+        return Err(HostError::Failed {
+            host: host.name().clone(),
+            call,
+            reason: it.error.clone(),
+        });
+    }
+
+    let files = render(exists(&reply, paths::RESOLVED));
+    let is_written = |it: &File| {
+        reply
+            .files
+            .iter()
+            .any(|found| found.path == it.path && *found.digest == Sha256::digest(&it.content))
+    };
+    let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp(&files)));
+    let state = match exists(&reply, &stamp_path(KUBELET)) {
+        false => Files::Absent,
+        true if kubelet.is_current && files.iter().all(is_written) => Files::Current,
+        true => Files::Outdated,
+    };
+    let owner = config.own.owner(&Recorded::of(&records, claim));
+    let trouble = match (runtime.runs, kubelet.runs) {
+        (false, _) => Some(format!("{RUNTIME} does not run")),
+        (_, false) => Some(format!("{KUBELET} does not run")),
+        _ => cluster.and_then(|it| trouble(&reply, it.node(layout.name.as_str()), it)),
+    };
+    let is_suse = |it: &OperatingSystem| it.like.iter().any(|it| it == "suse");
+    let packages =
+        packages(config, &[PLUGINS[usize::from(reply.os.as_ref().is_some_and(is_suse))]]);
+    let facts = Facts {
+        machine: MachineId(reply.machine_id.clone()),
+        obstacle: obstacle(&reply, &swaps.content, config, &owner, kubelet),
+        owner,
+        is_installed: is_installed(&reply, config, &packages),
+        lacks_images: runtime.runs
+            && state != Files::Absent
+            && !images.iter().all(|it| exists(&reply, it)),
+        files: state,
+        health: if trouble.is_some() { Health::Down } else { Health::Serving },
+    };
+    Ok(HostObservation {
+        facts,
+        host_key: host.key().map(str::to_owned),
+        marker: Marker::of(&records, claim),
+        architecture: Architecture::of_kernel(&reply.architecture),
+        files,
+        packages,
+        trouble,
+        restarts: reply.units.first().map_or(0, |it| it.restarts),
+    })
+}
+
+fn obstacle(
+    reply: &FactsReply,
+    swaps: &[u8],
+    config: &RunConfig,
+    owner: &Owner,
+    kubelet: Running,
+) -> Option<Obstacle> {
+    let has_swap = 1 < String::from_utf8_lossy(swaps).lines().count();
+    let obstacles = [
+        (!reply.systemd, Obstacle::NoSystemd),
+        (!owner.is_us() && kubelet.has_unit, Obstacle::OtherKubelet),
+        (!owner.is_us() && exists(reply, paths::RUNTIME_UNIT), Obstacle::OtherRuntime),
+        (has_swap && config.settings.checks("failSwapOn"), Obstacle::Swap),
+        (
+            35 <= config.desired.version.minor
+                && !exists(reply, CGROUP_V2)
+                && config.settings.checks("failCgroupV1"),
+            Obstacle::CgroupV1,
+        ),
+    ];
+    obstacles.into_iter().find_map(|(is_so, it)| is_so.then_some(it))
+}
+
+fn exists(reply: &FactsReply, path: &str) -> bool {
+    reply.files.iter().any(|it| it.path == path && it.kind() != file::Kind::Absent)
+}
+
+fn packages(config: &RunConfig, plugins: &[&str]) -> Vec<String> {
+    let runtime = if config.settings.runtime.version.is_some() { "runc" } else { "containerd" };
+    config
+        .packages
+        .clone()
+        .unwrap_or_else(|| [runtime].iter().chain(plugins).map(|it| (*it).to_owned()).collect())
+}
+
+fn is_installed(reply: &FactsReply, config: &RunConfig, packages: &[String]) -> bool {
+    let releases = reply.projects.iter().filter(|it| it.name == Project::Containerd.name());
+    let mut releases = releases
+        .flat_map(|it| &it.versions)
+        .filter(|it| it.files.iter().any(|it| it.name == "containerd"));
+    packages
+        .iter()
+        .all(|name| reply.packages.iter().any(|it| it.name == *name && !it.version.is_empty()))
+        && installed::<String>(&reply.projects, &["kubelet"])
+            .contains(&config.desired.version.to_string())
+        && config
+            .settings
+            .runtime
+            .version
+            .as_ref()
+            .is_none_or(|wanted| releases.any(|it| it.name == *wanted))
+}
+
+/// A cluster gets its network after its first nodes: until one is ready, they serve without it.
+fn trouble(reply: &FactsReply, node: &Node, cluster: &ClusterView) -> Option<String> {
+    if !node.has_reported(&reply.boot_id) {
+        return Some(format!("its kubelet has not reported to {}", cluster.settings.endpoint));
+    }
+    if !node.is_ready() && (!node.awaits_network() || cluster.nodes.iter().any(Node::is_ready)) {
+        return Some(format!("its node is not Ready: {}", node.message().trim_end_matches('.')));
+    }
+    let why = "its kubelet has no serving certificate: see `kubectl get csr`, and `journalctl -u 'renew-certificates-kubernetes-*'` on the control plane";
+    (!exists(reply, SERVING)).then(|| why.to_owned())
+}

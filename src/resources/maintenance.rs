@@ -1,0 +1,222 @@
+//! `ha_maintenance`: a command or a reboot on each host of a cluster, one at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::json;
+use sha256::{Sha256, hex};
+use tfplugin::api::{Applied, Context, Created, Deleted, Object, Planning, Read, Resource, Wanted};
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::model;
+use tfplugin::model::{Nothing, Timeouts};
+use tfplugin::path::Path;
+use tfplugin::value::{Datum, Value};
+
+use super::control_plane_access::{ControlPlaneAccessModel, session};
+use super::etcd_access::{self, EtcdAccessModel};
+use super::explain::refused;
+use super::host::{HostModel, target};
+use super::load_balancer::BalancerAccessModel;
+use super::node_pool::{DrainModel, PoolNodeModel};
+use super::provider::{Client, Ha, Unresolved};
+use super::{explain, load_balancer_status, run};
+use crate::actions::maintenance::{KIND, Maintenance, RunConfig};
+use crate::actions::random_id;
+use crate::engine::{ApprovedChanges, Fleet, converge};
+
+const SUMMARY: &str = "The maintenance was not finished";
+
+model! {
+    /// Runs a command on all hosts of a cluster, reboots them, or both, whenever `triggers` changes. Creating it does nothing.
+    ///
+    /// One host at a time is drained, hands over the virtual IP, leaves the load balancers and transfers the leadership of etcd. The
+    /// next one follows when the whole cluster is healthy again. What has no redundancy pauses meanwhile.
+    ///
+    /// After a failure or an interruption, the next apply continues with the same host, where the command may run a second time.
+    pub(crate) struct MaintenanceModel {
+        /// Assigned at create.
+        id: Value<String> = computed(),
+        /// Any change starts a maintenance.
+        triggers: Value<BTreeMap<String, String>> = required().changes("all hosts are maintained, one at a time"),
+        /// A binary and its arguments, run as root without a shell, such as `["apt-get", "-y", "upgrade"]`.
+        command: Value<Vec<String>> = optional().records_change().check(not_empty()),
+        /// Whether hosts reboot, after the command.
+        reboot: Value<bool> = optional().default(false).records_change(),
+        /// `access` of the `ha_etcd_cluster`. Its hosts come first.
+        etcd: Value<EtcdAccessModel> = required().from_resource().records_change(),
+        /// `access` of the `ha_control_plane`.
+        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().records_change(),
+        /// `access` of the `ha_load_balancer`.
+        load_balancer: Value<BalancerAccessModel> = optional().from_resource().records_change(),
+        /// `nodes` of an `ha_node_pool`, or those of several merged. They come last.
+        nodes: Value<BTreeMap<String, PoolNodeModel>> = optional().records_change(),
+        /// How hosts are drained that are nodes.
+        drain: Value<DrainModel> = optional().default(Datum::Map(BTreeMap::new())).records_change(),
+        /// How long each operation may take.
+        timeouts: Value<Timeouts> = timeouts(60, 28800, 30, 60),
+    }
+}
+
+/// The resource.
+pub(super) struct HostMaintenance;
+
+impl Resource for HostMaintenance {
+    const NAME: &'static str = "ha_maintenance";
+    type Provider = Ha;
+    type Model = MaintenanceModel;
+    type Identity = Nothing;
+    type Private = ();
+
+    fn validate(&self, config: &MaintenanceModel) -> Diagnostics {
+        let why = match config.command.or_default().first() {
+            None if config.command.is_null()
+                && !config.reboot.is_unknown()
+                && !config.reboot.or_default() =>
+            {
+                "There is nothing to do. Set it, or `reboot = true`."
+            }
+            // systemd reads other signs before a binary as options.
+            Some(it)
+                if it.contains(' ')
+                    || !it.starts_with(|it: char| it == '/' || it.is_ascii_alphanumeric()) =>
+            {
+                "It begins with the name or absolute path of a binary. For a script, write `[\"sh\", \"-c\", \"…\"]`."
+            }
+            _ => return Diagnostics::new(),
+        };
+        refused("maintenance", Some(Path::root("command")), why).into()
+    }
+
+    async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
+        let (planned, hosts) = (&change.planned, hosts(&change.planned));
+        if let Some((key, _)) = hosts.iter().find(|it| it.1.transport == "local".into()) {
+            return refused("maintenance", None, format!("{key} is a directory of this machine. Only hosts that are reached by SSH can be maintained.")).into();
+        }
+        if change.prior.as_ref().is_some_and(|it| it.state.triggers != planned.triggers) {
+            let command = if planned.command.is_null() { "" } else { "run the command, " };
+            let reboot = if planned.reboot == false.into() { "" } else { "reboot it, " };
+            change.steps = hosts
+                .iter()
+                .map(|it| {
+                    format!("take {} out of service, {command}{reboot}wait until it serves", it.0)
+                })
+                .collect();
+        }
+        Diagnostics::new()
+    }
+
+    async fn create(&self, _: &Client, wanted: Wanted<Self>, _: &Context) -> Created<Self> {
+        match random_id() {
+            Ok(id) => Created::Made(applied(MaintenanceModel { id: id.into(), ..wanted.planned })),
+            Err(reason) => Created::Nothing(refused("maintenance", None, reason).into()),
+        }
+    }
+
+    async fn read(&self, _: &Client, object: Object<Self>, _: &Context) -> Read<Self> {
+        Read::Present(applied(object.state))
+    }
+
+    async fn update(
+        &self,
+        client: &Client,
+        prior: Object<Self>,
+        wanted: Wanted<Self>,
+        context: &Context,
+    ) -> Applied<Self> {
+        if prior.state.triggers != wanted.planned.triggers
+            && let Err(error) = Box::pin(maintain(client, &wanted.planned, context)).await
+        {
+            return Applied { diags: error.into(), ..applied(prior.state) };
+        }
+        applied(wanted.planned)
+    }
+
+    async fn delete(&self, _: &Client, _: Object<Self>, _: &Context) -> Deleted<Self> {
+        Deleted::Gone(Diagnostics::new())
+    }
+}
+
+fn applied(state: MaintenanceModel) -> Applied<HostMaintenance> {
+    Applied { state, private: (), diags: Diagnostics::new() }
+}
+
+/// Each machine once, in their order, by a name of its own.
+fn hosts(model: &MaintenanceModel) -> Vec<(String, HostModel)> {
+    let all = model
+        .etcd
+        .or_default()
+        .hosts
+        .or_default()
+        .into_iter()
+        .map(|it| (it.0, it.1.host))
+        .chain(
+            model
+                .control_plane
+                .or_default()
+                .hosts
+                .or_default()
+                .into_iter()
+                .map(|it| (it.0, it.1.host)),
+        )
+        .chain(
+            model
+                .load_balancer
+                .or_default()
+                .hosts
+                .or_default()
+                .into_iter()
+                .map(|it| (it.0, it.1.host)),
+        )
+        .chain(model.nodes.or_default().into_iter().map(|it| (it.0, it.1.host)));
+    let mut found: Vec<(String, HostModel)> = Vec::new();
+    for (mut key, host) in all.map(|it| (it.0, it.1.or_default())) {
+        while found.iter().any(|it| it.0 == key) {
+            key.push('_');
+        }
+        if !found.iter().any(|it| it.1.machine() == host.machine()) {
+            found.push((key, host));
+        }
+    }
+    found
+}
+
+fn ready(client: &Client, model: &MaintenanceModel) -> Result<(RunConfig, Fleet), Unresolved> {
+    let hosts = hosts(model);
+    let targets = hosts
+        .iter()
+        .map(|(key, it)| Ok((key.clone(), target(it, key, &Path::default(), client, None)?)));
+    let fleet =
+        Fleet::new(Arc::clone(&client.hosts), targets.collect::<Result<_, Unresolved>>()?, KIND);
+    let config = RunConfig {
+        id: hex(&Sha256::digest(json!([model.id.known(), model.triggers.known()]).to_string())),
+        order: hosts.into_iter().map(|it| it.0).collect(),
+        command: model.command.or_default(),
+        reboots: model.reboot.or_default(),
+        drain: model.drain.or_default().policy(),
+        session: session(&model.control_plane, client)?,
+        etcd: etcd_access::open(&model.etcd, &Path::root("etcd"), client)?,
+        balancer: model
+            .load_balancer
+            .is_known()
+            .then(|| load_balancer_status::open(&model.load_balancer, client))
+            .transpose()?,
+    };
+    Ok((config, fleet))
+}
+
+async fn maintain(
+    client: &Client,
+    model: &MaintenanceModel,
+    context: &Context,
+) -> Result<(), Diagnostic> {
+    let (config, mut fleet) = ready(client, model).map_err(Unresolved::into_error)?;
+    let run = run(context, ApprovedChanges::default());
+    fleet.lock(&BTreeSet::new(), run.by).await.map_err(|it| unfinished(&it))?;
+    let stopped = converge(&mut Maintenance::new(&mut fleet, config, &run), &run).await.stopped;
+    fleet.release().await;
+    stopped.map_or(Ok(()), |it| Err(unfinished(&it)))
+}
+
+pub(super) fn unfinished(stopped: &crate::engine::Stopped) -> Diagnostic {
+    explain(SUMMARY, stopped, "Hosts that are done are skipped by the next apply.")
+}

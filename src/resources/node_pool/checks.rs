@@ -1,0 +1,109 @@
+//! What Kubernetes would refuse of a pool, or the pool cannot work with.
+
+use planner::artifacts::Digest;
+use planner::pool::RESERVED_FIELDS;
+use tfplugin::diagnostics::Diagnostics;
+use tfplugin::path::Path;
+use tfplugin::value::{Datum, Value};
+
+use super::model::{NodePoolModel, nodes};
+use super::spec::typed_fields;
+use crate::resources::explain::refused;
+
+/// A common name has 64 characters, and begins with `system:node:`.
+const LONGEST_NAME: usize = 52;
+
+fn is_word(text: &str, signs: &str) -> bool {
+    let is_plain = |it: char| it.is_ascii_alphanumeric();
+    text.starts_with(is_plain)
+        && text.ends_with(is_plain)
+        && text.chars().all(|it| is_plain(it) || signs.contains(it))
+}
+
+fn is_domain(text: &str, longest: usize) -> bool {
+    text.len() <= longest
+        && !text.contains(char::is_uppercase)
+        && text.split('.').all(|it| is_word(it, "-"))
+}
+
+pub(super) fn is_label_value(text: &str) -> bool {
+    text.is_empty() || text.len() <= 63 && is_word(text, "-_.")
+}
+
+pub(super) fn is_label_key(text: &str) -> bool {
+    let (prefix, name) = text.split_once('/').unwrap_or(("none", text));
+    is_domain(prefix, 253) && !name.is_empty() && is_label_value(name)
+}
+
+pub(super) fn is_registry(text: &str) -> bool {
+    text.split('/').all(|it| is_word(it, "-_.:"))
+}
+
+/// As far as it is known.
+pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
+    let mut errors = Diagnostics::new();
+    let mut require = |holds: bool, at: Path, why: &str| {
+        if !holds {
+            errors.push(refused("node pool", Some(at), why));
+        }
+    };
+    for (key, node) in nodes(model) {
+        let at = Path::root("nodes").key(key);
+        let why = "A kubelet needs a machine of its own, with systemd. Name a host that is reached by SSH.";
+        require(
+            node.host.or_default().transport != "local".into(),
+            at.attribute("host").attribute("transport"),
+            why,
+        );
+        require(
+            is_domain(key, LONGEST_NAME),
+            at,
+            "Name a node with up to 52 lower-case letters, digits, `-` and `.`.",
+        );
+    }
+    for (key, value) in model.labels.or_default() {
+        let why = "Name and value of a label have up to 63 letters, digits, `-`, `_` and `.`; a domain and `/` may stand before the name.";
+        require(is_label_key(&key) && is_label_value(&value), Path::root("labels").key(&key), why);
+    }
+    let taints = model.taints.or_default();
+    for (at, it) in
+        taints.iter().enumerate().filter(|it| it.1.key.is_known() && it.1.effect.is_known())
+    {
+        let is_first =
+            !taints[..at].iter().any(|other| (&other.key, &other.effect) == (&it.key, &it.effect));
+        require(
+            is_first,
+            Path::root("taints").index(at),
+            "An earlier taint has the same key and effect. Remove one.",
+        );
+    }
+    for (path, digest) in model.image_archives.or_default() {
+        require(
+            digest.parse::<Digest>().is_ok(),
+            Path::root("image_archives").key(&path),
+            "The value is the SHA-256 of the archive: write `filesha256(…)` with its path.",
+        );
+    }
+    let kubelet = model.kubelet.or_default();
+    if let Value::Known(Datum::Dynamic(config)) = &kubelet.config {
+        let (at, config, typed) =
+            (Path::root("kubelet").attribute("config"), &config.1, typed_fields(&kubelet));
+        let why = "It is an object, such as `{ failSwapOn = false }`. For a file, write `yamldecode(file(…))`.";
+        require(matches!(config, Datum::Map(_) | Datum::Null | Datum::Unknown(_)), at.clone(), why);
+        for field in config.entries().into_iter().flat_map(|it| it.keys()) {
+            let why = format!(
+                "`{field}` is set by the pool or by another attribute of `kubelet`. Remove it here."
+            );
+            require(
+                !RESERVED_FIELDS.contains(&field.as_str()) && !typed.contains_key(field),
+                at.clone(),
+                &why,
+            );
+            let why = format!(
+                "The kubelet would ignore `{field}`. Write its fields as Kubernetes does, such as `failSwapOn`."
+            );
+            require(field.starts_with(char::is_lowercase) && is_word(field, ""), at.clone(), &why);
+        }
+    }
+    errors
+}

@@ -1,0 +1,76 @@
+//! What an apply would do, from the configuration, the state and the last read.
+
+use std::collections::BTreeMap;
+
+use planner::name::Name;
+use planner::pool::{
+    Cluster, Facts, Files, Health, NodeFacts, Observed, Progress, Refusal, Step, next, predict,
+};
+
+use super::model::{NodePoolModel, nodes};
+use super::{Need, spec};
+use crate::engine::{StepPlan, steps_of};
+use crate::resources::hosts::written_address;
+
+/// As if every host answered, and the control plane had the same version. None while too little is known.
+pub(super) fn step_plan(
+    prior: Option<&NodePoolModel>,
+    planned: &NodePoolModel,
+    needs: &BTreeMap<String, Need>,
+) -> Option<StepPlan<Step, Refusal>> {
+    let desired = spec::desired(planned)?;
+    let (nothing, mut observed) = (NodePoolModel::default(), Observed::default());
+    let prior = prior.unwrap_or(&nothing);
+    let [was, is] = [prior, planned].map(|it| it.control_plane.or_default());
+    let has_same_cluster = (was.endpoint, was.ca_certificate, &prior.registry)
+        == (is.endpoint, is.ca_certificate, &planned.registry);
+    let has_same_binaries =
+        prior.version == planned.version && prior.container_runtime == planned.container_runtime;
+    let has_same_addons = (&prior.network_addons, &prior.kube_proxy, &prior.version)
+        == (&planned.network_addons, &planned.kube_proxy, &planned.version);
+    let objects =
+        if has_same_cluster && has_same_addons { Progress::Done } else { Progress::Pending };
+    let mut cluster = Cluster {
+        version: desired.version,
+        free_ranges: usize::MAX,
+        objects,
+        nodes: BTreeMap::new(),
+    };
+
+    for (key, node) in planned.nodes.known()? {
+        let host = node.host.known().filter(|it| it.address.is_known())?;
+        observed.hosts.insert(key.parse().ok()?, Some(Facts::bare(host.machine())));
+    }
+    for (key, node) in nodes(prior) {
+        let (name, machine): (Name, _) = (key.parse().ok()?, node.host.known()?.machine());
+        let matches_spec = prior.labels == planned.labels && prior.taints == planned.taints;
+        cluster.nodes.insert(
+            name.clone(),
+            NodeFacts { matches_spec, ..NodeFacts::new(Some(machine.clone())) },
+        );
+        let now =
+            planned.nodes.known()?.get(key).filter(|it| it.host.or_default().machine() == machine);
+        let is_current = has_same_cluster
+            && has_same_binaries
+            && prior.kubelet == planned.kubelet
+            && now.is_some_and(|it| {
+                written_address(&it.host, &it.address) == written_address(&node.host, &node.address)
+            })
+            && needs.get(key) != Some(&Need::Drain);
+        let facts = Facts {
+            is_installed: has_same_binaries && prior.packages == planned.packages,
+            lacks_images: prior.image_archives != planned.image_archives,
+            files: if is_current { Files::Current } else { Files::Outdated },
+            health: if needs.get(key) == Some(&Need::Start) {
+                Health::Down
+            } else {
+                Health::Serving
+            },
+            ..Facts::serving(machine)
+        };
+        if now.is_some() { &mut observed.hosts } else { &mut observed.former }
+            .insert(name, Some(facts));
+    }
+    observed.cluster = Some(cluster);
+    Some(steps_of(observed, |it| next(&desired, it), predict))
+}

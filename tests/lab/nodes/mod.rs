@@ -1,0 +1,170 @@
+//! `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. Its images: `scripts/lab-pod-images`.
+
+mod join;
+mod life;
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use serde_json::{Value, json};
+
+use crate::control_plane::VERSION;
+use crate::endpoint::EndpointEnv;
+use crate::engine::Engine;
+use crate::examples::example;
+use crate::lab::Lab;
+use crate::processes::until_within;
+use crate::program::run;
+use crate::published_directory::Published;
+
+const IMAGE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.56";
+const LIMIT: Duration = Duration::from_mins(3);
+
+/// The example on the hosts of a lab.
+struct NodesEnv<'a> {
+    on: &'a EndpointEnv,
+    example: Published<'a>,
+    /// Its variable `node_pool`.
+    pool: Value,
+}
+
+fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
+    let mut on = EndpointEnv::on(Lab::with_nodes(count)?, engine);
+    let path = format!("{}:{}", on.plane.on.artifacts().display(), env::var("PATH").unwrap());
+    on.plane.on.at.environment.push(("PATH".to_owned(), path.into()));
+    Some(on)
+}
+
+fn images(version: &str) -> String {
+    run(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-pod-images"), &[version])
+        .unwrap()
+        .trim()
+        .to_owned()
+}
+
+fn archives(version: &str) -> Value {
+    let path = images(version);
+    json!({ &path: run("sha256sum", &[&path]).unwrap()[..64] })
+}
+
+impl<'a> NodesEnv<'a> {
+    /// Nothing is applied yet.
+    fn new(on: &'a EndpointEnv, control_plane: &[(&str, usize)], nodes: &[(&str, usize)]) -> Self {
+        // What hosts need that are containers, on a disk that may be nearly full.
+        let pool = json!({
+            "kubelet": {
+                "cgroup_driver": "cgroupfs",
+                "eviction_hard": { "memory.available": "100Mi" },
+                "config": { "imageGCHighThresholdPercent": 100, "nodeStatusUpdateFrequency": "4s" },
+            },
+            "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
+            "image_archives": archives(VERSION),
+        });
+        let mut it = Self { on, example: example(on, "examples/cluster", control_plane), pool };
+        it.nodes(nodes);
+        it
+    }
+
+    fn nodes(&mut self, nodes: &[(&str, usize)]) {
+        let nodes: BTreeMap<_, _> =
+            nodes.iter().map(|it| (it.0, self.on.lab().address(it.1))).collect();
+        self.example.variables.insert("nodes", json!(nodes).to_string());
+    }
+
+    fn example(&mut self) -> &Published<'a> {
+        self.example.variables.insert("node_pool", self.pool.to_string());
+        &self.example
+    }
+
+    #[track_caller]
+    fn apply_fails(&mut self, message: &str) {
+        self.example().run_on_state("apply", &["-auto-approve"]).fails().prints(message);
+    }
+
+    fn try_kubectl(&self, line: &str) -> Result<String, String> {
+        let cluster = &self.on.plane.on;
+        let files = ["kubeconfig", "cache-dir"]
+            .map(|it| format!("--{it}={}", cluster.at.path(it).display()));
+        let arguments: Vec<_> = files.iter().map(String::as_str).chain(line.split(' ')).collect();
+        run(cluster.artifacts().join("kubectl").to_str().unwrap(), &arguments)
+    }
+
+    #[track_caller]
+    fn kubectl(&self, line: &str) -> String {
+        self.try_kubectl(line).unwrap()
+    }
+
+    /// Until it prints this, as an answer or as an error.
+    #[track_caller]
+    fn until(&self, line: &str, text: &str) {
+        until_within(LIMIT, &format!("{text:?} from `kubectl {line}`"), || {
+            let is_there =
+                self.try_kubectl(line).unwrap_or_else(|it| it.replace(line, "")).contains(text);
+            thread::sleep(Duration::from_millis(if is_there { 0 } else { 1000 }));
+            is_there.then_some(())
+        });
+    }
+
+    /// A pod without a controller, `client`, whose log can be read and which reaches the application by its name.
+    fn run_client(&self, node: &str) {
+        self.kubectl(&format!(
+            "run client --image={IMAGE} --overrides={}",
+            json!({ "spec": { "nodeName": node } })
+        ));
+        self.until("logs client", "Started HTTP server");
+        for pod in
+            self.kubectl("get pods -l app=hello -o jsonpath={.items[*].metadata.name}").split(' ')
+        {
+            self.until("exec client -- wget -qO- http://hello/hostname", pod);
+        }
+    }
+
+    /// Asks the application 20 times a second, through its Service on this host, until the change has ended. None may fail.
+    fn serves_during(&mut self, host: usize, change: impl FnOnce(&Published<'a>) + Send) {
+        let (address, limit) = (
+            format!("{}:30080", self.on.lab().address(host)).parse().unwrap(),
+            Duration::from_secs(10),
+        );
+        let ask = || {
+            let (mut stream, mut answer) =
+                (TcpStream::connect_timeout(&address, limit)?, String::new());
+            stream.set_read_timeout(Some(limit))?;
+            stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut answer).map(|_| answer.contains("hello-"))
+        };
+        until_within(LIMIT, "the application", || ask().ok());
+        let (example, began, mut answers) = (self.example(), Instant::now(), Vec::new());
+        thread::scope(|scope| {
+            let change = scope.spawn(|| change(example));
+            while !change.is_finished() {
+                answers.push(ask());
+                thread::sleep(
+                    Duration::from_millis(50 * answers.len() as u64)
+                        .saturating_sub(began.elapsed()),
+                );
+            }
+        });
+        eprintln!("{} requests in {:?}", answers.len(), began.elapsed());
+        answers.retain(|it| !matches!(it, Ok(true)));
+        assert!(answers.is_empty(), "{answers:?}");
+    }
+}
+
+impl Drop for NodesEnv<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!(
+                "{}",
+                self.try_kubectl("get nodes,pods,csr -A -o wide").unwrap_or_else(|it| it)
+            );
+            eprintln!("{}", self.try_kubectl("events -A --types=Warning").unwrap_or_else(|it| it));
+            // The hosts stay for inspection until that file is removed.
+            while env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
+                thread::sleep(Duration::from_secs(1));
+            }
+        }
+    }
+}
