@@ -2,14 +2,58 @@
 # layer 2 network, and this machine has kubectl.
 #
 #     terraform init
-#     terraform apply -var 'hosts               = { for name, address in var.hosts : name => { address = address } }
-  load_balancer_nodes = keys(var.hosts)
-  virtual_ip          = { address = var.virtual_ip, router_id = var.router_id }
+#     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \
+#       -var 'nodes={ w1 = "10.0.0.31", w2 = "10.0.0.32" }'
+#     curl http://10.0.0.31:30080/hostname
+
+terraform {
+  required_version = ">= 1.11"
+
+  required_providers {
+    ha = {
+      source = "terraform-ha/ha"
+    }
+  }
+}
+
+provider "ha" {
+  ssh = {
+    user             = var.ssh_user
+    private_key_file = var.ssh_private_key_file
+    known_hosts_file = var.ssh_known_hosts_file
+  }
+
+  artifacts = { directory = var.artifacts_directory }
+}
+
+locals {
+  # One host is enough to try it, without a load balancer.
+  is_single = length(var.hosts) == 1
+}
+
+module "control_plane" {
+  source = "../../modules/control-plane"
+
+  name               = "cluster"
+  etcd_version       = "3.6.16"
+  kubernetes_version = var.kubernetes_version
+  # The load balancers listen on the virtual IP and the API servers on the address of their host, so both can use port 6443.
+  endpoint = "${local.is_single ? one(values(var.hosts)) : split("/", var.virtual_ip)[0]}:6443"
+
+  # By default, etcd and API servers run on all hosts.
+  hosts               = { for name, address in var.hosts : name => { address = address } }
+  load_balancer_nodes = local.is_single ? [] : keys(var.hosts)
+  virtual_ip          = local.is_single ? null : { address = var.virtual_ip, router_id = var.router_id }
 
   nodes                  = { for name, address in var.nodes : name => { address = address } }
   control_plane_as_nodes = true
   node_pool              = var.node_pool
   maintenance            = var.maintenance
+
+  rotations              = { ca = var.ca_generation, front_proxy_ca = var.ca_generation }
+  etcd_rotations         = { ca = var.ca_generation }
+  trust_previous_ca      = var.trust_previous_ca
+  etcd_trust_previous_ca = var.trust_previous_ca
 
   deletion_protection = var.deletion_protection
 }

@@ -9,8 +9,9 @@ variable "nodes" {
 }
 
 variable "virtual_ip" {
-  description = "A free IP address in the network of the hosts, with its prefix length. One of them holds it."
+  description = "A free IP address in the network of the hosts, with its prefix length. One of them holds it. Needed for more than one."
   type        = string
+  default     = null
 }
 
 variable "router_id" {
@@ -35,6 +36,18 @@ variable "maintenance" {
   description = "`maintenance` of the module."
   type        = any
   default     = null
+}
+
+variable "ca_generation" {
+  description = "Raise it to replace all CAs."
+  type        = number
+  default     = 1
+}
+
+variable "trust_previous_ca" {
+  description = "Set it to `false` when all clients have the new CA."
+  type        = bool
+  default     = true
 }
 
 variable "ssh_user" {

@@ -35,6 +35,10 @@ resource "ha_etcd_cluster" "this" {
   environment_wo_version = var.etcd_environment_wo_version
   certificates           = var.etcd_certificates
 
+  ca                = var.etcd_ca == null ? null : merge(var.etcd_ca, { private_key_wo = var.ca_private_keys_wo.etcd })
+  rotations         = var.etcd_rotations
+  trust_previous_ca = var.etcd_trust_previous_ca
+
   restore             = var.restore
   lost_hosts          = var.lost_hosts
   deletion_protection = var.deletion_protection
@@ -106,6 +110,9 @@ resource "ha_control_plane" "this" {
   kms                                = var.kms
   rotations                          = var.rotations
   trust_previous_service_account_key = var.trust_previous_service_account_key
+
+  ca                = var.ca == null ? null : merge(var.ca, { private_key_wo = var.ca_private_keys_wo.control_plane })
+  trust_previous_ca = var.trust_previous_ca
 
   # Always an object: Terraform makes up all of one that is left out in a test with a mocked provider, also what is write-only.
   audit = merge(var.audit, {

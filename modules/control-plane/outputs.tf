@@ -28,6 +28,11 @@ output "ca_certificate" {
   value       = ha_control_plane.this.ca_certificate
 }
 
+output "ca_signing_requests" {
+  description = "Requests in PEM for the next CAs, where `ca` or `etcd_ca` has no key."
+  value       = { control_plane = ha_control_plane.this.ca_signing_request, etcd = ha_etcd_cluster.this.ca_signing_request }
+}
+
 output "oidc_kubeconfigs" {
   description = "A kubeconfig for `kubectl oidc-login` by the URL of each issuer in `authentication.jwt`. It holds no secret."
   value = {

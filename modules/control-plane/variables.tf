@@ -330,7 +330,7 @@ variable "kms" {
 
 variable "rotations" {
   description = "Generations of keys: raise a number to replace that key. Default: 1 each."
-  type        = object({ encryption_key = optional(number), service_account_key = optional(number) })
+  type        = object({ encryption_key = optional(number), service_account_key = optional(number), ca = optional(number), front_proxy_ca = optional(number) })
   default     = null
 }
 
@@ -701,6 +701,44 @@ variable "dns_timeouts" {
 }
 
 # Backup, recovery and deletion
+
+variable "ca" {
+  description = "A CA of your own for the API; `{}` asks for a signing request."
+  type        = object({ certificate = optional(string), private_key_wo_version = optional(number) })
+  default     = null
+}
+
+variable "trust_previous_ca" {
+  description = "`false` ends a rotation of the CAs of the control plane."
+  type        = bool
+  default     = null
+}
+
+variable "etcd_rotations" {
+  description = "Raise `ca` to replace the CA of etcd."
+  type        = object({ ca = optional(number) })
+  default     = null
+}
+
+variable "etcd_ca" {
+  description = "A CA of your own for etcd."
+  type        = object({ certificate = optional(string), private_key_wo_version = optional(number) })
+  default     = null
+}
+
+variable "etcd_trust_previous_ca" {
+  description = "`false` ends a rotation of the CA of etcd."
+  type        = bool
+  default     = null
+}
+
+variable "ca_private_keys_wo" {
+  description = "Private keys of `ca` and `etcd_ca` in PEM. They are not in the state."
+  type        = object({ control_plane = optional(string), etcd = optional(string) })
+  default     = {}
+  nullable    = false
+  ephemeral   = true
+}
 
 variable "nodes" {
   description = "Machines that run pods, by their names in Kubernetes, each as in `hosts`."

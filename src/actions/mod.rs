@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod balancer;
+pub mod ca_rotation;
 pub mod dns;
 pub mod etcd;
 mod host_state;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use host::messages::{self, SignRequest, Subject, key};
 use host::{Host, HostError};
+use planner::pki::rotation::{issuers, signer_directory};
 use planner::pki::{Certificate, Digest, Found, Profile, Usage};
 use rcgen::{CertificateParams, KeyPair};
 
@@ -87,8 +88,12 @@ impl Issuer<'_> {
     ) -> Result<Issued, BTreeMap<String, String>> {
         let client_key =
             ClientKey::new().map_err(|it| BTreeMap::from([("here".to_owned(), it)]))?;
-        let ours = Certificate::parse(self.certificate.as_bytes()).ok();
-        let request = client_key.request(self.directory, client_subject, lifetime);
+        let ours = issuers(self.certificate).into_iter().next();
+        let request = client_key.request(
+            &signer_directory(self.certificate, self.directory),
+            client_subject,
+            lifetime,
+        );
         let sign = async |_: String, host: Host| {
             let certificate = host.sign_for_client(request.clone()).await?;
             let signed = Certificate::parse(certificate.as_bytes()).ok();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use planner::pki::rotation::CaSpecs;
 use planner::pki::{CertificateSpec, Profile, ProfileError, Usage};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
@@ -30,10 +31,14 @@ model! {
 }
 
 /// How they are to be made. None while it is not known.
-pub(super) fn certificate_spec(model: &Value<CertificatesModel>) -> Option<CertificateSpec> {
+pub(super) fn certificate_spec(
+    model: &Value<CertificatesModel>,
+    cas: CaSpecs,
+) -> Option<CertificateSpec> {
     let CertificatesModel { validity, extra_sans, ca_validity, auto_renew, .. } = model.known()?;
     let lifetime = |it: &Value<Duration>| time::Duration::try_from(*it.known()?).ok();
     Some(CertificateSpec {
+        cas,
         validity: lifetime(validity)?,
         ca_validity: lifetime(ca_validity)?,
         auto_renew: auto_renew.known().copied(),

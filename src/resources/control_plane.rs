@@ -22,14 +22,17 @@ mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use planner::kubernetes::Settings;
 use planner::kubernetes::UnmanagedEncryption;
+use planner::pki::rotation::issuers;
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use self::model::ControlPlaneModel;
 use super::begun::Begun;
-use super::host_key_pins::HostKeyPins;
+use super::host_key_pins::{HostKeyPins, Places};
+use crate::actions::kubernetes::HostObservation;
 use crate::engine::ApprovedChanges;
 
 /// The resource.
@@ -79,11 +82,31 @@ fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagn
 /// The data of another cluster, or of one that began again, is not what the API servers know.
 fn other_authority(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Diagnostic> {
     let (was, is) = (prior.etcd.known()?, planned.etcd.known()?);
-    let is_same = was.ca_certificate.known()? == is.ca_certificate.known()?;
+    let (before, after) = (was.ca_certificate.known()?, is.ca_certificate.known()?);
+    let is_same = before == after || issuers(before).iter().any(|it| issuers(after).contains(it));
     if is_same || was.generation != is.generation {
         return None;
     }
     let detail = "Its CA is another one, and its `generation` is the same: this is another cluster, whose data is not that of this control plane.";
     let fault = Diagnostic::error("The control plane cannot move to another etcd", detail);
     Some(fault.at(Path::root("etcd")).hint("Set it back, or create a second control plane."))
+}
+
+fn remember(
+    private: &mut PrivateState,
+    observations: &BTreeMap<String, HostObservation>,
+    places: &Places,
+) {
+    for (key, observation) in observations {
+        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
+        if let Some(Settings { version, is_current }) = observation.running() {
+            let last = Last { version: version.to_string(), is_current };
+            private.last.insert(key.clone(), last);
+        }
+        match observation.unmanaged() {
+            Some(found) => drop(private.unmanaged.insert(key.clone(), found.clone())),
+            None => drop(private.unmanaged.remove(key)),
+        }
+    }
+    recovery::remember_keys(private, observations);
 }

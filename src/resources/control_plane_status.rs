@@ -30,6 +30,9 @@ model! {
         controller_manager_leader: Value<String> = computed(),
         /// Active scheduler, in the same form.
         scheduler_leader: Value<String> = computed(),
+        /// While two CAs are trusted: nodes and pods that have run since before the new one, such as `pod default/web-0`. Clients outside
+        /// the cluster cannot be seen. Otherwise null.
+        previous_ca_users: Value<Vec<String>> = computed(),
     }
 }
 
@@ -93,7 +96,8 @@ fn unobserved(control_plane: &Value<ControlPlaneAccessModel>) -> Report {
 }
 
 fn update_state(model: &mut ControlPlaneStatusModel, report: Report) {
-    let Report { is_ready, nodes, controller_manager, scheduler } = report;
+    let Report { is_ready, nodes, controller_manager, scheduler, previous_ca_users } = report;
+    model.previous_ca_users = previous_ca_users.into();
     model.ready = Value::Known(is_ready);
     model.controller_manager_leader = controller_manager.into();
     model.scheduler_leader = scheduler.into();

@@ -8,6 +8,7 @@ mod imported;
 mod lifecycle;
 mod listed;
 mod model;
+mod outcome;
 mod placeholders;
 mod restore;
 mod spec;

@@ -1,6 +1,7 @@
 //! The Terraform types that the provider serves, one file each, the provider block, and what types have in common.
 
 mod begun;
+mod cas;
 mod certificates;
 mod checks;
 mod client_certificate;
@@ -42,6 +43,7 @@ mod messages;
 mod network;
 mod node_join;
 mod node_pool;
+mod pem;
 mod placeholders;
 #[cfg(test)]
 mod planned;

@@ -34,8 +34,8 @@ impl Caller {
     ) -> Self {
         let certificate = CertificateDer::from_pem_slice(certificate).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
-        let believing = believing(CertificateDer::from_pem_slice(authority).unwrap());
-        let config = believing.with_client_auth_cert(vec![certificate], key).unwrap();
+        let builder = trusting(CertificateDer::pem_slice_iter(authority).flatten());
+        let config = builder.with_client_auth_cert(vec![certificate], key).unwrap();
         Self { config: Arc::new(config), path, reconnects: true }
     }
 }
@@ -44,11 +44,11 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
-fn believing(
-    authority: CertificateDer<'static>,
+fn trusting(
+    authorities: impl IntoIterator<Item = CertificateDer<'static>>,
 ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     let mut roots = RootCertStore::empty();
-    roots.add(authority).unwrap();
+    roots.add_parsable_certificates(authorities);
     let config = ClientConfig::builder_with_provider(provider());
     config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots)
 }
@@ -77,7 +77,7 @@ impl Trust {
         let params = CertificateParams::new(["kubernetes".to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap();
         let der: CertificateDer<'static> = certificate.der().clone();
-        let config = believing(der.clone()).with_no_client_auth();
+        let config = trusting([der.clone()]).with_no_client_auth();
         let caller = Caller { config: Arc::new(config), path: "/who", reconnects: false };
         let key_pem = key.serialize_pem();
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();

@@ -6,6 +6,7 @@
 
 mod environment;
 
+mod cas;
 mod company;
 mod credentials;
 mod lifecycle;

@@ -153,6 +153,7 @@ impl Local {
             called: "etcd-prod".parse().unwrap(),
             desired: desired.clone(),
             certificates: CertificateSpec {
+                cas: [].into(),
                 validity: time::Duration::days(365),
                 auto_renew: None,
                 ca_validity: time::Duration::days(3650),
@@ -203,6 +204,7 @@ impl Local {
             called: "control-plane-prod".parse().unwrap(),
             own: OwnedResource::new(KIND, "prod", ID, !self.is_known, applied),
             certificates: CertificateSpec {
+                cas: [].into(),
                 validity: time::Duration::days(365),
                 auto_renew: None,
                 ca_validity: time::Duration::days(3650),
@@ -444,6 +446,7 @@ fn spec() -> Spec {
         metrics: Metrics::Loopback,
         kms: None,
         rotations: planner::kubernetes::Generations::default(),
+        manages_ca: false,
         trusts_previous_account_key: true,
         serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(1),

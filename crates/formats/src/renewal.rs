@@ -37,3 +37,8 @@ pub struct Approver {
     /// As whom it asks.
     pub group: String,
 }
+
+/// Where the newest CA is, which during a rotation is not yet the one in this directory.
+pub fn newest(directory: &str) -> String {
+    format!("{directory}-newest")
+}

@@ -17,6 +17,7 @@ variables {
   etcd_environment_wo         = {}
   etcd_environment_wo_version = 1
   component_environment_wo    = {}
+  ca_private_keys_wo          = {}
   serving_private_keys_wo     = []
   webhook_kubeconfigs_wo      = {}
 }

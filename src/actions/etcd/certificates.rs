@@ -11,6 +11,7 @@ use super::layout::{HostLayout, USER};
 use super::observation::now;
 use super::run_config::RunConfig;
 use super::{EtcdCluster, HostObservation};
+use crate::actions::ca_rotation::{self, Rotates};
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -54,10 +55,24 @@ impl EtcdCluster<'_> {
         };
         let desired =
             desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
+        self.run_config.cas().sync(self.fleet, &rotations(&self.observations)).await?;
         for _ in 0..MOST_STEPS {
             self.observe_hosts().await;
             match pki::next(&desired, &observed(&self.layouts, &self.observations)) {
-                Next::Done | Next::Wait(_) => return self.copy_certificates().await,
+                Next::Done | Next::Wait(_) => {
+                    let is_new = self
+                        .observations
+                        .values()
+                        .all(|it| it.facts.data.is_none() && it.facts.unit.is_down());
+                    if !self
+                        .run_config
+                        .cas()
+                        .adopt(self.fleet, &rotations(&self.observations), on, is_new)
+                        .await?
+                    {
+                        return self.copy_certificates().await;
+                    }
+                }
                 Next::Refuse(refusal) => return Err(refused(refusal.to_string())),
                 Next::Act(step) => self.make(&desired, &step).await?,
             }
@@ -178,7 +193,10 @@ impl EtcdCluster<'_> {
             let Some(pem) = observations[&key].authority() else { return Ok(()) };
             let path = layouts[&key].certificate("ca");
             let content = pem.into_bytes();
-            host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+            if observations[&key].ca_rotation.ring.revision == 0 {
+                host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+            }
+            self.run_config.cas().mark(&host, &observations[&key].ca_rotation).await?;
             if observations[&key].facts.is_ours() {
                 observations[&key].renewal.perform(&host).await?;
             }
@@ -221,4 +239,20 @@ pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certifica
         }
     }
     worst
+}
+
+impl Rotates for EtcdCluster<'_> {
+    async fn advance_cas(&mut self) -> Result<bool, HostError> {
+        self.credentials = None;
+        Ok(!self.leaves
+            && self.run_config.cas().advance(self.fleet, &rotations(&self.observations)).await?)
+    }
+}
+
+fn rotations(observations: &BTreeMap<String, HostObservation>) -> ca_rotation::Seen<'_> {
+    observations
+        .iter()
+        .filter(|it| it.1.is_ours() || !is_former(it.0))
+        .map(|it| (it.0, &it.1.ca_rotation))
+        .collect()
 }

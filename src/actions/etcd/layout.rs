@@ -1,5 +1,7 @@
 //! Where things lie on a host, and the unit of its member.
 
+use crate::actions::ca_rotation::{MARK, RING, read_text};
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -32,7 +34,8 @@ pub(super) fn certificates(cluster: &str) -> String {
 /// Whether what has this name among them is of a cluster. The settings of backups lie among those of a cluster that is called
 /// `backup`.
 pub(super) fn is_certificate(name: &str) -> bool {
-    ["ca", "ca.crt", "server.crt", "server.key", "peer.crt", "peer.key"].contains(&name)
+    ["ca", "ca.crt", "server.crt", "server.key", "peer.crt", "peer.key", "ca-newest", RING, MARK]
+        .contains(&name)
 }
 
 /// The directory of its CA.
@@ -80,6 +83,8 @@ pub struct HostLayout {
     log_name: &'static str,
     /// The log is in `wal_dir` itself, where a restore by an earlier version has put it.
     is_log_in_place: bool,
+    /// Stands for the CAs that the host has. Empty: the first one.
+    ca_mark: String,
     files: Files,
     pub(super) binaries: String,
 }
@@ -133,6 +138,7 @@ impl HostLayout {
             wal_dir,
             log_name,
             is_log_in_place: false,
+            ca_mark: String::new(),
             files,
             binaries: BINARIES.to_owned(),
         })
@@ -147,6 +153,14 @@ impl HostLayout {
     /// Where programs are, by version.
     pub(super) fn programs(&self) -> String {
         format!("{}/etcd", self.binaries)
+    }
+
+    /// With what its unit depends on that only the host knows.
+    pub(super) async fn as_found(&self, host: &Host) -> Result<Self, HostError> {
+        let directory = self.certificates();
+        let (layout, ca_mark) =
+            tokio::try_join!(self.with_log(host), read_text(host, &directory, MARK))?;
+        Ok(Self { ca_mark, ..layout })
     }
 
     /// With the log where it is on the host: a member that is given another place starts without it, and panics once the leader
@@ -260,6 +274,10 @@ impl HostLayout {
         it.arguments = rendered.arguments;
         it.environment = rendered.environment.into_iter().collect();
         it.environment.extend(desired.secrets.variable());
+        // etcd reads its CAs when it starts.
+        if !self.ca_mark.is_empty() {
+            it.environment.insert("HA_CA_ROTATION".to_owned(), self.ca_mark.clone());
+        }
         // A removed member ends on its own, with status 0.
         it.restart = Restart::OnFailure;
         it.open_files = Some(65_536);

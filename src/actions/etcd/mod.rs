@@ -117,7 +117,7 @@ impl<'a> EtcdCluster<'a> {
     async fn observe_once(&mut self) {
         let (layouts, run_config) = (&self.layouts, &self.run_config);
         let answers = self.fleet.each(async |key, host| {
-            let layout = layouts[&key].with_log(&host).await?;
+            let layout = layouts[&key].as_found(&host).await?;
             let observation = Box::pin(observation::observe(&host, &layout, run_config)).await?;
             Ok((layout, observation))
         });
@@ -227,7 +227,7 @@ pub async fn observe_all(
     run_config: &RunConfig,
 ) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
     let answers = fleet.observe(async |key, host| {
-        let layout = layouts[&key].with_log(&host).await?;
+        let layout = layouts[&key].as_found(&host).await?;
         Box::pin(observation::observe(&host, &layout, run_config)).await
     });
     let (mut observations, mut unreachable) = parted(answers.await);

@@ -21,6 +21,7 @@ use super::consumers::Consumers;
 use super::host_state::{HostState, Restoring};
 use super::layout::{HostLayout, Initial, UnitOnDisk};
 use super::run_config::{PEER, RunConfig, SERVER};
+use crate::actions::ca_rotation::{Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::{actual, installed};
 use crate::actions::renewal::Change;
@@ -35,6 +36,8 @@ pub struct HostObservation {
     pub(super) pki: Seen,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
+    /// How far the replacement of its CA is.
+    pub ca_rotation: Rotation,
     pub(super) initial: Initial,
     pub(super) architecture: Option<Architecture>,
     /// Who lives off the cluster, by the record.
@@ -82,7 +85,7 @@ impl HostObservation {
     /// The certificate of the CA in PEM, where there is one.
     pub fn authority(&self) -> Option<String> {
         match &self.pki.authority.certificate {
-            Found::Is(it) => Some(it.pem()),
+            Found::Is(it) => self.ca_rotation.published().or_else(|| Some(it.pem())),
             _ => None,
         }
     }
@@ -187,6 +190,7 @@ impl HostObservation {
         } else if self.is_unit_released {
             found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
         }
+        found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
         found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
             found.push(format!("{name}: its record is not up to date"));
@@ -216,8 +220,9 @@ pub(super) async fn observe(
         let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
         Ok::<_, HostError>(Found::parse(is_there.then_some(&read.content[..])))
     };
-    let (facts, renewal, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
+    let (facts, ca_rotation, renewal, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
         host.facts(request(layout)),
+        async { run_config.cas().observe(host).await },
         async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
         async { host.records(&[&names[0], &names[1], &names[2]]).await },
         async { host.read(&layout.unit_path(), 1 << 20).await },
@@ -277,7 +282,7 @@ pub(super) async fn observe(
         running: (!unit.is_down())
             .then(|| running(&host_state, layout, run_config, runs_version))
             .flatten(),
-        certificates: if has_copy {
+        certificates: if ca_rotation.is_synced && (has_copy || 0 < ca_rotation.ring.revision) {
             renewal.judge(judge(&pki, &specs))
         } else {
             Certificates::Missing
@@ -290,6 +295,7 @@ pub(super) async fn observe(
         mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
         marker: Marker::of(&records, &run_config.own.claim),
         facts: facts_of,
+        ca_rotation,
         renewal,
         pki,
         host_state,

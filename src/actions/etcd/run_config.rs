@@ -11,6 +11,7 @@ use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 use super::layout::HostLayout;
 use crate::actions::OwnedResource;
+use crate::actions::ca_rotation::CaSet;
 use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
@@ -43,6 +44,15 @@ pub(super) const SERVER: &str = "server";
 pub(super) const PEER: &str = "peer";
 
 impl RunConfig {
+    pub(super) fn cas(&self) -> CaSet<'_> {
+        CaSet {
+            called: &self.called,
+            directory: super::layout::certificates(self.desired.name.as_str()),
+            certificates: &self.certificates,
+            etcd: None,
+        }
+    }
+
     /// What renews the certificates of a host, and those of API servers that ask for it.
     pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);

@@ -60,6 +60,7 @@ fn run_config() -> RunConfig {
         called: "etcd-prod".parse().unwrap(),
         desired: desired(),
         certificates: CertificateSpec {
+            cas: [].into(),
             validity: time::Duration::days(365),
             auto_renew: Some(false),
             ca_validity: time::Duration::days(3650),

@@ -7,6 +7,8 @@ use std::time::Duration;
 pub use planner::kubernetes::ADMINISTRATORS;
 use planner::kubernetes::Authority;
 use planner::name::ClusterName;
+use planner::pki::Certificate;
+use planner::pki::rotation::issuers;
 
 use super::layout::authority;
 use crate::actions::Issued;
@@ -22,6 +24,13 @@ pub struct Access {
     pub authority: String,
     /// Where the API server of each node listens, by its name.
     pub nodes: BTreeMap<String, SocketAddr>,
+}
+
+impl Access {
+    /// The CAs without those above them, whose other clients a kubelet must not accept.
+    pub(super) fn trusted(&self) -> String {
+        issuers(&self.authority).iter().map(Certificate::pem).collect()
+    }
 }
 
 /// Has a certificate for a user in a group (empty: in none) signed by the first node that can, for at most 24 hours. Nothing

@@ -7,12 +7,13 @@ use host::{File, HostError, Locked};
 use planner::Next;
 use planner::kubernetes::{API_SERVER_LEAVES, Authority, Component};
 use planner::name::Name;
-use planner::pki::{self, Certificate, Desired, Found, Leaf, Pair, Seen, Spec, Step};
+use planner::pki::{self, Desired, Found, Leaf, Pair, Seen, Spec, Step};
 
 use super::layout::user;
 use super::observation::now;
 use super::recovery::put_authority;
 use super::{ControlPlane, HostLayout, HostObservation, RunConfig};
+use crate::actions::ca_rotation::{self, Rotates};
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -67,7 +68,7 @@ fn observed(
         layouts.keys().filter_map(|it| Some((it.clone(), seen(it)?))).collect();
     if which == Authority::Etcd {
         // Its hosts are asked when they have to sign.
-        let authority = Certificate::parse(run_config.etcd.authority.as_bytes());
+        let authority = run_config.etcd_signer();
         let pair =
             authority.map(|it| Pair { key: Found::Is(it.public_key), certificate: Found::Is(it) });
         let seen = Seen { authority: pair.unwrap_or_default(), ..Seen::default() };
@@ -109,13 +110,30 @@ impl ControlPlane<'_> {
     pub(super) async fn issue_certificates(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = Self::keys(hosts);
         self.make_directories(&keys).await?;
-        for which in ALL {
-            self.advance(which, &keys).await?;
+        self.run_config.cas().sync(self.fleet, &rotations(&self.observations, &keys)).await?;
+        let is_new = self.run_config.recovery.is_none()
+            && !self.observations.values().any(|it| it.facts.is_begun);
+        let from = keys.first().map_or("", String::as_str);
+        loop {
+            for which in ALL {
+                self.advance(which, &keys).await?;
+            }
+            if !self
+                .run_config
+                .cas()
+                .adopt(self.fleet, &rotations(&self.observations, &keys), from, is_new)
+                .await?
+            {
+                break;
+            }
         }
         let secret = self.share_keys(&keys).await?;
         self.report_to_etcd(secret.as_ref()).await;
         let done = self.fleet.some(&keys, async |key, host| match self.observations.get(&key) {
-            Some(observation) => observation.renewal.perform(&host).await,
+            Some(observation) => {
+                self.run_config.cas().mark(&host, &observation.ca_rotation).await?;
+                observation.renewal.perform(&host).await
+            }
             None => Ok(()),
         });
         most_severe(done.await).map(drop)
@@ -237,7 +255,7 @@ impl ControlPlane<'_> {
         let layouts = &self.layouts;
         let signer = match layouts.get(by).filter(|_| which != Authority::Etcd) {
             Some(layout) => layout.authority(which),
-            None => crate::actions::etcd::authority(self.run_config.etcd.name.as_str()),
+            None => self.run_config.etcd_signer_directory(),
         };
         let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
         let keys = hosts(leaves);
@@ -294,4 +312,28 @@ fn owner(leaf: &str) -> &'static str {
         "controller-manager" => user(Component::ControllerManager),
         _ => user(Component::Scheduler),
     }
+}
+
+impl Rotates for ControlPlane<'_> {
+    async fn advance_cas(&mut self) -> Result<bool, HostError> {
+        self.credentials = None;
+        Ok(!self.leaves
+            && self
+                .run_config
+                .cas()
+                .advance(self.fleet, &rotations(&self.observations, &BTreeSet::new()))
+                .await?)
+    }
+}
+
+/// Of the hosts that have a CA, and of these.
+fn rotations<'a>(
+    observations: &'a BTreeMap<String, HostObservation>,
+    keys: &BTreeSet<String>,
+) -> ca_rotation::Seen<'a> {
+    observations
+        .iter()
+        .filter(|it| it.1.signs() || keys.contains(it.0))
+        .map(|it| (it.0, &it.1.ca_rotation))
+        .collect()
 }

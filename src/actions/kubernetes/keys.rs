@@ -81,7 +81,10 @@ pub(super) fn keys_id(
         let (Found::Is(digest), Found::Is(_)) = (&pair.key, &pair.certificate) else {
             return None;
         };
-        authorities.insert(which, *digest);
+        authorities.insert(
+            which,
+            raw.ca_rotation.ring.cas.get(which.file()).map_or(*digest, |it| it.identity),
+        );
     }
     let Found::Is(accounts) = raw.key(&raw.layout.pki("sa.key")) else { return None };
     let secret = match raw.run_config.desired.encryption {

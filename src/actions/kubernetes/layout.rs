@@ -1,5 +1,7 @@
 //! Where things lie on a host, and what its components are to have there.
 
+use crate::actions::ca_rotation::mark_file;
+
 use std::net::SocketAddr;
 
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
@@ -247,7 +249,10 @@ impl HostLayout {
             ..File::default()
         };
         let own = files(desired, component, self.placement, &self.reported, keyring);
-        let files = own.into_iter().map(|it| self.file(component, it)).collect();
+        // Clients of etcd and of the API read their CAs when they start.
+        let mark = (!keyring.ca_mark.is_empty())
+            .then(|| mark_file(&format!("{}/pki", self.dir()), &keyring.ca_mark));
+        let files = own.into_iter().map(|it| self.file(component, it)).chain(mark).collect();
         Ok(Wanted { unit, released_unit: render_released(&definition), environment, files })
     }
 

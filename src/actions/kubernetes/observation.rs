@@ -25,6 +25,7 @@ use super::layout::HostLayout;
 use super::raw::{PartOnDisk, Raw};
 use super::recovery::Sealed;
 use super::run_config::RunConfig;
+use crate::actions::ca_rotation::{MARK, Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::installed;
 use crate::actions::renewal::Change;
@@ -56,6 +57,8 @@ pub struct HostObservation {
     pub(super) copies: Copies,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
+    /// How far the replacement of its CAs is.
+    pub ca_rotation: Rotation,
     pub(super) architecture: Option<Architecture>,
     /// As its kernel calls it: what components name themselves after.
     pub(super) hostname: String,
@@ -92,7 +95,7 @@ impl HostObservation {
     /// The certificate of the control plane's CA in PEM, where there is one.
     pub fn authority(&self) -> Option<String> {
         let text = self.authorities.get(&Authority::Cluster)?;
-        String::from_utf8(text.clone()).ok()
+        self.ca_rotation.published().or_else(|| String::from_utf8(text.clone()).ok())
     }
 
     /// The key that the host has proven to have, for pinning. None for a local one.
@@ -192,6 +195,7 @@ impl HostObservation {
         if !is_sealed && self.facts.keys.is_some() {
             found.push(format!("{name}: its recovery bundle is not up to date"));
         }
+        found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
         found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
             found.push(format!("{name}: its record is not up to date"));
@@ -233,8 +237,9 @@ pub(super) async fn observe(
         .collect();
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Sealed::name(claim)];
-    let (facts, renewal, records, contents) = tokio::try_join!(
+    let (facts, ca_rotation, renewal, records, contents) = tokio::try_join!(
         host.facts(request(layout, run_config)?),
+        async { run_config.cas().observe(host).await },
         async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
         async { host.records(&names.each_ref().map(String::as_str)).await },
         try_join_all(paths.iter().map(|it| content(host, it))),
@@ -253,7 +258,7 @@ pub(super) async fn observe(
     };
     let contents: BTreeMap<String, Option<Vec<u8>>> = paths.into_iter().zip(contents).collect();
     assemble(
-        &Raw { layout, run_config, facts: &facts, contents, host_state },
+        &Raw { layout, run_config, facts: &facts, contents, host_state, ca_rotation },
         &records,
         host.key(),
         renewal,
@@ -269,6 +274,7 @@ pub(super) async fn content(host: &Host, path: &str) -> Result<Option<Vec<u8>>, 
 
 fn request(layout: &HostLayout, run_config: &RunConfig) -> Result<FactsRequest, HostError> {
     let mut files = Copies::FILES.map(|it| layout.pki(it)).to_vec();
+    files.push(layout.pki(MARK));
     for component in Component::ALL {
         // With any key, for its path.
         let key = EncryptionKey::new(&format!("{}=", "A".repeat(43)));
@@ -304,7 +310,8 @@ fn assemble(
     let pki: BTreeMap<_, _> = all.into_iter().map(|it| (it, raw.seen(it))).collect();
     let authorities = Authority::OWN.into_iter().filter_map(|it| {
         let content = raw.content(&format!("{}/ca.crt", layout.authority(it)))?;
-        Some((it, content.to_vec()))
+        let rotated = raw.ca_rotation.ring.cas.get(it.file());
+        Some((it, rotated.map_or_else(|| content.to_vec(), |it| it.trusted().into_bytes())))
     });
     let authorities: BTreeMap<_, _> = authorities.collect();
     let keyring = raw.keyring()?;
@@ -329,7 +336,12 @@ fn assemble(
     let sealed = Sealed::of(records, &run_config.own.claim);
     let binaries: Vec<_> = Component::ALL.iter().map(|it| it.program()).collect();
     let facts = Facts {
-        bundle: Sealed::seen(sealed, &run_config.desired, keys.as_ref(), keyring.rotation.newest),
+        bundle: Sealed::seen(
+            sealed,
+            &run_config.desired,
+            keys.as_ref(),
+            (keyring.rotation.newest, raw.ca_rotation.ring.revision),
+        ),
         rotation: keyring.rotation,
         unmanaged: None,
         machine: MachineId(raw.facts.machine_id.clone()),
@@ -351,6 +363,7 @@ fn assemble(
         encryption: (layout.encryption(), raw.encryption()),
         copies,
         host_state: raw.host_state.clone(),
+        ca_rotation: raw.ca_rotation.clone(),
         renewal,
         architecture: Architecture::of_kernel(&raw.facts.architecture),
         hostname: raw.facts.hostname.clone(),

@@ -21,6 +21,7 @@ use super::layout::{HostLayout, Wanted, stamp, start_digest};
 use super::observation::{LEAVES, now};
 use super::run_config::RunConfig;
 use super::{keys, rotation};
+use crate::actions::ca_rotation::Rotation;
 use crate::actions::installed::actual;
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
@@ -32,6 +33,7 @@ pub(super) struct Raw<'a> {
     pub(super) facts: &'a FactsReply,
     pub(super) contents: BTreeMap<String, Option<Vec<u8>>>,
     pub(super) host_state: HostState,
+    pub(super) ca_rotation: Rotation,
 }
 
 /// What is on a host of a component.
@@ -85,7 +87,7 @@ impl Raw<'_> {
                     .to_owned(),
         })?;
         let first = self.content(&self.layout.pki(keys::SECRETBOX)).and_then(keys::secret);
-        Ok(Keyring { first, ..stored })
+        Ok(Keyring { first, ca_mark: self.ca_rotation.mark.clone(), ..stored })
     }
 
     /// SHA-256 of a regular file.
@@ -109,7 +111,7 @@ impl Raw<'_> {
         let own = self.layout.authority(which);
         let authority = if which == Authority::Etcd {
             // Another one than that of the cluster is no CA of ours.
-            let ours = Found::parse(Some(self.run_config.etcd.authority.as_bytes()));
+            let ours = self.run_config.etcd_signer().map(Found::Is).unwrap_or_default();
             let is_there = Copies::is_of_etcd(self);
             Pair { key: Found::Absent, certificate: if is_there { ours } else { Found::Absent } }
         } else {
@@ -242,7 +244,11 @@ impl Raw<'_> {
 
     /// The leaves, and the copies of keys and CAs that components read.
     pub(super) fn judge(&self, seen: &BTreeMap<Authority, Seen>, copies: Copies) -> Certificates {
-        let mut worst = if copies.are_right() { Certificates::Good } else { Certificates::Missing };
+        let mut worst = if copies.are_right() && self.ca_rotation.is_synced {
+            Certificates::Good
+        } else {
+            Certificates::Missing
+        };
         for (which, seen) in seen {
             let Found::Is(authority) = &seen.authority.certificate else {
                 return Certificates::Missing;

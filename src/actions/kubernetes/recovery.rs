@@ -9,6 +9,7 @@ use planner::kubernetes::{
     Authority, Component, Desired, Encryption, Generations, Keyring, KeysId, Rewrite, StoredBundle,
 };
 use planner::name::Name;
+use planner::pki::rotation::{Ca, MAIN};
 use rcgen::{KeyPair, PublicKeyData as _};
 use serde::{Deserialize, Serialize};
 use sha256::Sha256;
@@ -17,6 +18,7 @@ use super::keys::{SECRETBOX, Shared, secret};
 use super::layout::{HostLayout, user};
 use super::rotation::{self, KEYRING};
 use super::{ControlPlane, HostObservation, KIND};
+use crate::actions::ca_rotation::{RING, Ring};
 use crate::actions::host_state::Journal;
 use crate::engine::most_severe;
 use crate::engine::record::Claim;
@@ -30,6 +32,7 @@ pub struct Recovery {
     keys: KeysId,
     bundle: Bundle,
     keyring: Option<Keyring>,
+    ring: Ring,
 }
 
 /// Why a bundle does not fit.
@@ -96,10 +99,16 @@ impl Recovery {
             let key = KeyPair::from_pem(text(it)?).map_err(|_| wrong(it))?;
             Ok(Sha256::digest(key.subject_public_key_info()))
         };
+        let ring = bundle
+            .files
+            .get(RING)
+            .map_or(Some(Ring::default()), |it| Ring::parse(it.as_bytes()))
+            .ok_or_else(|| wrong(RING))?;
         let mut authorities = BTreeMap::new();
         for which in Authority::OWN {
             text(&format!("{}/ca.crt", which.file()))?;
-            authorities.insert(which, digest(&format!("{}/ca.key", which.file()))?);
+            let present = digest(&format!("{}/ca.key", which.file()))?;
+            authorities.insert(which, ring.cas.get(which.file()).map_or(present, |it| it.identity));
         }
         let secret = match desired.encryption {
             Encryption::None => None,
@@ -121,7 +130,7 @@ impl Recovery {
         if let Some(it) = keyring.as_mut().filter(|it| it.rotation.rewrite != Rewrite::Needless) {
             it.rotation.rewrite = Rewrite::Pending;
         }
-        Ok(Self { keys: shared.id(), bundle, keyring })
+        Ok(Self { keys: shared.id(), bundle, keyring, ring })
     }
 
     /// None: no key was ever rotated.
@@ -135,9 +144,9 @@ impl Recovery {
     }
 
     /// The certificate of the control plane's CA in PEM.
-    pub fn authority(&self) -> &str {
+    pub fn authority(&self) -> String {
         let found = self.bundle.files.get(&format!("{}/ca.crt", Authority::Cluster.file()));
-        found.map_or("", String::as_str)
+        self.ring.cas.get(MAIN).map(Ca::published).or(found.cloned()).unwrap_or_default()
     }
 }
 
@@ -160,13 +169,19 @@ impl Journal for Sealed {
 }
 
 impl Sealed {
-    fn new(desired: &Desired, keys: &KeysId, newest: Generations, text: String) -> Self {
+    fn new(
+        desired: &Desired,
+        keys: &KeysId,
+        (newest, ring): (Generations, u64),
+        text: String,
+    ) -> Self {
         let recipients = desired.recipients.iter().map(ToString::to_string).collect();
         let keys = if newest == Generations::default() {
             keys.0.clone()
         } else {
             format!("{}+{}+{}", keys.0, newest.encryption_key, newest.service_account_key)
         };
+        let keys = if ring == 0 { keys } else { format!("{keys}+ca{ring}") };
         Self { keys, recipients, text }
     }
 
@@ -175,7 +190,7 @@ impl Sealed {
         found: Option<Self>,
         desired: &Desired,
         keys: Option<&KeysId>,
-        newest: Generations,
+        newest: (Generations, u64),
     ) -> StoredBundle {
         let Some(found) = found else { return StoredBundle::Stale };
         if found.text.is_empty() {
@@ -217,6 +232,9 @@ impl ControlPlane<'_> {
         let put = self.fleet.some(&keys, async |key, host| {
             let layout = &layouts[&key];
             // First: a host that has the other keys counts as recovered.
+            if let Some(it) = recovery.filter(|it| 0 < it.ring.revision) {
+                host.put(it.ring.file(&self.run_config.cas().directory)).await?;
+            }
             if let Some(keyring) = recovery.and_then(Recovery::keyring) {
                 rotation::put(&host, layout, keyring).await?;
             }
@@ -252,7 +270,7 @@ impl ControlPlane<'_> {
         };
         let observation = self.observations.get(&source).ok_or_else(lost)?;
         let keys = observation.facts.keys.clone().ok_or_else(lost)?;
-        let newest = observation.facts.rotation.newest;
+        let newest = (observation.facts.rotation.newest, observation.ca_rotation.ring.revision);
         let text = match observation.bundle().filter(|_| from.is_some()) {
             Some(text) => text.to_owned(),
             None => self.seal(&source).await?,
@@ -269,10 +287,12 @@ impl ControlPlane<'_> {
         let run_config = &self.run_config;
         let has_keyring =
             self.observations.get(on).is_some_and(|it| 0 < it.facts.rotation.revision);
+        let has_ring = self.observations.get(on).is_some_and(|it| 0 < it.ca_rotation.ring.revision);
         let request = |layout: &HostLayout| SealFilesRequest {
             files: files(run_config.desired.encryption)
                 .into_iter()
                 .chain(has_keyring.then(|| KEYRING.to_owned()))
+                .chain(has_ring.then(|| RING.to_owned()))
                 .map(|name| SealedFile { path: layout.pki(&name).into(), name })
                 .collect(),
             recipients: run_config.desired.recipients.iter().map(ToString::to_string).collect(),

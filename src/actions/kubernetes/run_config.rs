@@ -7,12 +7,14 @@ use formats::renewal;
 use host::{HostName, Hosts};
 use planner::host::Placement;
 use planner::kubernetes::{Authority, Desired, Settings};
-use planner::pki::{CertificateSpec, ProfileError};
+use planner::pki::rotation::{issuers, signer_directory};
+use planner::pki::{Certificate, CertificateSpec, ProfileError};
 use time::OffsetDateTime;
 
 use super::HostLayout;
 use super::observation::{LEAVES, now};
 use super::recovery::Recovery;
+use crate::actions::ca_rotation::CaSet;
 use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
@@ -44,10 +46,29 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
+    pub(super) fn cas(&self) -> CaSet<'_> {
+        CaSet {
+            called: &self.called,
+            directory: format!("{}/pki", super::layout::dir(&self.desired.name)),
+            certificates: &self.certificates,
+            etcd: Some(&self.etcd.authority),
+        }
+    }
+
+    /// The CA of etcd that signs for API servers.
+    pub(super) fn etcd_signer(&self) -> Option<Certificate> {
+        issuers(&self.etcd.authority).into_iter().next()
+    }
+
+    /// Where the hosts of etcd have it.
+    pub(super) fn etcd_signer_directory(&self) -> String {
+        signer_directory(&self.etcd.authority, &etcd::authority(self.etcd.name.as_str()))
+    }
+
     /// What renews the certificates of a node.
     pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
         let ca = |which| match which {
-            Authority::Etcd => etcd::authority(self.etcd.name.as_str()),
+            Authority::Etcd => self.etcd_signer_directory(),
             own => layout.authority(own),
         };
         let credentials = ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
@@ -63,7 +84,7 @@ impl RunConfig {
             signs_with: None,
             approver: Some(renewal::Approver {
                 server: self.desired.socket(layout.placement),
-                pki: format!("{}/pki", layout.dir()),
+                pki: self.cas().directory,
                 group: super::ADMINISTRATORS.to_owned(),
             }),
         });

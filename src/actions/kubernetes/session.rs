@@ -65,7 +65,7 @@ impl Session {
                 .parse()
                 .map_err(|it| self.failed("report its version", format!("{it}")))?,
             endpoint: self.endpoint.clone(),
-            authority: self.access.authority.clone(),
+            authority: self.access.trusted(),
             service_cidrs: ranges("service_cidrs"),
             pod_cidrs: ranges("pod_cidrs"),
             domain: text(&applied["cluster_domain"]).to_owned(),

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Credentials};
+use clients::kubernetes::{Api, Credentials, Request};
 use host::{Host, HostError};
 use planner::pki::Certificate;
+use planner::pki::rotation::issuers;
+use planner::pool::node::{Node, STARTED_WITH, items, text};
+use serde_json::Value;
+use sha256::{Sha256, hex};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -29,6 +33,8 @@ pub struct Report {
     pub controller_manager: Option<String>,
     /// Who leads the schedulers, in the same way.
     pub scheduler: Option<String>,
+    /// Nodes and pods that may not know the new CA. None: no rotation is open, or the API did not answer.
+    pub previous_ca_users: Option<Vec<String>>,
 }
 
 /// How a node is.
@@ -51,6 +57,7 @@ pub struct NodeReport {
 struct Seen {
     report: NodeReport,
     holders: Option<[Option<String>; 2]>,
+    previous_ca_users: Option<Vec<String>>,
 }
 
 /// Asks all API servers at the same time, each through its own host, until `by` at the latest.
@@ -89,7 +96,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
 
 fn trouble(why: String) -> Seen {
     let report = NodeReport { trouble: Some(why), ..NodeReport::default() };
-    Seen { report, holders: None }
+    Seen { report, ..Seen::default() }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `unwrap_or_else`")]
@@ -115,6 +122,7 @@ async fn observe(
     report.is_ready = Some(is_ready);
     report.version = Some(api.version().await.map_err(|it| chain(&it))?);
     seen.holders = holders(&api).await;
+    seen.previous_ca_users = previous_ca_users(&api, access).await;
     if is_ready { Ok(()) } else { Err("its API server says that it is not ready".to_owned()) }
 }
 
@@ -130,11 +138,43 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     first
 }
 
+/// Nodes that a pool has not restarted with both CAs, and other nodes and pods from before these were published. Times of the API
+/// sort as text.
+async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
+    issuers(&access.authority).get(1)?;
+    let roots = api
+        .request(Request::Get, "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt")
+        .await
+        .ok()??;
+    let since =
+        items(&roots["metadata"]["managedFields"]).iter().map(|it| text(&it["time"])).max()?;
+    let is_older = |it: &Value| text(&it["metadata"]["creationTimestamp"]) <= since;
+    let both = hex(&Sha256::digest(access.trusted()));
+    let nodes = api.list("/api/v1/nodes", "").await.ok()?.into_iter().map(Node);
+    let nodes = nodes
+        .filter(|it| it.annotation(STARTED_WITH) != both && is_older(&it.0))
+        .map(|it| format!("node {}", it.name()));
+    let pods =
+        api.list("/api/v1/pods", "status.phase=Running").await.ok()?.into_iter().filter(is_older);
+    Some(
+        nodes
+            .chain(pods.map(|it| {
+                format!(
+                    "pod {}/{}",
+                    text(&it["metadata"]["namespace"]),
+                    text(&it["metadata"]["name"])
+                )
+            }))
+            .collect(),
+    )
+}
+
 fn conclude(seen: BTreeMap<String, Seen>) -> Report {
     let are_ready = !seen.is_empty() && seen.values().all(|it| it.report.is_ready == Some(true));
     let holders = seen.values().find_map(|it| it.holders.clone());
     let [controller_manager, scheduler] = holders.unwrap_or_default();
     Report {
+        previous_ca_users: seen.values().find_map(|it| it.previous_ca_users.clone()),
         is_ready: are_ready && controller_manager.is_some() && scheduler.is_some(),
         nodes: seen.into_iter().map(|(key, it)| (key, it.report)).collect(),
         controller_manager,
@@ -151,7 +191,7 @@ mod tests {
         let node = |is_ready, manager: Option<&str>| {
             let report = NodeReport { is_ready, ..NodeReport::default() };
             let holders = [manager.map(str::to_owned), Some("b_1".to_owned())];
-            Seen { report, holders: is_ready.map(|_| holders) }
+            Seen { previous_ca_users: None, report, holders: is_ready.map(|_| holders) }
         };
         let check = |nodes: Vec<Seen>, expected: bool| {
             let named = ["a", "b"].map(str::to_owned).into_iter().zip(nodes).collect();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, complete};
+use crate::actions::ca_rotation::Rotation;
 use crate::actions::kubernetes::HostObservation;
 
 /// What only the hosts know, where an import could not tell it.
@@ -17,6 +18,12 @@ pub(super) fn learn(
             observations.values().filter(|it| it.is_ours()).find_map(HostObservation::authority)
     {
         state.ca_certificate = Value::Known(ca);
+    }
+    let latest =
+        Rotation::latest(observations.values().filter(|it| it.is_ours()).map(|it| &it.ca_rotation));
+    if let Some(published) = latest.published() {
+        (state.ca_certificate, state.ca_signing_request) =
+            (published.into(), latest.request().into());
     }
     complete(state);
 }

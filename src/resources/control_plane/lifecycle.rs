@@ -14,19 +14,19 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, Last, PrivateState, authentication, check_change, imported, options, recovery,
-    spec, webhooks,
+    ControlPlane, PrivateState, authentication, check_change, imported, options, recovery,
+    remember, spec, webhooks,
 };
+use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::kubernetes::{
     Access, ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, ask_health,
     binding_drift, drift, health_issues, needs, network_needs, observe_all,
 };
 use crate::actions::{OwnedResource, former_key, is_former};
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
+use crate::engine::{ApprovedChanges, Fleet, Stopped};
 use crate::resources::certificates::certificate_spec;
 use crate::resources::etcd_access;
 use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
-use crate::resources::host_key_pins::Places;
 use crate::resources::host_resource::{
     End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, join, known,
     lacks_hosts, left_behind, too_short, unknown, with_recorded,
@@ -101,6 +101,7 @@ impl HostResource for ControlPlane {
         let mut found = options::check(config);
         found.extend(webhooks::check(config));
         found.extend(super::serving::check(config));
+        found.extend(config.cas().check());
         found.extend(spec::desired(config).and_then(Result::err).unwrap_or_default());
         found
     }
@@ -109,10 +110,12 @@ impl HostResource for ControlPlane {
         let planned = &mut change.planned;
         let prior = change.prior.as_ref().map(|it| &it.state);
         let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));
-        recovery::plan_bundle(prior, planned, is_lost);
+        let cas = planned.plan_cas(prior);
+        recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys);
         complete(planned);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         found.extend(prior.map(|it| check_change(it, planned)).unwrap_or_default());
+        found.extend(cas.errors);
         found.extend(too_short::<Self>(prior, &planned.timeouts));
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));
@@ -146,7 +149,7 @@ impl HostResource for ControlPlane {
             warnings(&desired, &step_plan.observed),
         ));
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
+        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
         found
     }
 
@@ -230,7 +233,11 @@ impl HostResource for ControlPlane {
         let called = format!("kubernetes-{cluster}").parse();
         let run_config = RunConfig {
             called: called.map_err(|_| unknown::<Self>())?,
-            certificates: certificate_spec(&wanted.certificates).ok_or_else(unknown::<Self>)?,
+            certificates: certificate_spec(
+                &wanted.certificates,
+                wanted.cas().specs().map_err(Unresolved::Invalid)?,
+            )
+            .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             is_known: !is_new,
             last: last.collect(),
@@ -277,7 +284,7 @@ impl HostResource for ControlPlane {
             network = check_network(fleet, &needs, of, patient).await?;
         }
         let mut world = World::new(fleet, &mut etcd, run_config, layouts, leaves);
-        let converged = converge(&mut world, run).await;
+        let converged = converge_with_rotation(&mut world, run).await;
         let reported = converged.observed.iter().filter(|_| !leaves);
         let reported = reported.flat_map(|it| warnings(&desired, it));
         // The plan has reported the others.
@@ -288,6 +295,8 @@ impl HostResource for ControlPlane {
     }
 
     fn update_state(run_result: &RunResult, state: &mut ControlPlaneModel) {
+        state.ca_signing_request =
+            run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
         let ours = run_result.observations.values().filter(|it| it.is_ours());
         if let Some(ca) = { ours }.find_map(HostObservation::authority) {
             state.ca_certificate = Value::Known(ca);
@@ -370,23 +379,4 @@ impl HostResource for ControlPlane {
         }
         reported
     }
-}
-
-pub(super) fn remember(
-    private: &mut PrivateState,
-    observations: &BTreeMap<String, HostObservation>,
-    places: &Places,
-) {
-    for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
-        if let Some(Settings { version, is_current }) = observation.running() {
-            let last = Last { version: version.to_string(), is_current };
-            private.last.insert(key.clone(), last);
-        }
-        match observation.unmanaged() {
-            Some(found) => drop(private.unmanaged.insert(key.clone(), found.clone())),
-            None => drop(private.unmanaged.remove(key)),
-        }
-    }
-    recovery::remember_keys(private, observations);
 }

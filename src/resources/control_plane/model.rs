@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use planner::kubernetes::{AuditPolicy, Domain, Endpoint, Issuer, Prefix, Version};
+use planner::kubernetes::{AuditPolicy, Authority, Domain, Endpoint, Issuer, Prefix, Version};
 use planner::name::{ClusterName, Name};
+use planner::pki::rotation::MAIN;
 use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
@@ -14,6 +15,7 @@ use super::authentication::AuthenticationModel;
 use super::rotations::{KmsModel, RotationsModel};
 use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
+use crate::resources::cas::{self, CaModel, Cas, generation};
 use crate::resources::certificates::CertificatesModel;
 use crate::resources::checks::between_of;
 use crate::resources::control_plane_access::{
@@ -51,7 +53,7 @@ model! {
         /// Where clients find the control plane: `host:port`, a literal. Its host is a name in the certificates of the API
         /// servers; it need not resolve while this resource is applied.
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
-        /// The etcd cluster: `access` of an `ha_etcd_cluster`. Another CA needs another `generation`, as after a
+        /// The etcd cluster: `access` of an `ha_etcd_cluster`. A CA that is not from a rotation needs another `generation`, as after a
         /// restore.
         etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server when endpoints change, and everything when the generation does"),
         /// Prefix of all keys in etcd. A create is refused if there are objects below it for which no host has the encryption keys.
@@ -113,6 +115,11 @@ model! {
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
         /// How certificates are made. They are renewed when a third of their time is left, and read again without a restart.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
+        /// A CA of your own, or one that the CA of your company signs. Default: the hosts make one.
+        ca: Value<CaModel> = optional().changes(cas::ROTATES),
+        /// Whether the previous CA stays valid after a new one has come. Set it to `false` when all clients have the new `ca_certificate`
+        /// and a new certificate of their own. Default: `true`.
+        trust_previous_ca: Value<bool> = optional().changes(cas::ENDS),
         /// Certificates of a public or company CA, which API servers show to clients that ask for their DNS names. The host of
         /// `endpoint` keeps the certificate of the cluster.
         serving_certificates: Value<Vec<ServingCertificateModel>> = optional().changes("API servers read another certificate and key without a restart; they restart for other names"),
@@ -130,8 +137,10 @@ model! {
         /// What a destroy does with the keys: `keep` renames them to `*.aside-*` on each host, `purge` deletes them. The objects stay
         /// in etcd either way.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
-        /// Certificate of the CA of the API, in PEM.
+        /// Certificate of the CA of the API, in PEM. During a rotation, the new one and the previous one.
         ca_certificate: Value<String> = computed(),
+        /// With a `ca` that has no key: a request in PEM for the next CA, whose key stays on the hosts. Otherwise null.
+        ca_signing_request: Value<String> = computed(),
         /// API servers by the names of their nodes, each `address:port`: `backends` of an `ha_load_balancer`.
         api_servers: Value<BTreeMap<String, Value<String>>> = computed(),
         /// The keys of CAs, service accounts and Secrets, encrypted on a node to `recovery_recipients`: a text of
@@ -237,6 +246,35 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
 /// The name, which has passed its check in `hosts`.
 pub(super) fn name(key: &str) -> Option<Name> {
     key.parse().ok()
+}
+
+impl ControlPlaneModel {
+    pub(super) fn cas(&self) -> Cas {
+        Cas {
+            what: "control plane",
+            generations: vec![
+                (MAIN, generation(&self.rotations, |it| it.ca)),
+                (Authority::FrontProxy.file(), generation(&self.rotations, |it| it.front_proxy_ca)),
+            ],
+            own: self.ca.clone(),
+            trusts_previous: self.trust_previous_ca.clone(),
+        }
+    }
+
+    /// What a rotation changes becomes unknown.
+    pub(super) fn plan_cas(&mut self, prior: Option<&Self>) -> cas::CaPlan {
+        let plan =
+            prior.map(|it| self.cas().plan(&it.cas(), &it.drift.or_default())).unwrap_or_default();
+        if plan.changes_outputs {
+            self.ca_certificate = Value::Unknown;
+        }
+        if self.ca.is_null() {
+            self.ca_signing_request = Value::Null;
+        } else if self.ca_certificate.is_unknown() {
+            self.ca_signing_request = Value::Unknown;
+        }
+        plan
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,10 @@ model! {
         encryption_key: Value<i64> = optional().check(between(1, 1_000_000_000)),
         /// Generation of the key that signs tokens of service accounts. Default: 1.
         service_account_key: Value<i64> = optional().check(between(1, 1_000_000_000)),
+        /// Generation of the CA of the API. See `trust_previous_ca`. Default: 1.
+        ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
+        /// Generation of the CA by which aggregated APIs know the API servers. Default: 1.
+        front_proxy_ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
     }
 }
 

@@ -2,10 +2,6 @@
 
 use planner::kubernetes::{Domain, Endpoint, SecretFile, ServingCertificate};
 use planner::pki::{Certificate, Usage};
-use rustls::crypto::aws_lc_rs::sign::any_supported_type;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject as _;
-use sha256::Sha256;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
 use tfplugin::path::Path;
@@ -13,6 +9,7 @@ use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
 use super::spec::WHAT;
+use crate::resources::pem::{check_key, clean};
 use crate::resources::refused;
 
 model! {
@@ -61,16 +58,6 @@ pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
 
 fn path(index: usize, name: &str) -> Path {
     Path::root("serving_certificates").index(index).attribute(name)
-}
-
-/// Without byte order marks, carriage returns and indentation.
-fn clean(pem: &str) -> String {
-    pem.replace('\u{feff}', "")
-        .split(['\r', '\n'])
-        .map(str::trim)
-        .filter(|it| !it.is_empty())
-        .flat_map(|it| [it, "\n"])
-        .collect()
 }
 
 fn covers(pattern: &str, name: &str) -> bool {
@@ -125,19 +112,4 @@ fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertifi
     }
     let key = SecretFile { version: model.private_key_wo_version.or_default(), content };
     Ok(ServingCertificate { chain: chain.iter().map(Certificate::pem).collect(), key, names })
-}
-
-fn check_key(pem: &str, leaf: &Certificate) -> Result<(), &'static str> {
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-        .ok()
-        .and_then(|it| any_supported_type(&it).ok());
-    let key = key.ok_or(
-        "It is not a private key in PEM, or is encrypted: convert it with `openssl pkey -in FILE`.",
-    )?;
-    let fits = key.public_key().is_some_and(|it| Sha256::digest(it) == leaf.public_key);
-    if fits {
-        Ok(())
-    } else {
-        Err("It is not the key of `certificate`: use the one that its request was made with.")
-    }
 }

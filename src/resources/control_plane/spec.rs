@@ -121,6 +121,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         },
         kms: rotations::kms(model),
         rotations: rotations::generations(model)?,
+        manages_ca: model.cas().is_managed(),
         trusts_previous_account_key: model.trust_previous_service_account_key.known()
             != Some(&false),
         anonymous_paths: anonymous_paths.into_iter().collect(),

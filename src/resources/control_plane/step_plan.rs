@@ -83,6 +83,15 @@ fn observed(
         let mut facts = Facts::new(machine);
         if let (Some(before), Some(was)) = (&before, was) {
             serving(&mut facts, (before, was), (desired, key));
+            if prior.is_some_and(|it| {
+                it.etcd.or_default().ca_certificate != planned.etcd.or_default().ca_certificate
+            }) {
+                facts
+                    .parts
+                    .iter_mut()
+                    .flat_map(|it| &mut it.running)
+                    .for_each(|it| it.is_current = false);
+            }
             if !has_same_sans || before.nodes.get(was) != desired.nodes.get(key) {
                 facts.certificates = Certificates::OtherNames;
             }

@@ -257,6 +257,7 @@ pub(super) fn with_secrets(
     config: &ControlPlaneModel,
 ) -> ControlPlaneModel {
     let mut whole = planned.clone();
+    whole.ca.clone_from(&config.ca);
     for (component, written) in [
         (&mut whole.api_server, &config.api_server),
         (&mut whole.controller_manager, &config.controller_manager),

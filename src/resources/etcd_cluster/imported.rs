@@ -6,6 +6,7 @@ use planner::etcd::ClusterId;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, complete};
+use crate::actions::ca_rotation::Rotation;
 use crate::actions::etcd::HostObservation;
 
 /// What only the hosts know, where an import could not tell it.
@@ -32,6 +33,12 @@ pub(super) fn learn(
         && let Some(id) = ours().find_map(HostObservation::cluster)
     {
         state.cluster_id = Value::Known(ClusterId(id).to_string());
+    }
+    let latest =
+        Rotation::latest(observations.values().filter(|it| it.is_ours()).map(|it| &it.ca_rotation));
+    if let Some(published) = latest.published() {
+        (state.ca_certificate, state.ca_signing_request) =
+            (published.into(), latest.request().into());
     }
     complete(state);
 }

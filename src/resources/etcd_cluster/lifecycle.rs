@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::etcd::{
-    Alarm, ClusterId, HealthIssue, Host, Observed, Refusal, Settings, Warning, warnings,
-};
+use planner::etcd::{Alarm, ClusterId, HealthIssue, Observed, Refusal, Settings, warnings};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -16,9 +14,10 @@ use super::model::{
     EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, keys, members, name,
 };
 use super::{
-    EtcdCluster, PrivateState, access, degraded, imported, is_about_missing_host, remember,
-    restore, spec, step_plan,
+    EtcdCluster, PrivateState, access, degraded, imported, is_about_missing_host, outcome,
+    remember, restore, spec, step_plan,
 };
+use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
     RunConfig, ask_cluster, ask_health, drift, health_issues, is_full, network_needs, observe_all,
@@ -29,8 +28,8 @@ use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::resources::certificates::certificate_spec;
 use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
 use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, join, known,
-    lacks_hosts, left_behind, too_short, unknown, with_recorded,
+    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, known,
+    lacks_hosts, too_short, unknown, with_recorded,
 };
 use crate::resources::hosts::{HostConfig, check_connections};
 use crate::resources::network::check_network;
@@ -95,8 +94,17 @@ impl HostResource for EtcdCluster {
         )
     }
 
+    fn with_secrets(planned: &EtcdClusterModel, config: &EtcdClusterModel) -> EtcdClusterModel {
+        EtcdClusterModel {
+            ca: config.ca.clone(),
+            environment_wo: config.environment_wo.clone(),
+            ..planned.clone()
+        }
+    }
+
     fn check(config: &EtcdClusterModel) -> Diagnostics {
         let mut found = restore::check(config);
+        found.extend(config.cas().check());
         found.extend(spec::desired(config).and_then(Result::err).unwrap_or_default());
         found
     }
@@ -107,8 +115,10 @@ impl HostResource for EtcdCluster {
         if restore::grows(before, planned) != Some(false) {
             (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
         }
+        let cas = planned.plan_cas(before);
         complete(planned);
         let mut found = check_connections(&Path::root("members"), Self::hosts(planned), client);
+        found.extend(cas.errors);
         found.extend(too_short::<Self>(before, &planned.timeouts));
         let version = before.map(|it| &it.version);
         found.extend(forgeable(client, Project::Etcd, version, &planned.version));
@@ -144,7 +154,7 @@ impl HostResource for EtcdCluster {
             warnings(&desired, &step_plan.observed),
         ));
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
+        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
         found
     }
 
@@ -232,7 +242,11 @@ impl HostResource for EtcdCluster {
         let called = format!("etcd-{cluster}").parse();
         let run_config = RunConfig {
             called: called.map_err(|_| unknown::<Self>())?,
-            certificates: certificate_spec(&wanted.certificates).ok_or_else(unknown::<Self>)?,
+            certificates: certificate_spec(
+                &wanted.certificates,
+                wanted.cas().specs().map_err(Unresolved::Invalid)?,
+            )
+            .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             known: known_id.map(ClusterId),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
@@ -300,7 +314,7 @@ impl HostResource for EtcdCluster {
                 return Ok(RunResult { observations, warnings, ..nothing });
             }
         }
-        let converged = converge(&mut world, run).await;
+        let converged = converge_with_rotation(&mut world, run).await;
         let reported = converged.observed.iter().filter(|_| !leaves);
         let reported = reported.flat_map(|it| warnings(&desired, it));
         // The plan has reported the others.
@@ -311,6 +325,8 @@ impl HostResource for EtcdCluster {
     }
 
     fn update_state(run_result: &RunResult, state: &mut EtcdClusterModel) {
+        state.ca_signing_request =
+            run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
         if let Some(ca) = run_result.observations.values().find_map(HostObservation::authority) {
             state.ca_certificate = Value::Known(ca);
         }
@@ -347,25 +363,12 @@ impl HostResource for EtcdCluster {
         private
     }
 
-    /// Those that joined are in.
     fn joined(
         state: &mut EtcdClusterModel,
         planned: &EtcdClusterModel,
         observed: Option<&Observed>,
     ) {
-        if let Some(Observed { cluster: Some(cluster), former, .. }) = observed {
-            let is_voter =
-                |key: &String| cluster.members.iter().any(|it| it.name == *key && !it.is_learner);
-            let remains = |key: &String| {
-                let host = name(key).and_then(|it| former.get(&it));
-                is_voter(key)
-                    || host.is_some_and(|it| match &it.host {
-                        Host::Unreachable { .. } => true,
-                        Host::Seen(facts) => facts.is_ours(),
-                    })
-            };
-            join(&mut state.members, &planned.members, is_voter, remains);
-        }
+        outcome::joined(state, planned, observed);
     }
 
     fn lacks_hosts(run_result: &RunResult, before: &EtcdClusterModel) -> bool {
@@ -378,19 +381,6 @@ impl HostResource for EtcdCluster {
     }
 
     fn left(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {
-        let hosts = observed.into_iter().flat_map(|it| &it.hosts);
-        let lost = hosts.filter(|it| it.1.seen().is_none());
-        let mut reported: Diagnostics =
-            left_behind::<Self>(lost.map(|it| Warning::LeftBehind(it.0.clone()))).collect();
-        if state.on_destroy.known().is_none_or(|it| it != "purge")
-            && let Some(Ok(desired)) = spec::desired(state)
-        {
-            let detail = format!(
-                "On each host it is next to {}, or in it where a disk is mounted there, with `.aside-` and the id of its member.",
-                desired.data_dir
-            );
-            reported.push(Diagnostic::warning("The data of the etcd cluster was kept", detail));
-        }
-        reported
+        outcome::left(state, observed)
     }
 }

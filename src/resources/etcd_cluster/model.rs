@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use planner::etcd::{ClusterName, DirPath, Name, Version};
+use planner::pki::rotation::MAIN;
 use tfplugin::model;
 use tfplugin::model::{Model as _, Timeouts, same_duration};
 use tfplugin::schema::Change;
 use tfplugin::value::{Datum, Set, Value};
 
 use super::restore::{RestoreModel, shown};
+use crate::resources::cas::{self, CaModel, Cas, generation};
 use crate::resources::certificates::CertificatesModel;
 use crate::resources::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
 use crate::resources::host::HostModel;
@@ -68,6 +70,13 @@ model! {
         environment_wo_version: Value<i64> = optional().restarts("etcd"),
         /// How certificates are made. They are renewed when a third of their time is left.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())),
+        /// A CA of your own, or one that the CA of your company signs. Default: the hosts make one.
+        ca: Value<CaModel> = optional().changes(cas::ROTATES),
+        /// Whether the previous CA stays valid after a new one has come. Set it to `false` when all clients have the new `ca_certificate`
+        /// and a new certificate of their own. Default: `true`.
+        trust_previous_ca: Value<bool> = optional().changes(cas::ENDS),
+        /// Raise the number to replace the CA. The plan lists the phases.
+        rotations: Value<EtcdRotationsModel> = optional().changes(cas::ROTATES),
         /// Replaces the data of all members with that of a snapshot. Also at create, on new hosts.
         ///
         /// The snapshot is verified before any member is stopped. The restored data is created next to the current data, which is
@@ -85,8 +94,10 @@ model! {
         cluster_id: Value<String> = computed(),
         /// URLs for clients, in the order of the names of the members.
         endpoints: Value<Vec<Value<String>>> = computed(),
-        /// Certificate of the cluster's CA, in PEM.
+        /// Certificate of the cluster's CA, in PEM. During a rotation, the new one and the previous one.
         ca_certificate: Value<String> = computed(),
+        /// With a `ca` that has no key: a request in PEM for the next CA, whose key stays on the hosts. Otherwise null.
+        ca_signing_request: Value<String> = computed(),
         /// What an apply would repair, in sentences. Empty: all is as planned.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
         /// What other resources need to use the cluster. It holds no secret.
@@ -165,6 +176,40 @@ pub(super) fn has_same_settings(one: &EtcdClusterModel, other: &EtcdClusterModel
 /// The name, which has passed its check in `hosts`.
 pub(super) fn name(key: &str) -> Option<Name> {
     key.parse().ok()
+}
+
+model! {
+    /// Generations of keys.
+    pub(crate) struct EtcdRotationsModel {
+        /// Generation of the CA. Default: 1.
+        ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
+    }
+}
+
+impl EtcdClusterModel {
+    pub(super) fn cas(&self) -> Cas {
+        Cas {
+            what: "etcd cluster",
+            generations: vec![(MAIN, generation(&self.rotations, |it| it.ca))],
+            own: self.ca.clone(),
+            trusts_previous: self.trust_previous_ca.clone(),
+        }
+    }
+
+    /// What a rotation changes becomes unknown.
+    pub(super) fn plan_cas(&mut self, prior: Option<&Self>) -> cas::CaPlan {
+        let plan =
+            prior.map(|it| self.cas().plan(&it.cas(), &it.drift.or_default())).unwrap_or_default();
+        if plan.changes_outputs {
+            self.ca_certificate = Value::Unknown;
+        }
+        if self.ca.is_null() {
+            self.ca_signing_request = Value::Null;
+        } else if self.ca_certificate.is_unknown() {
+            self.ca_signing_request = Value::Unknown;
+        }
+        plan
+    }
 }
 
 #[cfg(test)]

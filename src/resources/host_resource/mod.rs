@@ -88,10 +88,8 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     }
 
     /// The plan with the write-only values of the configuration, which no plan keeps.
-    fn with_secrets(planned: &Self::Model, config: &Self::Model) -> Self::Model {
-        let mut whole = planned.clone();
-        whole.take(config, |rules| rules.write_only);
-        whole
+    fn with_secrets(planned: &Self::Model, _config: &Self::Model) -> Self::Model {
+        planned.clone()
     }
 
     /// [`Resource::validate`](tfplugin::api::Resource::validate).

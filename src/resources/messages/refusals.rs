@@ -271,3 +271,10 @@ pub(super) fn of_backups() -> Vec<String> {
     ];
     listed(all.iter().map(etcd_backup::tests::refused))
 }
+
+pub(super) fn of_ca_rotations() -> Vec<String> {
+    use planner::pki::rotation::RotationError as R;
+    [R::Lower(2), R::Unfinished, R::NoKey, R::NotValid, R::SameChain]
+        .map(|it| it.to_string())
+        .into()
+}

@@ -1,5 +1,6 @@
 //! `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. Its images: `scripts/lab-pod-images`.
 
+mod cas;
 mod join;
 mod life;
 

@@ -43,7 +43,7 @@ pub enum OpenError {
 }
 
 impl Credentials {
-    /// All in PEM: the only CA that is believed, the certificate that is shown, and its key.
+    /// All in PEM: the only CAs that are trusted, the certificate that is shown, and its key.
     ///
     /// # Errors
     /// [`OpenError::Credentials`].
@@ -51,8 +51,12 @@ impl Credentials {
         let wrong = |err: rustls::Error| OpenError::Credentials(Box::new(err));
         let unreadable = |err: rustls::pki_types::pem::Error| OpenError::Credentials(Box::new(err));
         let mut roots = RootCertStore::empty();
-        let authority = CertificateDer::from_pem_slice(authority.as_bytes()).map_err(unreadable)?;
-        roots.add(authority).map_err(wrong)?;
+        for it in CertificateDer::pem_slice_iter(authority.as_bytes()) {
+            roots.add(it.map_err(unreadable)?).map_err(wrong)?;
+        }
+        if roots.is_empty() {
+            return Err(unreadable(rustls::pki_types::pem::Error::NoItemsFound));
+        }
         let chain = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(unreadable)?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(unreadable)?;
         let mut config = ClientConfig::builder_with_provider(Arc::new(backend()))

@@ -103,7 +103,7 @@ pub fn identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<Server
 
 fn read_identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(authority).ok()?).ok()?;
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authority).flatten());
     let provider = Arc::new(backend());
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))

@@ -27,8 +27,11 @@ pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     }
     // Why it is none could repeat a part of it.
     let text = std::str::from_utf8(&content).ok();
-    let key =
-        text.and_then(|it| KeyPair::from_pkcs8_pem_and_sign_algo(it, &PKCS_ECDSA_P256_SHA256).ok());
+    // The CA of a company may have a key of another kind.
+    let is_allowed = |it: &KeyPair| {
+        it.algorithm() == &PKCS_ECDSA_P256_SHA256 || handle.path().bytes().ends_with(b"/ca.key")
+    };
+    let key = text.and_then(|it| KeyPair::from_pem(it).ok()).filter(is_allowed);
     key.map(Some).ok_or_else(|| {
         let path = handle.path();
         AgentError::Refused(format!("{path} is not a private key, ECDSA P-256 in PKCS#8 PEM"))

@@ -113,11 +113,19 @@ impl Renewal<'_> {
     }
 
     async fn answer_requests(&self, ca: &str) -> Result<(), AgentError> {
-        let ca = super::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
+        let newest = Authority::find(
+            &self.root,
+            &HostPath::parse(formats::renewal::newest(ca).as_bytes())?,
+        )?;
+        let present = super::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
         for (id, pem) in self.with_etcd(async |api| api.renewals().await).await? {
-            let Some(leaf) = Leaf::parse(&pem, &ca.certificate) else { continue };
+            let signed = newest
+                .iter()
+                .chain([&present])
+                .find_map(|it| Some((Leaf::parse(&pem, &it.certificate)?, it)));
+            let Some((leaf, ca)) = signed else { continue };
             let Some(lifetime) = leaf.lifetime_on_request(clock::now()) else { continue };
-            let renewed = leaf.renew(&ca, lifetime, clock::now())?;
+            let renewed = leaf.renew(ca, lifetime, clock::now())?;
             self.with_etcd(async |api| api.set_renewal(&id, Some(&renewed)).await).await?;
             log(&format!("renewed the certificate of the API server with the key {}", leaf.id()));
         }

@@ -108,6 +108,7 @@ mod tests {
 
     fn certificates(extra_sans: &[&str]) -> CertificateSpec {
         CertificateSpec {
+            cas: [].into(),
             validity: Duration::days(365),
             auto_renew: None,
             ca_validity: Duration::days(3650),

@@ -147,6 +147,8 @@ pub struct Spec {
     pub rotations: Generations,
     /// Whether tokens of earlier keys stay valid.
     pub trusts_previous_account_key: bool,
+    /// Whether the CA is another than the first, or is to become one.
+    pub manages_ca: bool,
     /// For the client that asks.
     pub anonymous_paths: BTreeSet<UrlPath>,
     /// Whose tokens API servers accept.

@@ -18,6 +18,13 @@ TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA25
 /// On in addition to what is on by default (CIS 1.2.3, 1.2.9 and 1.2.14).
 const PLUGINS: [&str; 3] = ["DenyServiceExternalIPs", "EventRateLimit", "NodeRestriction"];
 
+/// What a controller manager reads of a CA that is not the first: the CAs for pods, and the certificate and key that it signs with.
+pub const SIGNER_FILES: [&str; 3] = [
+    "controller-manager/roots.crt",
+    "controller-manager/signer.crt",
+    "controller-manager/signer.key",
+];
+
 /// The plugin that needs a configuration.
 pub(super) const EVENT_RATE_LIMIT: &str = "EventRateLimit";
 
@@ -217,14 +224,20 @@ fn controller(
 
 fn controller_manager(desired: &Desired, placement: Placement, at: &Layout) -> Vec<String> {
     let mut lines = controller(desired, Component::ControllerManager, placement, at);
+    // It signs only with a file that has one certificate.
+    let [roots, certificate, key] = if desired.manages_ca {
+        SIGNER_FILES
+    } else {
+        ["ca.crt", "ca.crt", "controller-manager/ca.key"]
+    };
     lines.extend([
         format!("--cluster-name={}", desired.name),
         format!("--cluster-cidr={}", join(&desired.pod_cidrs)),
         format!("--service-cluster-ip-range={}", join(&desired.service_cidrs)),
-        format!("--root-ca-file={}", at.pki("ca.crt")),
+        format!("--root-ca-file={}", at.pki(roots)),
         // Copies of its own, which its user may read.
-        format!("--cluster-signing-cert-file={}", at.pki("ca.crt")),
-        format!("--cluster-signing-key-file={}", at.pki("controller-manager/ca.key")),
+        format!("--cluster-signing-cert-file={}", at.pki(certificate)),
+        format!("--cluster-signing-key-file={}", at.pki(key)),
         format!("--service-account-private-key-file={}", at.pki(AccountFiles::of(desired).manager)),
         "--use-service-account-credentials=true".to_owned(),
     ]);

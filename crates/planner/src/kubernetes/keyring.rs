@@ -42,6 +42,9 @@ pub struct Keyring {
     /// The encryption key that the control plane was created with, which has a file of its own.
     #[serde(skip)]
     pub first: Option<EncryptionKey>,
+    /// Stands for the CAs that the node has, likewise. Empty: the first ones.
+    #[serde(skip)]
+    pub ca_mark: String,
     /// What they are used for.
     pub rotation: Rotation,
     /// The later ones.

@@ -105,7 +105,7 @@ pub use self::cidr::{Cidr, CidrError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_unit, verdict};
 pub use self::files::{ConfigFile, EncryptionKey, files};
-pub use self::flags::flags;
+pub use self::flags::{SIGNER_FILES, flags};
 pub use self::found::settings;
 pub use self::keyring::{AccountKey, Keyring, Kms};
 pub use self::layout::{API_SERVER_LEAVES, Layout};

@@ -61,6 +61,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         metrics: Metrics::Loopback,
         kms: None,
         rotations: super::Generations::default(),
+        manages_ca: false,
         trusts_previous_account_key: true,
         serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(5),

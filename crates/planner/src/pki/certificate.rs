@@ -196,6 +196,26 @@ impl Certificate {
             && own.verify_signature(Some(above.public_key())).is_ok()
     }
 
+    /// Why certificates that it signs would not be accepted.
+    pub fn cannot_sign(&self) -> Option<&'static str> {
+        let (_, x509) = parse_x509_certificate(&self.der).ok()?;
+        let kinds: Vec<_> =
+            x509.subject().iter_attributes().map(|it| it.attr_type().as_bytes()).collect();
+        if !self.is_authority
+            || x509.key_usage().ok().flatten().is_some_and(|it| !it.value.key_cert_sign())
+        {
+            Some("it lacks `CA:TRUE` or the key usage `keyCertSign`")
+        } else if !self.usages.is_empty()
+            && !self.usages.is_superset(&[Usage::Server, Usage::Client].into())
+        {
+            Some("its extended key usage lacks `serverAuth` or `clientAuth`")
+        } else {
+            // rcgen keeps one of each in the name of an issuer.
+            (kinds.iter().collect::<BTreeSet<_>>().len() < kinds.len())
+                .then_some("its subject has a field twice, such as `DC` or `OU`")
+        }
+    }
+
     /// As PEM: one block with nothing around it.
     pub fn pem(&self) -> String {
         let text = STANDARD.encode(&self.der);

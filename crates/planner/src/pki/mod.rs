@@ -11,6 +11,7 @@ mod plan;
 mod profile;
 #[cfg(test)]
 mod properties;
+pub mod rotation;
 #[cfg(test)]
 mod samples;
 

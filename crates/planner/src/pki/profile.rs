@@ -10,6 +10,8 @@ use super::Usage;
 /// How the certificates of a cluster are to be made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateSpec {
+    /// Which CAs sign.
+    pub cas: super::rotation::CaSpecs,
     /// Of a leaf.
     pub validity: Duration,
     /// Of a CA.

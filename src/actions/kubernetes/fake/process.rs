@@ -1,9 +1,12 @@
 //! One process, with what it was started with.
 
+use crate::actions::ca_rotation::{RING, Ring};
+
 use std::net::SocketAddr;
 
 use formats::service;
 use planner::kubernetes::{Component, Version};
+use planner::pki::Certificate;
 use sha256::Sha256;
 use tokio::time::Instant;
 
@@ -80,10 +83,16 @@ impl Process {
     /// Stands for the keys with which objects are written and read.
     pub(super) fn keys(&self, host: &FakeHost) -> String {
         let mut all = Sha256::new();
-        let flags = ["client-ca-file", "service-account-key-file"];
-        for path in flags.iter().filter_map(|it| self.flag(it)) {
-            all.update(host.file(path).unwrap_or_default());
-        }
+        let file = |flag| self.flag(flag).and_then(|it| host.file(it)).unwrap_or_default();
+        // A rotation keeps the key of the first CA as its identity.
+        let ring = self
+            .flag("client-ca-file")
+            .and_then(|it| Ring::parse(&host.file(&it.replace("ca.crt", RING))?));
+        let first = Certificate::parse(&file("client-ca-file")).ok().map(|it| it.public_key);
+        all.update(
+            ring.and_then(|it| Some(it.cas.get("ca")?.identity)).or(first).unwrap_or_default(),
+        );
+        all.update(file("service-account-key-file"));
         format!("{:x?}", all.finalize())
     }
 

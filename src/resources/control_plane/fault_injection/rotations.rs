@@ -1,5 +1,6 @@
 //! Rotations while nodes go and come. The simulated API servers report when one cannot read what another may have written.
 
+use planner::pki::Certificate;
 use testkit::hosts::Failure;
 
 use super::*;
@@ -42,5 +43,73 @@ async fn waits_for_node_and_continues() {
     engine.apply(&machines, Some(&rotated("a1 b2 c3", 3))).await.unwrap();
     assert_eq!([0, 1, 2].map(|it| keys(&machines, it)), ["k3"; 3]);
     assert_eq!(machines.host(HOSTS[0]).file(KEYRING), machines.host(HOSTS[2]).file(KEYRING));
+    assert_eq!(machines.violations(), [""; 0]);
+}
+
+fn with_cas(nodes: &str, trusts_previous: bool) -> Json {
+    spec(
+        nodes,
+        &json!({"rotations": {"ca": 2, "front_proxy_ca": 2}, "trust_previous_ca": trusts_previous}),
+    )
+}
+
+fn trusted(machines: &Machines, host: usize) -> Vec<Certificate> {
+    Certificate::parse_all(
+        &machines.host(HOSTS[host]).file("/etc/kubernetes-prod/pki/ca.crt").unwrap(),
+    )
+    .unwrap()
+}
+
+/// At every moment each node trusts the certificate of the other. A run is killed where one of them has a phase and the other has not.
+#[tokio::test(start_paused = true)]
+async fn continues_each_phase_of_ca_rotation() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
+    let first = trusted(&machines, 0).remove(0);
+    let file = |it: &Machines, host: usize, name: &str| {
+        it.host(HOSTS[host]).file(&format!("/etc/kubernetes-prod/pki/{name}"))
+    };
+    let mut killed = std::collections::BTreeSet::new();
+    for trusts_previous in [true, false] {
+        let (before, spec) = (engine.clone(), with_cas("a1 b2", trusts_previous));
+        machines.keep_moments();
+        engine.apply(&machines, Some(&spec)).await.unwrap();
+        for moment in machines.moments() {
+            let (it, mut engine) = (moment.resume(), before.clone());
+            for host in [0, 1] {
+                let leaf = Certificate::parse(&file(&it, host, "apiserver.crt").unwrap()).unwrap();
+                assert!(
+                    trusted(&it, 1 - host).iter().any(|it| leaf.is_signed_by(it)),
+                    "{:?}",
+                    moment.next
+                );
+            }
+            let rings = [0, 1].map(|host| file(&it, host, "ca-rotation.json"));
+            if rings[0] != rings[1] && killed.insert(rings) {
+                engine.apply(&it, Some(&spec)).await.unwrap();
+                assert!(engine.is_content(&it, Some(&spec)).await);
+                assert_eq!((trusted(&it, 0), it.violations()), (trusted(&it, 1), vec![]));
+                assert_eq!(trusted(&it, 0).contains(&first), trusts_previous);
+            }
+        }
+    }
+    assert_eq!(killed.len(), 6, "two CAs are adopted, then four phases follow");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keeps_previous_ca_for_unreachable_node() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
+    engine.apply(&machines, Some(&with_cas("a1 b2", true))).await.unwrap();
+    let third = spec("a1 b2", &json!({"rotations": {"ca": 3, "front_proxy_ca": 2}}));
+    let why = engine.apply(&machines, Some(&third)).await.unwrap_err();
+    assert!(why.contains("a rotation is not finished"), "{why}");
+
+    machines.host(HOSTS[1]).set_unreachable(true);
+    let why = engine.apply(&machines, Some(&with_cas("a1 b2", false))).await.unwrap_err();
+    assert!(why.contains("b is unreachable") && trusted(&machines, 0).len() == 2, "{why}");
+    machines.host(HOSTS[1]).set_unreachable(false);
+    engine.apply(&machines, Some(&with_cas("a1 b2 c3", false))).await.unwrap();
+    assert_eq!((trusted(&machines, 2), trusted(&machines, 0).len()), (trusted(&machines, 1), 1));
     assert_eq!(machines.violations(), [""; 0]);
 }

@@ -1,0 +1,149 @@
+//! The file with the CAs of a resource, what follows from it on a host, and the keys that phases make.
+
+use std::collections::BTreeMap;
+
+use host::File;
+use planner::kubernetes::{Component, SIGNER_FILES};
+use planner::pki::CertificateSpec;
+use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, Signer};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose, PublicKeyData as _,
+};
+use serde::{Deserialize, Serialize};
+use sha256::Sha256;
+use time::{Duration, OffsetDateTime};
+
+use super::CaSet;
+
+/// Among the certificates, and in a recovery bundle.
+pub(in crate::actions) const RING: &str = "ca-rotation.json";
+
+/// The CAs of a resource that were ever replaced, or are to be.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::actions) struct Ring {
+    /// Rises with each change. 0: there is no such file.
+    pub(in crate::actions) revision: u64,
+    /// By the names of their directories.
+    pub(in crate::actions) cas: BTreeMap<String, Ca>,
+}
+
+/// The file, by the version of its format.
+#[derive(Deserialize)]
+enum Stored {
+    #[serde(rename = "v1")]
+    V1(Ring),
+}
+
+impl Ring {
+    /// None: it is damaged, or of a later provider.
+    pub(in crate::actions) fn parse(content: &[u8]) -> Option<Self> {
+        serde_json::from_slice(content).ok().map(|Stored::V1(it)| it)
+    }
+
+    pub(in crate::actions) fn file(&self, directory: &str) -> File {
+        let content = serde_json::json!({ "v1": self }).to_string().into_bytes();
+        File { path: format!("{directory}/{RING}"), content, mode: 0o600, ..File::default() }
+    }
+
+    /// What the agent signs with, and what services read.
+    pub(super) fn files(&self, set: &CaSet<'_>) -> Vec<File> {
+        let file = |name: &str, text: &str, mode| File {
+            path: format!("{}/{name}", set.directory),
+            content: text.into(),
+            mode,
+            ..File::default()
+        };
+        let mut files = Vec::new();
+        for (name, ca) in &self.cas {
+            for (directory, it) in [
+                (name, ca.signer_from(Phase::Switch)),
+                (&formats::renewal::newest(name), &ca.newest),
+            ] {
+                files.push(file(&format!("{directory}/ca.key"), &it.key, 0o600));
+                files.push(file(&format!("{directory}/ca.crt"), &it.certificate, 0o644));
+            }
+            files.push(file(&format!("{name}.crt"), &ca.trusted(), 0o644));
+        }
+        if let Some(ca) = self.cas.get(MAIN).filter(|_| set.etcd.is_some()) {
+            let ([roots, certificate, key], signer) =
+                (SIGNER_FILES, ca.signer_from(Phase::Publish));
+            let user = Component::ControllerManager.program().to_owned();
+            files.push(file(roots, &ca.chains(), 0o644));
+            files.push(File { group: user.clone(), user, ..file(key, &signer.key, 0o600) });
+            files.push(file(certificate, &signer.certificate, 0o644));
+        }
+        files
+    }
+
+    /// Each CA after its next phase.
+    pub(super) fn advance(
+        &mut self,
+        set: &CaSet<'_>,
+        now: OffsetDateTime,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        for (name, ca) in &mut self.cas {
+            let spec = set.spec(name);
+            let own = ca.check(spec, now)?;
+            let params =
+                params(format!("{} {name} {}", set.called, spec.generation), set.certificates, now);
+            if let Some(phase) = ca.next(spec) {
+                tracing::info!(ca = name, step = %phase, "begins");
+                ca.phase = phase;
+                if phase == Phase::Trust {
+                    let newest = own.map_or_else(|| generate(&params), Ok)?;
+                    (ca.previous, ca.generation) =
+                        (Some(std::mem::replace(&mut ca.newest, newest)), spec.generation);
+                } else if phase == Phase::Drop {
+                    ca.previous = None;
+                }
+            }
+            follow(ca, spec, &params)?;
+        }
+        self.revision += 1;
+        Ok(())
+    }
+}
+
+/// What needs no phase: the chain, and a request for the CA after this one.
+fn follow(ca: &mut Ca, spec: &CaSpec, params: &CertificateParams) -> Result<(), rcgen::Error> {
+    if let Some(own) = &spec.own {
+        ca.newest.chain.clone_from(&own.chain);
+    }
+    ca.request.take_if(|it| !spec.wants_request || it.0.key == ca.newest.key);
+    if spec.wants_request && ca.request.is_none() {
+        let (key, mut request) = (KeyPair::generate()?, CertificateParams::default());
+        request.distinguished_name = params.distinguished_name.clone();
+        let signer = Signer {
+            key: key.serialize_pem(),
+            certificate: request.serialize_request(&key)?.pem()?,
+            ..Signer::default()
+        };
+        ca.request = Some((signer, Sha256::digest(key.subject_public_key_info())));
+    }
+    Ok(())
+}
+
+fn params(
+    mut common_name: String,
+    spec: &CertificateSpec,
+    now: OffsetDateTime,
+) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    common_name.truncate(64);
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    // Clocks of hosts may be behind.
+    (params.not_before, params.not_after) = (now - Duration::minutes(5), now + spec.ca_validity);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn generate(params: &CertificateParams) -> Result<Signer, rcgen::Error> {
+    let key = KeyPair::generate()?;
+    Ok(Signer {
+        certificate: params.self_signed(&key)?.pem(),
+        key: key.serialize_pem(),
+        ..Signer::default()
+    })
+}

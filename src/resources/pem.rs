@@ -1,0 +1,57 @@
+//! Keys and certificates as people have them.
+
+use aws_lc_rs::encoding::AsDer as _;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair, RsaKeyPair,
+};
+use planner::pki::Certificate;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::pki_types::pem::PemObject as _;
+use sha256::Sha256;
+
+/// Without byte order marks, carriage returns and indentation.
+pub(super) fn clean(pem: &str) -> String {
+    pem.replace('\u{feff}', "")
+        .split(['\r', '\n'])
+        .map(str::trim)
+        .filter(|it| !it.is_empty())
+        .flat_map(|it| [it, "\n"])
+        .collect()
+}
+
+/// Why a key is not that of a certificate.
+pub(super) fn check_key(pem: &str, certificate: &Certificate) -> Result<(), &'static str> {
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
+        .ok()
+        .and_then(|it| any_supported_type(&it).ok());
+    let key = key.ok_or(
+        "It is not a private key in PEM, or is encrypted: convert it with `openssl pkey -in FILE`.",
+    )?;
+    let fits = key.public_key().is_some_and(|it| Sha256::digest(it) == certificate.public_key);
+    if fits {
+        Ok(())
+    } else {
+        Err("It is not the key of `certificate`: use the one that its request was made with.")
+    }
+}
+
+/// In PKCS#8, if it is of a kind that the agent signs with.
+pub(super) fn signing_key(pem: &str) -> Option<String> {
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok()?;
+    let der = key.secret_der();
+    let curves = [&ECDSA_P256_SHA256_ASN1_SIGNING, &ECDSA_P384_SHA384_ASN1_SIGNING];
+    let pkcs8 = if let Some(key) =
+        curves.iter().find_map(|it| EcdsaKeyPair::from_private_key_der(it, der).ok())
+    {
+        key.to_pkcs8v1().ok()?.as_ref().to_vec()
+    } else {
+        let key = RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok();
+        key.filter(|it| [2048, 3072, 4096].contains(&(8 * it.public_modulus_len())))?
+            .as_der()
+            .ok()?
+            .as_ref()
+            .to_vec()
+    };
+    Some(rcgen::KeyPair::try_from(pkcs8).ok()?.serialize_pem())
+}

@@ -1,0 +1,49 @@
+//! All CAs and the kubelets' certificates are replaced while clients use the API and the application.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{NodesEnv, hosts};
+use crate::balancer::faults::during;
+use crate::balancer::load::Load;
+use crate::engine::Engine;
+
+/// What `ha_control_plane_status` lists.
+fn previous_ca_users(it: &NodesEnv<'_>) -> Value {
+    let at = &it.on.plane.on.at;
+    let access = &at.stored_of("ha_control_plane", "this").unwrap()["attributes"]["access"];
+    let config = json!({
+        "data": { "ha_control_plane_status": { "this": { "control_plane": access } } },
+        "output": { "users": { "value": "${data.ha_control_plane_status.this.previous_ca_users}" } },
+    });
+    fs::write(at.path("status.tf.json"), config.to_string()).unwrap();
+    at.run(&["apply", "-auto-approve", "-state=status.tfstate"]).succeeds();
+    at.run(&["output", "-json", "-state=status.tfstate", "users"]).json()
+}
+
+fn applies_under_load(it: &mut NodesEnv<'_>, variable: &'static str, value: &str) {
+    it.example.variables.insert(variable, value.to_owned());
+    let load = Load::start(it.on.to(), &it.on.caller());
+    load.runs_on();
+    let lap = during(&load, variable, || it.serves_during(0, |it| drop(it.apply_until_clean())));
+    assert_eq!(lap.failed, 0, "{lap:?}");
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn rotates_cas_under_load() {
+    let Some(on) = hosts(Engine::Terraform, 5) else { return };
+    let mut it = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
+    it.example().apply_until_clean();
+    applies_under_load(&mut it, "ca_generation", "2");
+
+    // No drain restarts them.
+    assert_eq!(previous_ca_users(&it).to_string().matches("pod kube-system/flannel-").count(), 5);
+    it.kubectl("-n kube-system delete pods -l app=flannel");
+    it.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
+    assert_eq!(previous_ca_users(&it), json!([]));
+
+    applies_under_load(&mut it, "trust_previous_ca", "false");
+    it.run_client("w1");
+}
