@@ -108,8 +108,11 @@ impl SnapshotDir {
     pub(super) fn named(&self, root: &Root, manifest: Manifest) -> Result<Manifest, AgentError> {
         let (cluster, backup) = (manifest.cluster.as_str(), manifest.backup.as_str());
         let all = self.list(root, Selection { cluster, backup, resource: "" })?;
-        let is_other =
-            |it: &&Found| it.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource);
+        // Two may be requested within one second.
+        let is_other = |it: &&Found| {
+            manifest.slot.is_none()
+                || it.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource)
+        };
         let others: BTreeSet<_> = all.iter().filter(is_other).map(|it| &it.name).collect();
         let free = manifest.names().find(|it| !others.contains(&it.name));
         Ok(free.unwrap_or(manifest))
