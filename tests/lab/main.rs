@@ -52,6 +52,7 @@ mod run;
 mod workspace;
 
 mod balancer;
+mod cis;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_restores;

@@ -1,0 +1,33 @@
+//! The CIS benchmark by kube-bench, with the commands and the result of the security guide.
+
+use std::env;
+
+use crate::control_plane::ControlPlaneEnv;
+use crate::engine::Engine;
+use crate::program::run;
+
+#[test]
+#[ignore = "`make soak` runs it, if KUBE_BENCH names the directory of a release"]
+fn passes_checks_as_documented() {
+    let Ok(release) = env::var("KUBE_BENCH") else {
+        return eprintln!("left out: KUBE_BENCH is not set");
+    };
+    let Some(on) = ControlPlaneEnv::new(Engine::Tofu, 1) else { return };
+    on.spec(&[("a", 0)], "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]");
+    on.on.at.apply();
+    run("cp", &["-R", &release, on.on.lab.hosts[0].root().join("bench").to_str().unwrap()])
+        .unwrap();
+
+    let (_, page) =
+        include_str!("../../docs/guides/security.md").split_once("## CIS benchmark").unwrap();
+    let commands = page.split("```").nth(1).unwrap().trim_start_matches("shell");
+    let report = on.on.lab.ssh(0, &format!("cd /bench; name=prod etcd=store{commands}"));
+    for line in report.lines().filter(|it| it.starts_with("[FAIL]") || it.starts_with("[WARN]")) {
+        let check = line.split(' ').nth(1).unwrap();
+        assert!(
+            page.split([' ', ',']).any(|it| it == check),
+            "the guide does not explain {check}:\n{report}"
+        );
+    }
+    assert!(page.contains(&format!("passes {} ", report.matches("[PASS]").count())), "{report}");
+}
