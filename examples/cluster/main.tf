@@ -50,8 +50,8 @@ module "control_plane" {
   node_pool              = var.node_pool
   maintenance            = var.maintenance
 
-  rotations              = { ca = var.ca_generation, front_proxy_ca = var.ca_generation }
-  etcd_rotations         = { ca = var.ca_generation }
+  rotations              = { for key in ["ca", "front_proxy_ca", "encryption_key", "service_account_key"] : key => var.key_generation }
+  etcd_rotations         = { ca = var.key_generation }
   trust_previous_ca      = var.trust_previous_ca
   etcd_trust_previous_ca = var.trust_previous_ca
 

@@ -38,8 +38,8 @@ variable "maintenance" {
   default     = null
 }
 
-variable "ca_generation" {
-  description = "Raise it to replace all CAs."
+variable "key_generation" {
+  description = "Raise it to replace all CAs, and the keys of Secrets and service accounts."
   type        = number
   default     = 1
 }

@@ -34,8 +34,13 @@ impl ControlPlaneEnv {
 
     /// Programs of this version of Kubernetes from now on: their names do not have it.
     pub(crate) fn offer(&self, version: &str) {
+        self.offer_of("kubernetes", version);
+    }
+
+    /// The same for what `scripts/lab-binaries` has by this name.
+    pub(crate) fn offer_of(&self, name: &str, version: &str) {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-binaries");
-        let home = crate::program::run(script, &["kubernetes", version]).unwrap();
+        let home = crate::program::run(script, &[name, version]).unwrap();
         for entry in fs::read_dir(PathBuf::from(home.trim())).unwrap() {
             let entry = entry.unwrap();
             let offered = self.on.artifacts().join(entry.file_name());

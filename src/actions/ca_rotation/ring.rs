@@ -147,3 +147,27 @@ fn generate(params: &CertificateParams) -> Result<Signer, rcgen::Error> {
         ..Signer::default()
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn reads_version_1() {
+        let (signer, digest) =
+            (|it| json!({ "key": "k", "certificate": it, "chain": "^" }), [7; 32]);
+        for (phase, published) in
+            [("Trust", "old^"), ("Publish", "new^old^"), ("Switch", "new^old^")]
+        {
+            let ca = json!({
+                "identity": digest, "generation": 2, "phase": phase,
+                "newest": signer("new"), "previous": signer("old"), "request": [signer("csr"), digest],
+            });
+            let stored = json!({ "v1": { "revision": 2, "cas": { "ca": ca } } }).to_string();
+            assert_eq!(
+                super::Ring::parse(stored.as_bytes()).unwrap().cas["ca"].published(),
+                published
+            );
+        }
+    }
+}

@@ -150,3 +150,18 @@ async fn rewrite_rest(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn reads_version_1() {
+        let stored = br#"{"v1":{"rotation":{"revision":3,"newest":{"encryption_key":2,"service_account_key":2},
+            "active":{"encryption_key":2,"service_account_key":2},"kms":"Reads","rewrite":{"Done":0},"trusts_previous":true},
+            "encryption_keys":{"2":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="},"account_keys":{"2":{"private":"a","public":"b"}}}}"#;
+        let it = super::parse(stored).unwrap();
+        assert_eq!(
+            (it.rotation.revision, it.encryption_keys.len(), &*it.account_keys[&2].private),
+            (3, 1, "a")
+        );
+    }
+}

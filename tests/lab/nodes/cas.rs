@@ -1,6 +1,7 @@
-//! All CAs and the kubelets' certificates are replaced while clients use the API and the application.
+//! All CAs and keys are replaced while clients use the API and the application.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -24,9 +25,21 @@ fn previous_ca_users(it: &NodesEnv<'_>) -> Value {
 
 fn applies_under_load(it: &mut NodesEnv<'_>, variable: &'static str, value: &str) {
     it.example.variables.insert(variable, value.to_owned());
+    it.kubectl("create secret generic watched");
+    // It keeps the credentials that it starts with, and resumes its watch as controllers do.
+    let cluster = &it.on.plane.on;
+    let mut watch = Command::new(cluster.artifacts().join("kubectl"))
+        .args(["wait", "secret/watched", "--for=delete", "--timeout=20m"])
+        .env("KUBECONFIG", cluster.at.path("kubeconfig"))
+        .env("HOME", cluster.at.path("home"))
+        .spawn()
+        .unwrap();
     let load = Load::start(it.on.to(), &it.on.caller());
     load.runs_on();
     let lap = during(&load, variable, || it.serves_during(0, |it| drop(it.apply_until_clean())));
+    assert_eq!(watch.try_wait().unwrap(), None);
+    it.kubectl("delete secret watched");
+    assert!(watch.wait().unwrap().success());
     assert_eq!(lap.failed, 0, "{lap:?}");
 }
 
@@ -36,7 +49,7 @@ fn rotates_cas_under_load() {
     let Some(on) = hosts(Engine::Terraform, 5) else { return };
     let mut it = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
     it.example().apply_until_clean();
-    applies_under_load(&mut it, "ca_generation", "2");
+    applies_under_load(&mut it, "key_generation", "2");
 
     // No drain restarts them.
     assert_eq!(previous_ca_users(&it).to_string().matches("pod kube-system/flannel-").count(), 5);

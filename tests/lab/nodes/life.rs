@@ -20,11 +20,7 @@ fn runs_cluster_example() {
     let (lab, mut it) = (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]));
     let began = Instant::now();
     it.example().apply_until_clean();
-    eprintln!(
-        "from bare hosts: {:?}\n{}",
-        began.elapsed(),
-        it.kubectl("get nodes,pods -A -o wide")
-    );
+    eprintln!("from bare hosts: {:?}", began.elapsed());
     it.run_client("w1");
     asks_webhook_in_pod(&it);
 
@@ -61,6 +57,7 @@ fn upgrades_and_replaces_nodes() {
     it.pool["version"] = NEXT.into();
     it.apply_fails("kubelet 1.35.4 cannot run with a control plane of 1.34.4");
     on.plane.offer(NEXT);
+    on.plane.offer_of("node", NEXT);
     it.example.variables.insert("kubernetes_version", NEXT.to_owned());
     it.pool["image_archives"] = archives(NEXT);
     it.pool["container_runtime"]["version"] = offer_containerd(&it).into();
@@ -121,6 +118,19 @@ fn maintains_one_host_at_a_time() {
         all.map(|it| lab.ssh(it, "cat /root/ran").trim().parse::<u64>().expect("it has run once"));
     assert!(ran.is_sorted() && all.iter().all(|it| lab.boot_id(*it) != before[*it]), "{ran:?}");
     assert!(!it.kubectl("get nodes").contains("SchedulingDisabled"));
+}
+
+#[test]
+#[ignore = "the end of `make demo`"]
+fn shows_pod() {
+    let Some(on) = hosts(Engine::Tofu, 3) else { return };
+    let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
+    eprintln!("$ tofu -chdir=examples/cluster apply");
+    it.example().apply_until_clean();
+    it.run_client("w1");
+    for line in ["get nodes", "get pods", "exec client -- wget -qO- http://hello/hostname"] {
+        eprintln!("$ kubectl {line}\n{}", it.kubectl(line));
+    }
 }
 
 fn imports(it: &mut NodesEnv<'_>) {

@@ -3,6 +3,7 @@
 mod cas;
 mod join;
 mod life;
+mod speed;
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -34,6 +35,7 @@ struct NodesEnv<'a> {
 
 fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     let mut on = EndpointEnv::on(Lab::with_nodes(count)?, engine);
+    on.plane.offer_of("node", VERSION);
     let path = format!("{}:{}", on.plane.on.artifacts().display(), env::var("PATH").unwrap());
     on.plane.on.at.environment.push(("PATH".to_owned(), path.into()));
     Some(on)

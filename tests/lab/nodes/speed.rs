@@ -1,0 +1,64 @@
+//! Three nodes from bare hosts to Ready: by an apply, and by a script of the same steps on all hosts at once.
+
+use std::time::Instant;
+use std::{fs, thread};
+
+use super::{NodesEnv, VERSION, hosts, images};
+use crate::engine::Engine;
+
+/// With the files of the node `w1`, and the kubeconfig of the administrator to bootstrap with.
+fn by_script(it: &NodesEnv<'_>, host: usize, images: &str) {
+    let (lab, cluster) = (it.on.lab(), &it.on.plane.on);
+    let send = |file: std::path::PathBuf, command: &str| {
+        let output = lab
+            .ssh_command("root", host, command)
+            .stdin(fs::File::open(file).unwrap())
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    lab.ssh(host, "apt-get update && apt-get install -y --no-install-recommends containerd containernetworking-plugins");
+    let kubelet = format!("/usr/local/lib/ha/kubernetes/{VERSION}/kubelet");
+    send(
+        cluster.artifacts().join("kubelet"),
+        &format!("install -D /dev/stdin {kubelet} && sha256sum {kubelet}"),
+    );
+    let edit = format!("s/=w1 /=h{host} /; s/={}$/={}/", lab.address(1), lab.address(host));
+    send(
+        lab.hosts[1].root().join("files.tar"),
+        &format!(
+            "tar -xC / && sed -i '{edit}' /etc/systemd/system/kubelet.service && systemctl daemon-reload && systemctl restart containerd"
+        ),
+    );
+    send(
+        images.into(),
+        "cat >images.tar && sha256sum images.tar && ctr -n k8s.io images import images.tar",
+    );
+    send(
+        cluster.at.path("kubeconfig"),
+        "cat >/etc/kubelet/bootstrap.conf && systemctl enable --now kubelet",
+    );
+    it.until(&format!("get node h{host}"), " Ready ");
+}
+
+#[test]
+#[ignore = "it measures: run by `make soak`"]
+fn adds_nodes_like_a_script() {
+    let Some(on) = hosts(Engine::Tofu, 8) else { return };
+    let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1)]);
+    it.example().apply_until_clean();
+    on.lab().ssh(1, "tar -cf /files.tar /etc/kubelet/c* /etc/sysctl.d/90-* /etc/systemd/system/{kubelet,containerd}.service");
+
+    let (images, began) = (images(VERSION), Instant::now());
+    thread::scope(|scope| {
+        for host in 5..8 {
+            let (it, images) = (&it, &images);
+            scope.spawn(move || by_script(it, host, images));
+        }
+    });
+    let (script, began) = (began.elapsed(), Instant::now());
+    it.nodes(&[("w1", 1), ("w2", 2), ("w3", 3), ("w4", 4)]);
+    it.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+    eprintln!("script {script:?}, apply {:?}", began.elapsed());
+    assert_eq!(it.kubectl("get nodes").matches(" Ready ").count(), 8);
+}
