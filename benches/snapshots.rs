@@ -102,10 +102,10 @@ impl Taker {
         let targets = BTreeMap::from([(NODES[0].to_owned(), target)]);
         let mut fleet = Fleet::new(hosts, targets, "etcd_cluster-store");
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let nobody = BTreeSet::new();
+        let no_hosts = BTreeSet::new();
         runtime.block_on(async {
             let by = Instant::now() + Duration::from_secs(30);
-            fleet.lock(&nobody, by).await
+            fleet.lock(&no_hosts, by).await
         })?;
         Ok(Self { on, fleet, runtime })
     }

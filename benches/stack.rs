@@ -93,7 +93,7 @@ pub(crate) struct Hand {
 }
 
 impl Hand {
-    /// Beside ours, at other addresses.
+    /// In addition to ours, at other addresses.
     pub(crate) fn new(on: &ControlPlaneEnv) -> Result<Self> {
         let root = on.path("hosts/hand");
         fs::create_dir_all(&root)?;

@@ -96,5 +96,5 @@ tf() {
 }
 
 demo_went_well() {
-    printf '\n%sThe demo went as told: %s steps, %s s.%s\n' "$bold" "$step" "$SECONDS" "$plain"
+    printf '\n%sThe demo went as described: %s steps, %s s.%s\n' "$bold" "$step" "$SECONDS" "$plain"
 }

@@ -63,11 +63,11 @@ async fn uses_directory_as_host() {
     hosts.connect(&target(&root), WaitPolicy::Once).await.unwrap();
     assert_eq!(agents(&root).len(), 1);
 
-    let record = Record { name: "trial".to_owned(), format: 1, content: "x".into() };
+    let record = Record { name: "sample".to_owned(), format: 1, content: "x".into() };
     assert!(host.put_record(record.clone()).await.unwrap());
-    assert_eq!(host.records(&["trial", "other"]).await.unwrap(), [record]);
+    assert_eq!(host.records(&["sample", "other"]).await.unwrap(), [record]);
     for is_there in [true, false] {
-        assert_eq!(host.remove_record("trial").await.unwrap(), is_there);
+        assert_eq!(host.remove_record("sample").await.unwrap(), is_there);
     }
     assert_eq!(host.records(&[]).await.unwrap(), []);
 

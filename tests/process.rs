@@ -208,7 +208,7 @@ async fn ends_at_shutdown_without_leftovers() {
     assert!(!plugin.handshake.socket.parent().unwrap().exists());
     assert_eq!(plugin.process.rest().await, "", "stdout after the handshake");
     assert_eq!(plugin.process.stderr(), "", "stderr without TF_LOG");
-    assert!(!matches!(stdio.message().await, Ok(Some(_))), "output that nobody wants");
+    assert!(!matches!(stdio.message().await, Ok(Some(_))), "output that is not wanted");
 }
 
 #[tokio::test]

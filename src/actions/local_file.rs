@@ -35,7 +35,7 @@ pub fn create_file(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(directory) = path.parent().filter(|it| !it.as_os_str().is_empty()) {
         make_directory(directory)?;
     }
-    beside(path, content, |new| fs::hard_link(new, path).and_then(|()| fs::remove_file(new)))
+    by_temporary(path, content, |new| fs::hard_link(new, path).and_then(|()| fs::remove_file(new)))
 }
 
 /// Writes a file in the place of the one that is there, if any.
@@ -43,7 +43,7 @@ pub fn create_file(path: &Path, content: &[u8]) -> io::Result<()> {
 /// # Errors
 /// It cannot be written.
 pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    beside(path, content, |new| fs::rename(new, path))
+    by_temporary(path, content, |new| fs::rename(new, path))
 }
 
 /// Removes a file, if it is there.
@@ -58,7 +58,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 }
 
 /// No reader ever sees half of it: it is written under another name first.
-fn beside(
+fn by_temporary(
     path: &Path,
     content: &[u8],
     put: impl FnOnce(&Path) -> io::Result<()>,

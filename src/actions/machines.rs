@@ -143,7 +143,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         self.programs().ends().to_vec()
     }
 
-    /// After something that a test did to hosts: what was broken by it is nobody's fault.
+    /// After something that a test did to hosts: what was broken by it is no violation.
     pub(crate) fn forgive(&self) {
         self.programs().violations().clear();
     }

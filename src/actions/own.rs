@@ -47,7 +47,7 @@ impl OwnedResource {
     /// Whose a host is, as planners see it.
     pub fn owner(&self, recorded: &Recorded) -> Owner {
         match recorded {
-            Recorded::Nobody => Owner::Nobody,
+            Recorded::Absent => Owner::Unowned,
             Recorded::OursUnfinished(_) => Owner::Unfinished,
             Recorded::Ours(record) => {
                 Owner::Ours { is_current: is_same(&record.applied, &self.applied) }

@@ -11,7 +11,7 @@ use crate::engine::record::{Claim, FORMAT, Record, RecordError};
 pub enum Recorded {
     /// It has answered, and has no record.
     #[default]
-    Nobody,
+    Absent,
     /// A creation of this object stopped partway.
     OursUnfinished(Record),
     /// This object's.
@@ -26,7 +26,7 @@ impl Recorded {
     /// From the records that a host has reported.
     pub fn of(records: &[messages::Record], claim: &Claim) -> Self {
         let name = record_name(claim);
-        let Some(stored) = records.iter().find(|it| it.name == name) else { return Self::Nobody };
+        let Some(stored) = records.iter().find(|it| it.name == name) else { return Self::Absent };
         let record = match Record::parse(stored.format, &stored.content) {
             Ok(record) => record,
             Err(RecordError::Newer(format)) => return Self::Newer(format),
@@ -59,7 +59,7 @@ impl Recorded {
     pub fn record(&self) -> Option<&Record> {
         match self {
             Self::OursUnfinished(record) | Self::Ours(record) => Some(record),
-            Self::Nobody | Self::Other(_) | Self::Newer(_) => None,
+            Self::Absent | Self::Other(_) | Self::Newer(_) => None,
         }
     }
 }
@@ -119,7 +119,7 @@ pub enum Unrecorded {
     /// It has no such record, but those of other objects, in words.
     #[error("it has no record of that name{}", List(.0))]
     Absent(Vec<String>),
-    /// A later provider wrote it, or nobody can read it.
+    /// A later provider wrote it, or it is damaged.
     #[error("its record cannot be read")]
     Unreadable(#[source] RecordError),
     /// Its creation has not come to its end.
@@ -127,7 +127,7 @@ pub enum Unrecorded {
     Unfinished(String),
 }
 
-/// What a host says of the object of this kind and name, for an import: nobody else knows.
+/// What a host says of the object of this kind and name, for an import: only hosts know it.
 ///
 /// # Errors
 /// It does not answer, has no such record, or one that reports no whole object.
@@ -226,7 +226,7 @@ mod tests {
                 given: Some("3".to_owned()),
             };
             match Recorded::of(records, &claim) {
-                Recorded::Nobody => "nobody".to_owned(),
+                Recorded::Absent => "nobody".to_owned(),
                 Recorded::OursUnfinished(_) => "unfinished".to_owned(),
                 Recorded::Ours(_) => "ours".to_owned(),
                 Recorded::Other(whose) => whose,

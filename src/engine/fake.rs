@@ -36,7 +36,7 @@ pub(super) enum Step {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0} holds the data of somebody else")]
+#[error("{0} holds the data of another party")]
 pub(super) struct Foreign(pub(super) String);
 
 /// How a call goes wrong.

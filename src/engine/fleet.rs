@@ -1,5 +1,8 @@
 //! The hosts of one resource during one run: reached, locked and asked in parallel.
-#![expect(clippy::disallowed_methods, reason = "remembers for how long a host has been silent")]
+#![expect(
+    clippy::disallowed_methods,
+    reason = "remembers for how long a host has been unreachable"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -61,7 +61,7 @@ async fn creates_continues_and_repairs() {
 
 #[tokio::test(start_paused = true)]
 async fn distinguishes_refusal_of_planner() {
-    check("a: b:foreign", &[], "it is not safe to continue: b holds the data of somebody else")
+    check("a: b:foreign", &[], "it is not safe to continue: b holds the data of another party")
         .await;
     let converged = ample(&mut Fleet::parse("b:foreign")).await;
     let Some(Stopped::Refused(source)) = converged.stopped else { panic!("not refused") };

@@ -63,7 +63,7 @@ fn other_cluster(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> 
     })
 }
 
-/// Hosts take snapshots between runs, with the keys of the last one. Told when the store is chosen.
+/// Hosts take snapshots between runs, with the keys of the last one. Shown when the store is chosen.
 fn expiring(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
@@ -82,7 +82,7 @@ fn expiring(
     })
 }
 
-/// A directory on the hosts is no place for the only copy. Told when it is chosen.
+/// A directory on the hosts is no place for the only copy. Shown when it is chosen.
 fn mortal(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Option<Diagnostic> {
     let directory = planned.directory.known()?;
     let is_reported = prior.is_some_and(|it| it.directory.known() == Some(directory));

@@ -230,7 +230,7 @@ impl Terraform {
         private["announced"] = Json::Null;
         let state = stored.state.entries().into_iter().flatten();
         let state = state.map(|(name, it)| without_chance(&format!("{name} = {}", plain(it))));
-        let private = without_chance(&format!("beside the state: {private}"));
+        let private = without_chance(&format!("private data: {private}"));
         std::iter::once(private).chain(state).collect()
     }
 }

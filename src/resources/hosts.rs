@@ -172,7 +172,7 @@ impl Host<'_> {
         }
     }
 
-    /// Why nothing can bind to its address in the cluster, or nobody could connect to that.
+    /// Why nothing can bind to its address in the cluster, or no client could connect to that.
     fn invalid_error(&self, is_loopback_legal: bool) -> Option<Diagnostic> {
         let address = match cluster_address(self.model, self.address, &self.at) {
             Ok(address) => address,

@@ -26,7 +26,7 @@ pub(super) fn programs(client: &Client, project: Project) -> Result<Programs, Un
     })
 }
 
-/// A mirror that serves files and checksums by plain HTTP proves nothing. It is no error: such settings have always worked. Told
+/// A mirror that serves files and checksums by plain HTTP proves nothing. It is no error: such settings have always worked. Shown
 /// when a version is chosen.
 pub(super) fn forgeable(
     client: &Client,

@@ -413,8 +413,8 @@ async fn replaces_file_atomically() {
     let mut agent = Agent::start(root.path()).await;
     let claim = agent.lock().await;
     agent.client.put(put(&claim, b"/a", b"last")).await.unwrap();
-    let beside = fs::read_dir(root.path()).unwrap().map(|it| it.unwrap().file_name());
-    let mut names: Vec<_> = beside.collect();
+    let sibling = fs::read_dir(root.path()).unwrap().map(|it| it.unwrap().file_name());
+    let mut names: Vec<_> = sibling.collect();
     names.sort();
     assert_eq!(names, ["a", "var"], "what was left there was swept");
 }

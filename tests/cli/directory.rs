@@ -13,7 +13,7 @@ use crate::run::Run;
 /// What the tests of every provider do in a directory; their workspaces are this and more.
 pub(crate) struct Directory {
     pub(crate) engine: Engine,
-    /// Beside what an engine needs on its own.
+    /// In addition to what an engine needs on its own.
     pub(crate) environment: Vec<(String, PathBuf)>,
     dir: TempDir,
 }

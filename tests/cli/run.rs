@@ -42,7 +42,7 @@ impl Run {
     pub(crate) fn fails(self) -> Self {
         let run = self.fails_and_lives();
         for bug in ["bug in the provider", "inconsistent"] {
-            assert!(!run.has(bug), "a bug was told:\n{}", run.text);
+            assert!(!run.has(bug), "a bug was reported:\n{}", run.text);
         }
         run
     }

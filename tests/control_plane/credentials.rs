@@ -74,7 +74,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     on.apply_until_clean();
     assert_eq!(on.kubectl("a", &["get", "--raw", "/readyz"]), "ok");
     on.forget("ha_kubeconfig_file.admin");
-    fs::write(&path, "of somebody else").unwrap();
+    fs::write(&path, "of another party").unwrap();
     on.apply_fails().prints("The kubeconfig was not written").prints("Choose another `path`");
     fs::remove_file(&path).unwrap();
     on.apply_until_clean();

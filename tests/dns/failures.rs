@@ -42,7 +42,7 @@ fn explains_each_server_refusal(at: &Workspace) {
     at.record(RECORD);
     at.apply_until_clean();
 
-    // What was there stays in the state while nobody may look at it.
+    // What was there stays in the state while it cannot be read.
     at.secret(&keygen("ha"));
     at.run(&["plan"]).fails().prints("A DNS record cannot be read").prints("it answered BADSIG");
     at.run(&["destroy", "-auto-approve", "-refresh=false"])
@@ -53,7 +53,7 @@ fn explains_each_server_refusal(at: &Workspace) {
 
 fn retries_broken_zone_until_timeout(at: &Workspace) {
     let special = Special { is_broken: true, ..Special::default() };
-    let Some((at, _bind)) = Workspace::beside(at.engine, special) else { return };
+    let Some((at, _bind)) = Workspace::with_server(at.engine, special) else { return };
     at.record(HURRIED);
     at.apply_fails()
         .prints("it answered SERVFAIL")

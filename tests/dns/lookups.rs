@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::bind::Bind;
-use crate::dns::workspace::{Workspace, nobody};
+use crate::dns::workspace::{Workspace, dead_server};
 use crate::engine::for_each_engine;
 
 for_each_engine![queries_each_server, servers_that_are_none_are_refused];
@@ -48,7 +48,7 @@ fn queries_each_server(at: &Workspace) {
 }
 
 fn servers_that_are_none_are_refused(at: &Workspace) {
-    at.servers(&[&nobody()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
+    at.servers(&[&dead_server()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
     lookup(at, "name = \"api.example.test\"\ntype = \"A\"\nservers = [\"10.0.0.1:x\"]");
     at.run(&["validate"]).fails().prints("\"10.0.0.1:x\" is neither a name nor an IP address");
 }

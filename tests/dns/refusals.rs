@@ -1,12 +1,12 @@
 //! What a plan refuses, at the attribute that is at fault. No server is asked.
 
-use crate::dns::workspace::{Workspace, nobody, record};
+use crate::dns::workspace::{Workspace, dead_server, record};
 use crate::engine::for_each_engine;
 
 for_each_engine![refuses_invalid_configuration, warns_of_unusual_settings];
 
 fn refuses_invalid_configuration(at: &Workspace) {
-    at.servers(&[&nobody()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
+    at.servers(&[&dead_server()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
     let check = |arguments: &str, line: &str, printed: &str| {
         at.config(&record("api", arguments));
         at.run(&["validate"]).fails().prints(line).prints(printed);
@@ -56,7 +56,7 @@ fn refuses_invalid_configuration(at: &Workspace) {
 }
 
 fn warns_of_unusual_settings(at: &Workspace) {
-    at.servers(&[&nobody()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
+    at.servers(&[&dead_server()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
     let check = |arguments: &str, warning: Option<&str>| {
         at.config(&record("api", arguments));
         let run = at.run(&["validate"]).succeeds();

@@ -20,7 +20,7 @@ fn pair(engine: Engine, is_reported: bool) -> Option<(Workspace, Bind, Bind)> {
     let address = Ipv6Addr::LOCALHOST.into();
     let port = free_port(address);
     let special = Special { secondary: is_reported.then_some(port), ..Special::default() };
-    let (at, primary) = Workspace::beside(engine, special)?;
+    let (at, primary) = Workspace::with_server(engine, special)?;
     let special = Special { primary: Some(&primary), ..Special::default() };
     let secondary = Bind::at(address, port, special)?;
     at.servers(&[&primary.server, &secondary.server], "");

@@ -38,10 +38,10 @@ impl Workspace {
 
     /// The same next to a primary, which its provider knows.
     pub(crate) fn with_bind(engine: Engine) -> Option<(Self, Bind)> {
-        Self::beside(engine, Special::default())
+        Self::with_server(engine, Special::default())
     }
 
-    pub(crate) fn beside(engine: Engine, special: Special<'_>) -> Option<(Self, Bind)> {
+    pub(crate) fn with_server(engine: Engine, special: Special<'_>) -> Option<(Self, Bind)> {
         let bind = Bind::with(special)?;
         let mut at = Self::new(engine);
         at.secret(&bind.secret);
@@ -116,6 +116,6 @@ pub(crate) fn record(name: &str, arguments: &str) -> String {
 }
 
 /// A server for what needs none.
-pub(crate) fn nobody() -> Server {
+pub(crate) fn dead_server() -> Server {
     Server { address: "127.0.0.1".to_owned(), port: 1 }
 }

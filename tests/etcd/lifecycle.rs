@@ -116,7 +116,7 @@ fn reports_lost_quorum(on: &Local) {
     signal(on, &["b", "c"], Signal::STOP);
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
     let is_reported = || on.plan().has("a cannot serve, for there is no quorum");
-    assert!((0..10).any(|_| is_reported()), "that there is no quorum is not told");
+    assert!((0..10).any(|_| is_reported()), "that there is no quorum is not reported");
     on.apply();
     let record =
         fs::read_to_string(on.root("a").join("var/lib/ha-agent/records/etcd_cluster-prod"))

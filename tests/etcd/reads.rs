@@ -118,7 +118,7 @@ fn reads_status_and_connects(on: &Local) {
         }
     }
     // It may have led: until the others have elected another, there is no quorum to be informed of.
-    assert!((0..20).any(|_| on.serves("a") && on.serves("c")), "the others elect nobody");
+    assert!((0..20).any(|_| on.serves("a") && on.serves("c")), "the others elect no leader");
     let unrefreshed = ["apply", "-auto-approve", "-refresh=false"];
     on.run_with(&unrefreshed, &with).prints("b does not answer, or not completely");
     let reported = status(on);

@@ -37,7 +37,7 @@ fn id(on: &Local, node: &str) -> String {
 
 /// Until the others have elected another leader there is no quorum to be informed of.
 fn elect(on: &Local, nodes: [&str; 2]) {
-    assert!((0..20).any(|_| nodes.iter().all(|it| on.serves(it))), "the others elect nobody");
+    assert!((0..20).any(|_| nodes.iter().all(|it| on.serves(it))), "the others elect no leader");
 }
 
 fn replaces_member_without_data(on: &Local) {
@@ -140,7 +140,7 @@ fn leaves_lost_hosts_behind(on: &Local) {
         fs::write(&root, "").unwrap();
     }
 
-    // Another way to a host, which nobody can try out, and what is only recorded.
+    // Another way to a host, which cannot be tested, and what is only recorded.
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
     let text = fs::read_to_string(on.path("main.tf")).unwrap();
     let (address, other) = (on.address("a"), on.address("e"));

@@ -172,19 +172,19 @@ fn restores_deleted_keys(on: &Local) {
     spec(on, "1", &restore(2, &given_up));
     on.apply_fails().prints("which describes it");
     let manifest = newest.with_extension("").with_extension("json");
-    let beside = kept.with_extension("").with_extension("json");
+    let manifest_file = kept.with_extension("").with_extension("json");
     let text = fs::read_to_string(&manifest).unwrap();
     fs::write(
-        &beside,
+        &manifest_file,
         text.replace(&format!("\"etcd_version\": \"{VERSION}\""), "\"etcd_version\": \"3.5.33\""),
     )
     .unwrap();
     on.apply_fails().prints("is of etcd 3.5.33");
     let id = &state["attributes"]["id"].as_str().unwrap();
-    fs::write(&beside, text.replace(id, "another")).unwrap();
+    fs::write(&manifest_file, text.replace(id, "another")).unwrap();
     on.apply_fails().prints("is of another cluster (prod, another)");
     assert_eq!(get(on, "b", "more"), "plum");
-    fs::write(&beside, &text).unwrap();
+    fs::write(&manifest_file, &text).unwrap();
     on.apply();
     on.plan_is_empty();
     assert_eq!((get(on, "c", "fruit"), get(on, "c", "more")), ("apple".to_owned(), String::new()));

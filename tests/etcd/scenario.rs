@@ -29,7 +29,8 @@ fn logs_each_step_with_hosts_and_time(on: &Local) {
     let reported: Vec<_> = log.lines().filter(|it| it.contains("ha.engine.converge")).collect();
     for step in steps {
         let line = reported.iter().find(|it| it.contains(&format!("step=\"{step}\"")));
-        let line = line.unwrap_or_else(|| panic!("{step:?} is not told:\n{}", reported.join("\n")));
+        let line =
+            line.unwrap_or_else(|| panic!("{step:?} is not reported:\n{}", reported.join("\n")));
         assert!(line.contains("hosts=a ") && line.contains("took="), "{line}");
         let line = format!("Z ha_etcd_cluster prod: {step}: done (hosts=a, took=");
         assert!(own.contains(&line), "{line:?} is not in its own log:\n{own}");

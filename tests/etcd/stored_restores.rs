@@ -112,10 +112,10 @@ fn refuses_mismatch(it: &Backed, on: &Local) {
     it.store.start();
     is_as_before();
 
-    let beside = |manifest: &Value| {
+    let manifest_file = |manifest: &Value| {
         data.with_file_name(format!("{}.json", manifest["name"].as_str().unwrap()))
     };
-    let (own, other) = (beside(newer), fs::read(beside(older)).unwrap());
+    let (own, other) = (manifest_file(newer), fs::read(manifest_file(older)).unwrap());
     let text = fs::read(&own).unwrap();
     let refused = |path: &Path, changed: Option<&[u8]>, words: &str| {
         let whole = fs::read(path).unwrap();

@@ -185,7 +185,7 @@ async fn explains_refused_change() {
     assert_eq!(planned.planned_state, object(&prior));
     let planned = plan(&service, plan_of(&json!({"name": "a", "zone": "?"}), &prior)).await;
     assert_eq!(reported(&planned.diagnostics), "");
-    // A resource that plans what its schema refuses is told the same.
+    // A resource that plans what its schema refuses gets the same error.
     let thing = Thing {
         plan: |change| {
             change.planned.zone = Value::Null;

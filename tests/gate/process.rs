@@ -274,7 +274,7 @@ async fn waits_for_call_before_its_task() {
     // On the one thread of this test the task of the call cannot run before the test waits.
     let mut call = pin!(apply(&service, request));
     assert!(is_pending(call.as_mut()).await);
-    assert!(is_pending(pin!(lifecycle.idle())).await, "nobody waits for the mutation");
+    assert!(is_pending(pin!(lifecycle.idle())).await, "nothing waits for the mutation");
     service.stop_provider(Request::new(pb::stop_provider::Request::default())).await.unwrap();
     assert_eq!(seen(call.await.new_state.as_ref())["seen"], "true");
 }

@@ -107,7 +107,7 @@ fn runs_under_systemd() {
         for component in COMPONENTS {
             let pid = on.shown(host, component, "MainPID");
             let user = on.on.lab.ssh(host, &format!("stat -c %U /proc/{pid}"));
-            assert_eq!(user.trim(), component, "nobody runs as root");
+            assert_eq!(user.trim(), component, "no component runs as root");
             assert_eq!(on.shown(host, component, "NRestarts"), "0");
             assert_eq!(on.shown(host, component, "UnitFileState"), "enabled");
             assert_eq!(on.shown(host, component, "NoNewPrivileges"), "yes");

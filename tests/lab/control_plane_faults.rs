@@ -28,7 +28,7 @@ impl ControlPlaneEnv {
     /// The host of the component that leads.
     #[track_caller]
     fn leader(&self, component: &str) -> usize {
-        let held = until_within(TAKEOVER, "somebody leads", || self.holder(component));
+        let held = until_within(TAKEOVER, "a component leads", || self.holder(component));
         held[1..2].parse().unwrap()
     }
 

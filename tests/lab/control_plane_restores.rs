@@ -72,8 +72,8 @@ impl ControlPlaneEnv {
         let newest = found.pop().unwrap();
         let copy = self.on.at.path(newest.file_name().unwrap().to_str().unwrap());
         fs::copy(&newest, &copy).unwrap();
-        let beside = |it: &std::path::Path| it.with_extension("").with_extension("json");
-        fs::copy(beside(&newest), beside(&copy)).unwrap();
+        let manifest_file = |it: &std::path::Path| it.with_extension("").with_extension("json");
+        fs::copy(manifest_file(&newest), manifest_file(&copy)).unwrap();
         copy.display().to_string()
     }
 }

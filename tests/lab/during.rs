@@ -20,7 +20,7 @@ pub(crate) type Interruption = fn(&Running);
 pub(crate) const LIMIT: Duration = Duration::from_mins(3);
 
 /// Where an apply reports its steps.
-const LOG: &str = "amid.log";
+const LOG: &str = "apply.log";
 
 /// Which runs lose their provider, and what none of them exceeds.
 pub(crate) struct Kills {

@@ -82,7 +82,7 @@ fn powers_off_at_once() {
     let mut session = session(&lab, 0);
 
     lab.cut_power(0);
-    assert!(!ends_within(SOON, &mut session), "somebody closed the connection");
+    assert!(!ends_within(SOON, &mut session), "the connection was closed");
     assert!(!pings(&lab, 1, 0));
     assert!(!lab.is_reachable(0));
     assert!(lab.is_reachable(1));
@@ -123,7 +123,7 @@ fn isolates_host() {
     let mut session = session(&lab, 0);
 
     lab.isolate(0);
-    assert!(!ends_within(SOON, &mut session), "somebody closed the connection");
+    assert!(!ends_within(SOON, &mut session), "the connection was closed");
     let refused = lab.ssh_as("root", 0, "true");
     assert!(text(&refused).contains("timed out"), "{}", text(&refused));
     assert!(!pings(&lab, 1, 0));
@@ -153,7 +153,7 @@ fn reboots_isolated_host() {
     let mut session = session(&lab, 0);
     lab.ssh(0, "systemd-run --quiet sh -c 'sleep 1; systemctl reboot'");
     lab.isolate(0);
-    assert!(!ends_within(2 * SOON, &mut session), "somebody closed the connection");
+    assert!(!ends_within(2 * SOON, &mut session), "the connection was closed");
     lab.heal();
     lab.answers(0).unwrap();
     assert_ne!(lab.boot_id(0), before);

@@ -56,9 +56,9 @@ impl Store {
 
     pub(crate) fn put(&self, record: &Record) -> io::Result<()> {
         let path = self.path(&record.name);
-        let beside = path.with_extension("new");
-        fs::write(&beside, serde_json::to_vec_pretty(record)?)?;
-        fs::rename(beside, path)
+        let sibling = path.with_extension("new");
+        fs::write(&sibling, serde_json::to_vec_pretty(record)?)?;
+        fs::rename(sibling, path)
     }
 
     pub(crate) fn remove(&self, name: &str) -> io::Result<()> {

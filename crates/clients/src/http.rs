@@ -30,7 +30,7 @@ pub struct Route {
 /// Who stands between.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Proxy {
-    /// Nobody.
+    /// None.
     Direct,
     /// As HTTPS_PROXY, HTTP_PROXY and NO_PROXY say.
     Environment,
@@ -74,7 +74,7 @@ impl fmt::Debug for Proxy {
 /// A client that gives up when nothing comes for as long as `stall`.
 ///
 /// # Errors
-/// The route makes no sense. Nobody is asked yet.
+/// The route makes no sense. No server is asked yet.
 pub fn client(tls: CryptoProvider, route: &Route, stall: Duration) -> Result<Client, RouteError> {
     let roots = match &route.authorities {
         Some(only) => given(RootCertStore::empty(), only)?,
@@ -204,11 +204,11 @@ mod tests {
             let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
             get(Some(other.cert.pem())).await.unwrap_err();
             get(None).await.unwrap_err();
-            let beside = made.cert.pem();
+            let other_ca = made.cert.pem();
             let service = |authorities: &str| {
                 service(tls.clone(), Some(authorities), &Proxy::Direct, CONNECT_LIMIT)
             };
-            let client = service(&beside).unwrap();
+            let client = service(&other_ca).unwrap();
             assert_eq!(client.get(&url).send().await.unwrap().text().await.unwrap(), "x");
             assert!(matches!(service(""), Err(RouteError::Authorities)));
         }

@@ -118,7 +118,7 @@ impl Locks {
     /// Tells the client that asks from now on that the steps at work are the last of this agent.
     pub(super) fn report_end(&self) {
         for held in self.held().values() {
-            // One that nobody can read this of is refused, as if this agent went on.
+            // One of which this cannot be read is refused, as if this agent went on.
             let _ = (&held.locked).write_all(format!("{ENDING}\n").as_bytes());
         }
     }

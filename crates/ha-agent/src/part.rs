@@ -120,13 +120,13 @@ impl Drop for Part {
 /// Who writes a part holds its lock.
 fn remove_leftovers(directory: &OwnedFd, path: &HostPath) -> Result<(), AgentError> {
     let is_part = |it: &String| it.starts_with(OWN) && it.ends_with(PART);
-    let all = names(directory).map_err(AgentError::failed(format!("look into {path}")))?;
+    let all = names(directory).map_err(AgentError::failed(format!("list {path}")))?;
     for name in all.into_iter().filter(is_part) {
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let Ok(file) = openat(directory, &name, flags, Mode::empty()) else { continue };
         if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
             unlinkat(directory, &name, AtFlags::empty())
-                .map_err(AgentError::failed(format!("sweep {path}")))?;
+                .map_err(AgentError::failed(format!("clean up {path}")))?;
         }
     }
     Ok(())

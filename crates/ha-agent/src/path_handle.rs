@@ -189,7 +189,7 @@ impl PathHandle {
     }
 
     /// A name of the agent's own in the same directory, for what is not finished.
-    pub(super) fn beside(&self, name: &OsStr) -> Result<Self, AgentError> {
+    pub(super) fn sibling(&self, name: &OsStr) -> Result<Self, AgentError> {
         let above = self.parent.try_clone();
         let parent =
             above.map_err(AgentError::failed(format!("open the directory of {}", self.path)))?;

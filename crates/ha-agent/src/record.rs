@@ -65,8 +65,8 @@ fn parse(text: &[u8]) -> Option<(u32, &[u8])> {
 fn all(root: &Root) -> Result<Vec<String>, AgentError> {
     let Some(handle) = state::find(root, DIRECTORY, "any")? else { return Ok(Vec::new()) };
     let mut names = Vec::new();
-    for entry in Dir::read_from(handle.parent()).map_err(handle.failed("list what is beside"))? {
-        let entry = entry.map_err(handle.failed("list what is beside"))?;
+    for entry in Dir::read_from(handle.parent()).map_err(handle.failed("list the directory of"))? {
+        let entry = entry.map_err(handle.failed("list the directory of"))?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if ![".", ".."].contains(&name.as_str()) && !name.starts_with(OWN) {
             names.push(name);

@@ -172,7 +172,7 @@ pub(super) async fn observe(root: &Root, units: &[String]) -> Result<Vec<Unit>, 
         return Ok(states);
     }
     Err(AgentError::Refused(format!(
-        "systemctl told of {} units, not {}",
+        "systemctl reported {} units, not {}",
         states.len(),
         units.len()
     )))

@@ -79,5 +79,5 @@ fn refuses_dead_or_hung_proxy() {
     assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
     drop(listener);
     let output = probe(&socket, "20000");
-    assert!(!output.status.success(), "nobody listens there any more: {output:?}");
+    assert!(!output.status.success(), "nothing listens there any more: {output:?}");
 }

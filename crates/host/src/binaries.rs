@@ -61,20 +61,20 @@ impl Binaries {
     /// Those in the directory that `HA_AGENT_DIRECTORY` names, else those next to the running program.
     ///
     /// # Errors
-    /// As [`Binaries::next to`], or when the system does not say where this program is.
+    /// As [`Binaries::in_directory`], or when the system does not say where this program is.
     pub fn find() -> Result<Self, BinariesError> {
         if let Some(directory) = env::var_os(VARIABLE) {
-            return Self::beside(Path::new(&directory));
+            return Self::in_directory(Path::new(&directory));
         }
         let program = env::current_exe().map_err(BinariesError::Lost)?;
-        Self::beside(program.parent().unwrap_or(Path::new("/")))
+        Self::in_directory(program.parent().unwrap_or(Path::new("/")))
     }
 
     /// Those in a directory, of which one may be missing.
     ///
     /// # Errors
     /// There is none, or one cannot be read.
-    pub fn beside(directory: &Path) -> Result<Self, BinariesError> {
+    pub fn in_directory(directory: &Path) -> Result<Self, BinariesError> {
         let mut all = Vec::new();
         for (file, machine) in FILES {
             let path = directory.join(file);
@@ -111,10 +111,13 @@ mod tests {
     #[test]
     fn identifies_agent_by_digest() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(matches!(Binaries::beside(directory.path()), Err(BinariesError::Missing { .. })));
+        assert!(matches!(
+            Binaries::in_directory(directory.path()),
+            Err(BinariesError::Missing { .. })
+        ));
         let path = directory.path().join("ha-agent_linux_amd64");
         fs::write(&path, "abc").unwrap();
-        let agents = Binaries::beside(directory.path()).unwrap();
+        let agents = Binaries::in_directory(directory.path()).unwrap();
         let expected = Binary { machine: "x86_64", path, size: 3, sha256: Sha256::digest("abc") };
         assert_eq!(
             sha256::hex(&agents.all()[0].sha256),
@@ -125,7 +128,7 @@ mod tests {
         assert_eq!(agents.of("aarch64"), None);
         fs::create_dir(directory.path().join("ha-agent_linux_arm64")).unwrap();
         assert!(matches!(
-            Binaries::beside(directory.path()),
+            Binaries::in_directory(directory.path()),
             Err(BinariesError::Unreadable { .. })
         ));
     }

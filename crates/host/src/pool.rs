@@ -143,7 +143,7 @@ impl Hosts {
     fn agents(&self) -> Result<&Binaries, ConnectError> {
         let found = self.agents.get_or_init(|| {
             let found = match &self.directory {
-                Some(directory) => Binaries::beside(directory),
+                Some(directory) => Binaries::in_directory(directory),
                 None => Binaries::find(),
             };
             found.map_err(|it| it.to_string())

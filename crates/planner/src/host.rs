@@ -51,7 +51,7 @@ pub const RENEW_IDENTITY: &str = "rm -f /etc/machine-id /var/lib/dbus/machine-id
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// No resource's: it has no record of a resource of this kind and name.
-    Nobody,
+    Unowned,
     /// This resource's, whose creation stopped partway.
     Unfinished,
     /// This resource's.

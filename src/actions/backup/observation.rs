@@ -213,7 +213,7 @@ pub(super) async fn observe(
         facts: Facts {
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),
-            foreign: foreign.filter(|_| recorded == Recorded::Nobody),
+            foreign: foreign.filter(|_| recorded == Recorded::Absent),
             is_written: edited.is_empty() && keys.are_right && program.is_some(),
             agent: if is_outdated { Agent::Outdated } else { Agent::Current },
             runs: running.runs && running.is_current,

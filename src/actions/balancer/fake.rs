@@ -133,7 +133,7 @@ impl Machines {
         self.settled().violations.clone()
     }
 
-    /// After something that a test did to hosts: what was broken by it is nobody's fault.
+    /// After something that a test did to hosts: what was broken by it is no violation.
     pub(crate) fn forgive(&self) {
         self.settled().violations.clear();
     }
@@ -232,7 +232,7 @@ impl State {
             }
         }
         if served && !self.serving(hosts) {
-            self.violations.push("nobody serves any more".to_owned());
+            self.violations.push("no node serves any more".to_owned());
         }
         let may = |it: &String| self.guards.contains_key(it) && self.proxies.contains_key(it);
         let first = self.guards.keys().find(|it| may(it)).cloned();

@@ -33,7 +33,7 @@ pub async fn needs(
 ) -> Result<Needs, HostError> {
     let records = host.records(&[&record_name(&run_config.own.claim)]).await?;
     let root = !layout.placement.is_local;
-    if Recorded::of(&records, &run_config.own.claim) != Recorded::Nobody {
+    if Recorded::of(&records, &run_config.own.claim) != Recorded::Absent {
         return Ok(Needs { root, ..Needs::default() });
     }
     let front = run_config.desired.binds(&layout.placement).into_iter();

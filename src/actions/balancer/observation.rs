@@ -184,7 +184,7 @@ pub(super) async fn observe(
         facts: Facts {
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),
-            foreign: host_facts.foreign(recorded != Recorded::Nobody, predecessor),
+            foreign: host_facts.foreign(recorded != Recorded::Absent, predecessor),
             has_programs: host_facts.has_programs(desired),
             versions,
             most_files: facts.open_files,

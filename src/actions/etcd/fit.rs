@@ -29,7 +29,7 @@ pub async fn preflight(
     let needs = async |key: String, host: Locked| {
         let layout = &layouts[&key];
         let records = host.records(&[&record_name(&run_config.own.claim)]).await?;
-        let is_new = Recorded::of(&records, &run_config.own.claim) == Recorded::Nobody;
+        let is_new = Recorded::of(&records, &run_config.own.claim) == Recorded::Absent;
         Ok::<_, HostError>(needs(layout, run_config, is_new))
     };
     fleet.preflight(&keys, needs).await

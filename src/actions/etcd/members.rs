@@ -136,15 +136,15 @@ impl EtcdCluster<'_> {
     /// What the member on the host of this key has said of itself.
     pub(super) fn status_on(&self, key: &str) -> Result<Status, HostError> {
         let answer = self.round.answers.get(key);
-        answer.map(|it| it.status).ok_or_else(|| self.nobody())
+        answer.map(|it| it.status).ok_or_else(|| self.no_member())
     }
 
     fn api_on(&self, found: Option<(&String, &Answer)>) -> Result<(Api, HostName), HostError> {
-        let (key, answer) = found.ok_or_else(|| self.nobody())?;
+        let (key, answer) = found.ok_or_else(|| self.no_member())?;
         Ok((answer.api.clone(), self.layouts[key].host.clone()))
     }
 
-    fn nobody(&self) -> HostError {
+    fn no_member(&self) -> HostError {
         let host = self.run_config.called.clone();
         let source = "no member answers that could do it".into();
         HostError::Unreachable { host, source }

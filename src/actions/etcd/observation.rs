@@ -144,7 +144,7 @@ impl HostObservation {
 
     /// Whether the host is proven to hold no data of any member.
     pub fn is_blank(&self) -> bool {
-        let is_open = matches!(self.facts.owner, Owner::Nobody) || self.facts.is_ours();
+        let is_open = matches!(self.facts.owner, Owner::Unowned) || self.facts.is_ours();
         is_open && self.facts.data.is_none()
     }
 

@@ -135,7 +135,7 @@ async fn observe(
     let at = access.members.get(key).ok_or("it has no address")?;
     let stream = host.forward(&at.to_string()).await.map_err(|it| chain(&it))?;
     let api = Api::open(stream, at.ip(), credentials).await.map_err(|it| chain(&it))?;
-    // Which process answers matters to nobody here.
+    // Which process answers does not matter here.
     let answer = ask(api, 0, false).await.ok_or("its member does not report its status")?;
     seen.reported = Some(reported(&answer));
     if answer.serves { Ok(()) } else { Err("its member sees no quorum".to_owned()) }

@@ -145,7 +145,7 @@ impl ControlPlane<'_> {
     pub(super) fn leaders(&self) -> Option<Leaders> {
         let [manager, scheduler] = self.round.holders.as_ref()?;
         let leader = |holder: &Option<String>| match holder {
-            None => Leader::Nobody,
+            None => Leader::Vacant,
             Some(holder) => leader(holder, &self.layouts, &self.observations),
         };
         Some(Leaders { controller_manager: leader(manager), scheduler: leader(scheduler) })
@@ -405,7 +405,7 @@ mod tests {
             planner::kubernetes::Part { unit: Unit::Starting, ..planner::kubernetes::Part::ABSENT };
         let mut facts = Facts {
             machine: planner::host::MachineId("m".to_owned()),
-            owner: planner::host::Owner::Nobody,
+            owner: planner::host::Owner::Unowned,
             keys: None,
             is_begun: true,
             installed: BTreeSet::new(),

@@ -110,7 +110,7 @@ impl HostObservation {
 
     /// Whether the host is proven to have nothing of any control plane of this name.
     pub fn is_blank(&self) -> bool {
-        self.facts.owner == Owner::Nobody && self.facts.keys.is_none()
+        self.facts.owner == Owner::Unowned && self.facts.keys.is_none()
     }
 
     /// What its API server runs.

@@ -66,7 +66,7 @@ static FIXTURE: Fixture<Programs> = Fixture {
     resource: "ha_control_plane",
     id: "prod@192.0.2.1",
     plain: without_secrets,
-    beside: |it| it.programs().processes(),
+    outside_hosts: |it| it.programs().processes(),
     // At the end no node is to serve.
     may_end_so: |it| it.contains(" stops while "),
 };

@@ -124,7 +124,7 @@ fn observed(
     let former = former.map(|(key, machine)| (key.clone(), facts(key, machine.clone())));
     let may_recover = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
     // Who leads is not known: the first one, most likely.
-    let leader = || old.first().map_or(Leader::Nobody, |it| leader(&it.1, &wanted));
+    let leader = || old.first().map_or(Leader::Vacant, |it| leader(&it.1, &wanted));
     Observed {
         former: former.collect(),
         is_known: prior.is_some(),

@@ -38,7 +38,7 @@ fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Obser
     let old = prior.map(&all).unwrap_or_default();
     let facts = |machine: MachineId| {
         let is_old = old.iter().any(|it| it.1 == machine);
-        let owner = if is_old { Owner::Ours { is_current: is_same } } else { Owner::Nobody };
+        let owner = if is_old { Owner::Ours { is_current: is_same } } else { Owner::Unowned };
         // What differs is not worked out: to write what is there already does no harm.
         let is_written = is_old && is_same && !is_edited;
         let is_outdated = old.iter().any(|it| it.1 == machine && outdated.contains(it.0.as_str()));

@@ -83,7 +83,7 @@ fn as_left(
     private.listed.put_into(&mut observed, version);
     for (name, placement) in again {
         if let Some(Host::Seen(facts)) = observed.hosts.get_mut(&name)
-            && let (Some(data), Owner::Nobody) = (facts.data, &facts.owner)
+            && let (Some(data), Owner::Unowned) = (facts.data, &facts.owner)
         {
             let settings = Settings { version, address: placement.address, is_current: true };
             serve(facts, data, settings);

@@ -52,7 +52,7 @@ pub(in crate::resources) struct Fixture<P> {
     /// A line of what is on a host, as far as it is the same in each run.
     pub(in crate::resources) plain: fn(&str) -> String,
     /// What there is next to what is on hosts, in words.
-    pub(in crate::resources) beside: fn(&Machines<P>) -> Vec<String>,
+    pub(in crate::resources) outside_hosts: fn(&Machines<P>) -> Vec<String>,
     /// Whether something that must never happen may happen at the end of it all.
     pub(in crate::resources) may_end_so: fn(&str) -> bool,
 }
@@ -237,7 +237,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
             .collect();
         end.sort();
         end.dedup();
-        end.extend((self.fixture.beside)(machines));
+        end.extend((self.fixture.outside_hosts)(machines));
         end.extend(engine.in_words());
         end
     }

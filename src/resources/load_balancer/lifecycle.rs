@@ -170,7 +170,7 @@ impl HostResource for LoadBalancer {
     async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
         let Job { run_config, layouts, leaves, patient, run, .. } = job;
         let (leaves, mut network) = (leaves.is_some(), None);
-        // What others have there is nobody's business where a node has been before.
+        // What others have there does not matter where a node has been before.
         if !leaves {
             let needed = async |key: String, host| needs(&host, &layouts[&key], &run_config).await;
             fleet.preflight(patient, needed).await?;

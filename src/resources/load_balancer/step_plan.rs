@@ -101,7 +101,7 @@ fn observed(
 fn fresh(machine: MachineId) -> Facts {
     Facts {
         machine,
-        owner: Owner::Nobody,
+        owner: Owner::Unowned,
         foreign: None,
         has_programs: false,
         versions: Versions::default(),

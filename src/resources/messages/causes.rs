@@ -130,7 +130,7 @@ fn bundles() -> Vec<String> {
         RecoveryError::Outdated("encryption_key", 2),
     ];
     let recipients = [R::Malformed(s("age1x")), R::Secret];
-    let sealed = [S::Nobody, S::Large(70_000), S::Cipher];
+    let sealed = [S::NoRecipient, S::Large(70_000), S::Cipher];
     [errors(opened), errors(recovered), errors(recipients), errors(sealed)].concat()
 }
 

@@ -99,7 +99,7 @@ fn unconfigured() -> Client {
 
 fn asking(servers: &[&FakeServer]) -> Client {
     let servers: Vec<_> = servers.iter().map(|it| it.at.to_string()).collect();
-    let secret = BASE64_STANDARD.encode("a secret that nobody must see");
+    let secret = BASE64_STANDARD.encode("a secret that without_server must see");
     let rfc2136 = json!({
         "servers": servers, "key_name": "ha.", "key_secret": secret, "timeout": "150ms", "retries": 0,
     });
@@ -158,8 +158,8 @@ pub(super) async fn records() -> Vec<String> {
     let lookup = DnsLookup.read(&client, read(&json!({})), &context()).await;
     found.extend(lookup.err().unwrap());
     let lookup = json!({"name": "api.example.test", "type": "A"});
-    let nobody = unconfigured();
-    found.extend(DnsLookup.read(&nobody, read(&lookup), &context()).await.err().unwrap());
+    let without_server = unconfigured();
+    found.extend(DnsLookup.read(&without_server, read(&lookup), &context()).await.err().unwrap());
     let place = || read(&json!({"zone": "example.test", "name": "api", "type": "A"}));
     let empty = Wanted::<DnsRecord> { planned: place(), config: place(), private: () };
     found.extend(made(DnsRecord.create(&client, empty, &context()).await));

@@ -101,7 +101,7 @@ fn install_directory() -> Check {
     })
 }
 
-/// The user that mistakes it for the name of a file is told so at once.
+/// The user that mistakes it for the name of a file gets an error at once.
 fn private_key() -> Check {
     text("the text of a private key, which begins with `-----BEGIN`", |it| {
         it.contains("-----BEGIN ") || it.contains("PuTTY-User-Key-File-")

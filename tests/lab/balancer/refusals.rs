@@ -60,7 +60,7 @@ fn detects_conflicts_before_any_change() {
     spec("balance = \"roundrobin\"");
     on.at.apply_fails().prints("says that it has this address, too");
     take("delete");
-    on.apply_until_clean("nobody else has it");
+    on.apply_until_clean("no other host has it");
     assert_eq!(on.settled_on(&BOTH).0, holder);
     on.at.destroy();
     for host in BOTH {

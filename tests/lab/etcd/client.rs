@@ -46,7 +46,7 @@ struct Shared {
 
 /// Since the last lap. What of it is not asserted is reported.
 #[derive(Debug)]
-#[expect(dead_code, reason = "the rest is told by its debug output")]
+#[expect(dead_code, reason = "the rest is shown by its debug output")]
 pub(crate) struct Lap {
     /// The longest time in which one of the clients got no write acknowledged.
     pub(crate) gap: Duration,
@@ -211,7 +211,7 @@ async fn all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<String
         }
         tokio::time::sleep(WAIT_LIMIT).await;
     }
-    panic!("nobody tells what was written");
+    panic!("no member reports what was written");
 }
 
 async fn open(credentials: &Credentials, address: IpAddr) -> Option<KvClient> {

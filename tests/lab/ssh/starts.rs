@@ -80,7 +80,7 @@ fn survives_or_explains_noisy_login() {
     fails(&to(), false, "machines of the kind `riscv64`");
     lab.ssh(0, "rm /usr/local/bin/uname");
 
-    // A version that nobody has placed for long goes; a file with that name which is not ours is not run.
+    // A version that no run has placed for long goes; a file with that name which is not ours is not run.
     lab.ssh(
         0,
         &format!(

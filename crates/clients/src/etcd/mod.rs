@@ -265,7 +265,7 @@ impl Api {
         ask_within(WORK_LIMIT, "defragment a member", client.defragment()).await.map(drop)
     }
 
-    /// Puts an entry into the log that changes nothing: a key is deleted that nobody has. The revision stays.
+    /// Puts an entry into the log that changes nothing: a key is deleted that does not exist. The revision stays.
     ///
     /// # Errors
     /// As every call.

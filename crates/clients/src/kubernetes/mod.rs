@@ -132,7 +132,7 @@ impl Api {
     /// Makes a binding, or adds to it whom it is for. False: it was there.
     ///
     /// # Errors
-    /// It was refused, gives another role, or nobody knows.
+    /// It was refused, gives another role, or the answer was lost.
     pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
         let call = || format!("make the binding {}", binding.name());
         let body = Some(binding.object());

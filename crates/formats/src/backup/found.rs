@@ -166,18 +166,18 @@ mod tests {
             assert_eq!(found.manifest.clone().map_or_else(|it| it, |it| it.name), expected);
             assert!(found.leaving().iter().rev().skip(1).all(|it| !it.ends_with(MANIFEST)));
         };
-        let (data, beside) = ("p.n.1.0123456789abcdef.db.zst", "p.n.1.json");
+        let (data, manifest_file) = ("p.n.1.0123456789abcdef.db.zst", "p.n.1.json");
         let whole = manifest("p.n.1").print().unwrap();
-        check(&[data, beside], Some(&whole), "p.n.1");
+        check(&[data, manifest_file], Some(&whole), "p.n.1");
         check(&[data], None, "it has no manifest");
-        check(&[beside], Some(&whole), "its data is gone");
+        check(&[manifest_file], Some(&whole), "its data is gone");
         // Of another attempt, whose manifest did not come.
-        check(&["p.n.1.ffffffffffffffff.db.zst", beside], Some(&whole), "its data is gone");
+        check(&["p.n.1.ffffffffffffffff.db.zst", manifest_file], Some(&whole), "its data is gone");
         let longer = Manifest { size: 5, ..manifest("p.n.1") }.print().unwrap();
-        check(&[data, beside], Some(&longer), "it has 4 bytes instead of 5");
+        check(&[data, manifest_file], Some(&longer), "it has 4 bytes instead of 5");
         let other = manifest("p.n.2").print().unwrap();
         let expected = "its manifest cannot be used: it is the manifest of \"p.n.2\"";
-        check(&[data, beside], Some(&other), expected);
+        check(&[data, manifest_file], Some(&other), expected);
     }
 
     #[test]

@@ -99,7 +99,7 @@ pub enum ManifestError {
 
 impl Manifest {
     /// The name of the file with the manifest of a snapshot.
-    pub fn beside(name: &str) -> String {
+    pub fn file_name_of(name: &str) -> String {
         format!("{name}{MANIFEST}")
     }
 

@@ -18,7 +18,7 @@ pub struct Share {
 pub enum SealError {
     /// No recipient could open it.
     #[error("there is no recipient")]
-    Nobody,
+    NoRecipient,
     /// It would have to be cut.
     #[error("{0} bytes are more than fit into a bundle")]
     Large(usize),
@@ -45,7 +45,7 @@ pub fn seal(
     shares: &[Share],
 ) -> Result<String, SealError> {
     if shares.is_empty() {
-        return Err(SealError::Nobody);
+        return Err(SealError::NoRecipient);
     }
     if MOST < plain.len() {
         return Err(SealError::Large(plain.len()));

@@ -77,7 +77,7 @@ fn lines<'a>(variables: impl Iterator<Item = (&'a String, &'a String)>) -> Strin
     text
 }
 
-/// The file for whoever starts the service: [`parse`](super::parse) leaves the secret variables out otherwise.
+/// The file for the service manager: [`parse`](super::parse) leaves the secret variables out otherwise.
 pub fn with_secrets(text: &str) -> String {
     text.replacen(SECRET, "", 1)
 }

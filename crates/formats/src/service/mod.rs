@@ -37,7 +37,7 @@ pub struct Service {
     pub program: String,
     /// Passed on unchanged, without the name of the program.
     pub arguments: Vec<String>,
-    /// Beside what systemd gives to every service. What users have set is in a file of its own, as it may be secret.
+    /// In addition to what systemd gives to every service. What users have set is in a file of its own, as it may be secret.
     pub environment: BTreeMap<String, String>,
     /// None: root, or the user that the supervisor runs as.
     pub user: Option<String>,

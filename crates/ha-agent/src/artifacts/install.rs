@@ -57,17 +57,17 @@ pub(super) fn install(root: &Root, wanted: &Wanted, filled: Downloaded) -> Resul
     }
     let project = Project::make(root, &wanted.project)?.lock()?;
     let staging = stage(&project)?;
-    let staged = fill(&project, staging.as_fd(), wanted, &filled);
+    let filled_in = fill(&project, staging.as_fd(), wanted, &filled);
     // A file that is open for writing cannot be executed. And before the lock is free: the name of a part that was put in
     // its place may be taken by another.
     drop(filled);
-    let staged = staged.and_then(|(rows, is_new)| {
+    let filled_in = filled_in.and_then(|(rows, is_new)| {
         finish(&project, staging.as_fd(), &rows, wanted)?;
         swap(&project, &wanted.version, is_new)
     });
     // What stays after a fault is swept with the next locking.
     let swept = project.remove_leftovers(STAGING);
-    staged.and(swept)
+    filled_in.and(swept)
 }
 
 /// Writes the program through to the disk, and makes it executable.

@@ -104,7 +104,7 @@ impl Project {
     /// The version that `current` leads to.
     ///
     /// # Errors
-    /// It is no link to a version: then nobody knows what is in use.
+    /// It is no link to a version: then it is not known what is in use.
     pub(super) fn current(&self) -> Result<Option<String>, AgentError> {
         let target = match readlinkat(self.fd(), CURRENT, Vec::new()) {
             Err(Errno::NOENT) => return Ok(None),
@@ -131,7 +131,7 @@ impl Project {
 impl Locked {
     /// Removes what has a name of the agent's own, unless it is a file that a process still writes.
     pub(super) fn remove_leftovers(&self, name: &str) -> Result<(), AgentError> {
-        let failed = || self.failed("sweep what was left in");
+        let failed = || self.failed("clean up");
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let is_directory = match openat(self.fd(), name, flags, Mode::empty()) {
             Err(Errno::NOENT) => return Ok(()),

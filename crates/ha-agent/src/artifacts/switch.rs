@@ -47,7 +47,7 @@ pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, 
 /// Removes a version. True when it was there.
 ///
 /// # Errors
-/// It is the current one, or nobody knows which one that is.
+/// It is the current one, or it is not known which one that is.
 pub(super) fn remove(root: &Root, project: &str, version: &str) -> Result<bool, AgentError> {
     wanted::version(version)?;
     let Some(project) = Project::find(root, project)? else { return Ok(false) };

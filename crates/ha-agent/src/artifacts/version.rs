@@ -13,7 +13,7 @@ use super::wanted::Wanted;
 use crate::error::AgentError;
 use crate::line;
 
-/// Beside the digests, which agents read that know nothing of versions. No binary can be called so.
+/// In addition to the digests, which agents read that know nothing of versions. No binary can be called so.
 const NAME: &str = ".versions";
 const MOST_BYTES: u64 = 1 << 20;
 

@@ -124,8 +124,7 @@ impl Objects {
             };
             let some = (!whole.is_empty()).then_some(whole.as_str());
             let page = self.current.list_paginated(some, options).await;
-            let page =
-                page.map_err(failed(format!("look into the bucket {}", self.bucket.name)))?;
+            let page = page.map_err(failed(format!("list the bucket {}", self.bucket.name)))?;
             found.extend(page.result.objects.into_iter().filter_map(|it| {
                 let name = it.location.as_ref().strip_prefix(&self.bucket.prefix)?;
                 Some((name.to_owned(), it.size))

@@ -87,18 +87,21 @@ impl SnapshotDir {
     /// What is there of those that are meant, by name.
     pub(super) fn list(&self, root: &Root, of: Selection<'_>) -> Result<Vec<Found>, AgentError> {
         let mut files = Vec::new();
-        let all = names(&self.directory).map_err(self.failed("look into"))?;
+        let all = names(&self.directory).map_err(self.failed("list"))?;
         for file in all.into_iter().filter(|it| !it.starts_with('.')) {
             match statat(&self.directory, &file, AtFlags::SYMLINK_NOFOLLOW) {
                 Ok(stat) => files.push((file, u64::try_from(stat.st_size).unwrap_or_default())),
                 // It has just gone.
                 Err(Errno::NOENT) => {}
-                Err(error) => return Err(self.failed("look into")(error)),
+                Err(error) => return Err(self.failed("list")(error)),
             }
         }
         let found = together(files, of).into_iter().map(|(name, files)| {
-            let beside = Manifest::beside(&name);
-            let text = files.contains_key(&beside).then(|| self.read(root, &beside)).transpose()?;
+            let manifest_file = Manifest::file_name_of(&name);
+            let text = files
+                .contains_key(&manifest_file)
+                .then(|| self.read(root, &manifest_file))
+                .transpose()?;
             Ok(Found::of(name, files, text.as_deref(), Manifest::file))
         });
         Ok(own(found.collect::<Result<_, AgentError>>()?, of))
@@ -152,7 +155,7 @@ impl SnapshotDir {
             return Err(taken());
         }
         let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;
-        self.write(root, &Manifest::beside(&manifest.name), &text)?;
+        self.write(root, &Manifest::file_name_of(&manifest.name), &text)?;
         let is_kept = part.advance(&file, RenameFlags::NOREPLACE)?;
         if is_kept { Ok(()) } else { Err(taken()) }
     }

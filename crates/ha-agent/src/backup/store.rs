@@ -59,9 +59,9 @@ impl Store {
         };
         let files = self.objects.names(&begin).await?;
         let found = together(files, of).into_iter().map(async |(name, files)| {
-            let beside = Manifest::beside(&name);
-            let text = match files.get(&beside) {
-                Some(size) if *size <= MOST_MANIFEST => self.get(&beside).await?,
+            let manifest_file = Manifest::file_name_of(&name);
+            let text = match files.get(&manifest_file) {
+                Some(size) if *size <= MOST_MANIFEST => self.get(&manifest_file).await?,
                 _ => None,
             };
             Ok(Found::of(name, files, text.as_deref(), object))
@@ -103,7 +103,7 @@ impl Store {
         let data = object(manifest);
         self.send(Arc::clone(file), manifest, &data).await?;
         let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;
-        self.create(&Manifest::beside(&manifest.name), text.into()).await?;
+        self.create(&Manifest::file_name_of(&manifest.name), text.into()).await?;
         let Some(there) = self.there_is(manifest).await? else {
             let name = &manifest.name;
             let why = format!("{name} is not in the bucket, which has taken it");
@@ -130,13 +130,13 @@ impl Store {
     }
 
     async fn described(&self, name: &str) -> Result<Option<(Manifest, Found)>, AgentError> {
-        let beside = Manifest::beside(name);
-        let Some(text) = self.get(&beside).await? else { return Ok(None) };
+        let manifest_file = Manifest::file_name_of(name);
+        let Some(text) = self.get(&manifest_file).await? else { return Ok(None) };
         let manifest = Manifest::parse(&text, name).map_err(|it| {
-            AgentError::Refused(format!("{beside} in the bucket cannot be used: {it}"))
+            AgentError::Refused(format!("{manifest_file} in the bucket cannot be used: {it}"))
         })?;
         let data = object(&manifest);
-        let mut files = BTreeMap::from([(beside, text.len() as u64)]);
+        let mut files = BTreeMap::from([(manifest_file, text.len() as u64)]);
         match self.objects.get(&self.objects.at(&data)?, true).await {
             Ok(it) => drop(files.insert(data, it.meta.size)),
             Err(Error::NotFound { .. }) => {}
@@ -149,7 +149,7 @@ impl Store {
     async fn there_is(&self, own: &Manifest) -> Result<Option<Manifest>, AgentError> {
         let Some((manifest, found)) = self.described(&own.name).await? else { return Ok(None) };
         if found.manifest.is_err() && manifest.cluster_resource == own.cluster_resource {
-            self.objects.remove(&Manifest::beside(&own.name)).await?;
+            self.objects.remove(&Manifest::file_name_of(&own.name)).await?;
             return Ok(None);
         }
         Ok(Some(manifest))

@@ -8,7 +8,7 @@ use crate::services;
 /// `CAP_SYS_RESOURCE`: who has it may raise limits (`capabilities(7)`).
 const MAY_RAISE: u64 = 1 << 24;
 
-/// The most open files that a service may be given: whoever starts it may not have more than its own hard limit, unless it
+/// The most open files that a service may be given: the service manager may not have more than its own hard limit, unless it
 /// may raise that, up to what the kernel has at all.
 pub(super) fn open_files(root: &Root) -> Result<u64, AgentError> {
     let starter = if services::are_systemd(root) { "1" } else { "self" };

@@ -40,7 +40,7 @@ pub(crate) fn move_aside(
         Err(Errno::NOENT) => match statat(handle.parent(), &to, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(_) => Ok((false, path)),
             Err(Errno::NOENT) => Ok((false, None)),
-            Err(error) => Err(handle.failed("look beside")(error)),
+            Err(error) => Err(handle.failed("list the directory of")(error)),
         },
         Err(Errno::EXIST) => Err(is_back(handle, label)),
         Err(error) => Err(handle.failed("move aside")(error)),

@@ -40,7 +40,7 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
 }
 
 /// The name with this end, on the same file system: next to the path, or in it where it is a mount point.
-pub(crate) fn beside(root: &Root, path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
+pub(crate) fn sibling(root: &Root, path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
     let Some((above, name)) = path.split() else {
         return Err(AgentError::Invalid("nothing is next to the root".to_owned()));
     };
@@ -70,7 +70,7 @@ pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
     Ok(all)
 }
 
-/// What is in a mount point of this name, but for what belongs to the file system, what is there instead of [`next to`] it,
+/// What is in a mount point of this name, but for what belongs to the file system, what is there instead of a [`sibling`],
 /// and other mount points.
 pub(crate) fn content(directory: &OwnedFd, name: &OsStr) -> rustix::io::Result<Vec<CString>> {
     let is_beside = |it: &[u8]| {
@@ -97,7 +97,7 @@ mod tests {
         let check = |path: &str, is_one: bool, beside_it: &str| {
             let path = HostPath::parse(path.as_bytes()).unwrap();
             assert_eq!(is_mount_point(&root.handle(&path).unwrap()).unwrap(), is_one, "{path}");
-            let found = beside(&root, &path, ".restore").unwrap();
+            let found = sibling(&root, &path, ".restore").unwrap();
             assert_eq!(found.to_string(), beside_it);
         };
         check("/proc", true, "/proc/proc.restore");

@@ -94,7 +94,7 @@ fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
                 return Ok((file.into(), name));
             }
             Err(Errno::EXIST) => {}
-            Err(error) => return Err(handle.failed("write beside")(error)),
+            Err(error) => return Err(handle.failed("write a temporary file for")(error)),
         }
         if let Ok(left) = openat(handle.parent(), &name, flags, Mode::empty())
             && flock(&left, FlockOperation::NonBlockingLockExclusive).is_err()
@@ -103,7 +103,7 @@ fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
         }
         match unlinkat(handle.parent(), &name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => {}
-            Err(error) => return Err(handle.failed("sweep what was left beside")(error)),
+            Err(error) => return Err(handle.failed("remove temporary files of")(error)),
         }
     }
     Err(AgentError::Refused(format!("{} is being written by another process", handle.path())))
@@ -196,8 +196,8 @@ mod tests {
     fn removes_leftovers_of_killed_agent() {
         let dir = tempdir().unwrap();
         let target = handle(&dir, b"a").unwrap();
-        let beside = dir.path().join(temporary_name(&target));
-        fs::write(&beside, "half").unwrap();
+        let leftover = dir.path().join(temporary_name(&target));
+        fs::write(&leftover, "half").unwrap();
         assert!(put_as(&dir, b"a", b"x", 0o600).unwrap());
         assert_eq!(names(dir.path()), ["a"]);
 

@@ -82,36 +82,36 @@ impl Authority {
     /// # Errors
     /// A directory in the way that holds anything.
     pub(super) fn put(&self, handle: &PathHandle) -> Result<(), AgentError> {
-        let beside = handle.beside(&temporary_name(handle))?;
+        let sibling = handle.sibling(&temporary_name(handle))?;
         // What a killed agent left. No process has seen it, so nothing was signed with it.
-        remove::remove(&beside, true)?;
-        let written = self.write(&beside).and_then(|()| {
-            renameat(beside.parent(), beside.name(), handle.parent(), handle.name()).map_err(|it| {
-                match it {
+        remove::remove(&sibling, true)?;
+        let written = self.write(&sibling).and_then(|()| {
+            renameat(sibling.parent(), sibling.name(), handle.parent(), handle.name()).map_err(
+                |it| match it {
                     Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR => AgentError::Refused(format!(
                         "{} holds something that is not a CA",
                         handle.path()
                     )),
                     error => handle.failed("put in its place")(error),
-                }
-            })
+                },
+            )
         });
         if let Err(fault) = written {
             // It would do no harm there; the first fault is the one to tell.
-            let _ = remove::remove(&beside, true);
+            let _ = remove::remove(&sibling, true);
             return Err(fault);
         }
         fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))
     }
 
-    fn write(&self, beside: &PathHandle) -> Result<(), AgentError> {
+    fn write(&self, sibling: &PathHandle) -> Result<(), AgentError> {
         let owner = Owner::of_agent();
         let readable = Mode::RUSR | Mode::WUSR | Mode::RGRP | Mode::ROTH;
         let mode = readable | Mode::XUSR | Mode::XGRP | Mode::XOTH;
-        directory::make(beside, mode, owner)?;
-        key::put(&beside.below(KEY)?, &self.key, owner)?;
+        directory::make(sibling, mode, owner)?;
+        key::put(&sibling.below(KEY)?, &self.key, owner)?;
         let wanted = Wanted { content: self.certificate.as_bytes(), mode: readable, owner };
-        put(&beside.below(CERTIFICATE)?, wanted).map(drop)
+        put(&sibling.below(CERTIFICATE)?, wanted).map(drop)
     }
 
     /// None when they do not belong together, or the certificate is not that of a CA.

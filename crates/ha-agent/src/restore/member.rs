@@ -15,7 +15,7 @@ use super::draft::has_digest;
 use crate::artifacts::{available, full};
 use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
-use crate::files::mount::{PREPARED, beside};
+use crate::files::mount::{PREPARED, sibling};
 use crate::files::owner::Owner;
 use crate::files::put::{Wanted, put};
 use crate::files::{directory, observe, remove};
@@ -83,12 +83,12 @@ pub(super) fn has_mark(root: &Root, directory: &HostPath, mark: &str) -> Result<
 
 /// Sweeps what was left. False: it is there.
 fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError> {
-    let data = beside(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
+    let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
     if has_mark(root, &data, &request.mark)? {
         return Ok(false);
     }
     for path in directories(&request.data_dir, &request.wal_dir)? {
-        let prepared = beside(root, &path, PREPARED)?;
+        let prepared = sibling(root, &path, PREPARED)?;
         directory::make_above(root, &prepared)?;
         remove::remove(&root.handle(&prepared)?, true)?;
     }
@@ -99,7 +99,7 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
     let size = observe::open(&root.handle(&snapshot)?)?.map_or(0, |it| it.1.st_size);
     let size = u64::try_from(size).unwrap_or_default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
-        let prepared = beside(root, &path, PREPARED)?;
+        let prepared = sibling(root, &path, PREPARED)?;
         let needed = if prepared == data { size.saturating_add(SPARE) } else { SPARE };
         let handle = root.handle(&prepared)?;
         if available(handle.parent()) < needed {
@@ -113,7 +113,7 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
 fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, AgentError> {
     let outside = |path: &HostPath| root.outside(path).into_vec();
     let flag = |name: &str, value: &[u8]| Bytes::from([name.as_bytes(), b"=", value].concat());
-    let data = beside(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
+    let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
     let mut arguments = vec![
         Bytes::from_static(b"snapshot"),
         Bytes::from_static(b"restore"),
@@ -130,7 +130,7 @@ fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, Ag
     if !request.wal_dir.is_empty() {
         let log = match below(&request.data_dir, &request.wal_dir) {
             Some(rest) => HostPath::parse(&[data.bytes(), rest].concat())?,
-            None => beside(root, &HostPath::parse(&request.wal_dir)?, PREPARED)?,
+            None => sibling(root, &HostPath::parse(&request.wal_dir)?, PREPARED)?,
         };
         let log = match request.wal_name.as_str() {
             "" => log,
@@ -152,12 +152,12 @@ fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, Ag
 fn finish(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError> {
     let owner = Owner::named(root, &request.user, &request.group)?;
     for path in directories(&request.data_dir, &request.wal_dir)? {
-        let handle = root.handle(&beside(root, &path, PREPARED)?)?;
+        let handle = root.handle(&sibling(root, &path, PREPARED)?)?;
         hand_over(handle.parent(), handle.name(), owner)
             .map_err(handle.failed("give an owner to"))?;
         directory::make(&handle, Mode::RWXU, owner)?;
     }
-    let data = beside(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
+    let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
     let mark = root.handle(&with_end(&data, &format!("/{MARK}"))?)?;
     let mode = Mode::RUSR | Mode::WUSR;
     put(&mark, Wanted { content: request.mark.as_bytes(), mode, owner }).map(drop)

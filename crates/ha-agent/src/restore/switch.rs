@@ -11,7 +11,7 @@ use super::member::{directories, has_mark};
 use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
 use crate::files::aside::{move_aside, move_content};
-use crate::files::mount::{self, PREPARED, beside, is_mount_point};
+use crate::files::mount::{self, PREPARED, is_mount_point, sibling};
 use crate::files::remove::remove;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
@@ -31,7 +31,7 @@ pub(crate) async fn switch(
 
 fn take_place(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberReply, AgentError> {
     let data = HostPath::parse(&request.data_dir)?;
-    let prepared = beside(root, &data, PREPARED)?;
+    let prepared = sibling(root, &data, PREPARED)?;
     let is_done = has_mark(root, &data, &request.mark)?;
     if !is_done && !has_mark(root, &prepared, &request.mark)? {
         return Err(AgentError::Refused(format!("{prepared} was not prepared as a whole")));
@@ -39,7 +39,7 @@ fn take_place(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMember
     let mut reply = SwitchMemberReply::default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
         let (handle, prepared) =
-            (root.handle(&path)?, root.handle(&beside(root, &path, PREPARED)?)?);
+            (root.handle(&path)?, root.handle(&sibling(root, &path, PREPARED)?)?);
         let put = if is_mount_point(&handle)? { fill } else { replace };
         let (changed, aside) = put(&handle, &prepared, &request.label)?;
         reply.changed |= changed;

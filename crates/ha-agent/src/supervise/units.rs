@@ -91,8 +91,8 @@ pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
     let Some(name) = unit.strip_suffix(".service") else {
         return Ok(Loaded::Bad { why: "it is not a service".to_owned(), digest });
     };
-    let beside = root.find(&HostPath::parse(environment_path(unit).as_bytes())?)?;
-    let environment = beside.map(|it| observe::read(&it, MOST_BYTES)).transpose()?;
+    let environment_file = root.find(&HostPath::parse(environment_path(unit).as_bytes())?)?;
+    let environment = environment_file.map(|it| observe::read(&it, MOST_BYTES)).transpose()?;
     let environment = environment.map(|(_, text)| text).unwrap_or_default();
     let environment = with_secrets(&String::from_utf8_lossy(&environment));
     Ok(match parse(name, &String::from_utf8_lossy(&text), &environment) {

@@ -144,10 +144,10 @@ fn public_half(path: &Path) -> Option<PublicKey> {
         let key = PrivateKey::from_openssh(key_lines(text)).ok()?;
         PublicKey::from_blob(key.public_key().to_bytes().ok()?)
     };
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".pub");
+    let mut public = path.as_os_str().to_owned();
+    public.push(".pub");
     let own = read(path).and_then(|it| PublicKey::parse(&it).or_else(|| in_private(&it)));
-    own.or_else(|| PublicKey::parse(&read(Path::new(&beside))?))
+    own.or_else(|| PublicKey::parse(&read(Path::new(&public))?))
 }
 
 fn certificate(path: &Path) -> Result<Certificate, SshError> {

@@ -243,7 +243,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// What somebody said, as the end of a sentence.
+/// The output of a peer, as the end of a sentence.
 pub(super) fn printed(text: &str) -> String {
     match text.trim() {
         "" => String::new(),
@@ -304,7 +304,7 @@ mod tests {
         let kind = |fault: SshError| {
             let error = ConnectError::from(At { hop: "ops@h".to_owned(), fault: fault.into() });
             match error {
-                ConnectError::NoAnswer(_) => "silent",
+                ConnectError::NoAnswer(_) => "no answer",
                 ConnectError::Closed(_) => "closed",
                 ConnectError::Denied(_) => "denied",
                 ConnectError::Refused(_) => "refused",
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(kind(shell(1)), "refused");
         assert_eq!(kind(SshError::Denied { offers: text(), text: text() }), "denied");
         assert_eq!(kind(SshError::Disconnected { text: text() }), "denied");
-        assert_eq!(kind(SshError::Dial(io::ErrorKind::ConnectionRefused.into())), "silent");
+        assert_eq!(kind(SshError::Dial(io::ErrorKind::ConnectionRefused.into())), "no answer");
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Trust {
         found.map(|(path, _)| path.clone()).unwrap_or_default()
     }
 
-    /// What to ask the host for: the kinds of its known keys first, in the order of the files, and certificates if somebody may
+    /// What to ask the host for: the kinds of its known keys first, in the order of the files, and certificates if a CA may
     /// vouch for it.
     pub(super) fn ask(&self, mut preferred: Preferred) -> Preferred {
         let known = match &self.pin {
@@ -145,7 +145,7 @@ impl Trust {
         if verdict == Verdict::Revoked {
             return Err(HostKeyError::Revoked { file: self.file(&shown), shown });
         }
-        // A known key needs nobody to vouch for it: the host could show it without the certificate.
+        // A known key needs no CA to vouch for it: the host could show it without the certificate.
         if let Some(certificate) = proved.certificate().filter(|_| verdict != Verdict::Known) {
             return match self.vouched(certificate, now) {
                 Ok(()) => Ok(shown),

@@ -155,7 +155,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("ha-agent_linux_amd64"), "abc").unwrap();
         fs::write(directory.path().join("ha-agent_linux_arm64"), "abcd").unwrap();
-        let agents = Binaries::beside(directory.path()).unwrap();
+        let agents = Binaries::in_directory(directory.path()).unwrap();
         (directory, agents)
     }
 

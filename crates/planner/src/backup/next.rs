@@ -24,7 +24,7 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
         let those = seen(&observed.hosts).filter(|it| is_so(it.1)).map(|it| it.0.clone());
         Some(those.collect::<Vec<_>>()).filter(|it| !it.is_empty())
     };
-    if let Some(hosts) = those(|it| it.owner == Owner::Nobody) {
+    if let Some(hosts) = those(|it| it.owner == Owner::Unowned) {
         return Next::Act(Step::TakeOwnership(hosts));
     }
     if let Some(hosts) = those(|it| !it.is_written) {
@@ -92,7 +92,7 @@ pub fn predict(observed: &mut Observed, step: &Step) {
             .filter_map(|it| it.1.as_mut())
             .for_each(change);
     };
-    let gone = |it: &mut Facts| (it.owner, it.is_written, it.runs) = (Owner::Nobody, false, false);
+    let gone = |it: &mut Facts| (it.owner, it.is_written, it.runs) = (Owner::Unowned, false, false);
     match step {
         Step::TakeOwnership(names) => {
             on(&mut observed.hosts, names, |it| it.owner = Owner::Unfinished);
@@ -126,11 +126,11 @@ fn refuse(observed: &Observed) -> Option<Refusal> {
                 return Some(Refusal::Foreign { name, owner: owner.clone() });
             }
             Owner::Newer(format) => return Some(Refusal::Newer { name, format: *format }),
-            Owner::Nobody if facts.foreign.is_some() => {
+            Owner::Unowned if facts.foreign.is_some() => {
                 let path = facts.foreign.clone().unwrap_or_default();
                 return Some(Refusal::ForeignFile { name, path });
             }
-            Owner::Nobody | Owner::Unfinished | Owner::Ours { .. } => {}
+            Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {}
         }
         let (key, _) = observed.hosts.get_key_value(&name)?;
         if let Some(other) = machines.insert(&facts.machine, key) {
@@ -211,8 +211,8 @@ mod tests {
 
     #[test]
     fn plans_install_and_removal() {
-        let nobody = |it: &str| Some(facts(it, Owner::Nobody));
-        let mut new = observed(&[("a", nobody("1")), ("b", nobody("2"))]);
+        let unowned = |it: &str| Some(facts(it, Owner::Unowned));
+        let mut new = observed(&[("a", unowned("1")), ("b", unowned("2"))]);
         (new.is_known, new.needs_snapshot) = (false, true);
         let all = [
             "take ownership of a, b",
@@ -292,7 +292,7 @@ mod tests {
     #[test]
     fn refuses_foreign_hosts() {
         let check = |change: fn(&mut Facts), expected: &str| {
-            let mut found = facts("1", Owner::Nobody);
+            let mut found = facts("1", Owner::Unowned);
             change(&mut found);
             let other = Some(facts("2", OURS));
             assert_eq!(
@@ -343,7 +343,7 @@ mod tests {
             let mut it = observed(&[]);
             it.needs_snapshot = needs_snapshot;
             for (at, (owner, [is_written, runs, has_member, is_former, is_outdated])) in hosts.iter().enumerate() {
-                let owners = [Owner::Nobody, Owner::Unfinished, OURS, Owner::Ours { is_current: false }];
+                let owners = [Owner::Unowned, Owner::Unfinished, OURS, Owner::Ours { is_current: false }];
                 // The fifth is unreachable.
                 let owner = owners.get(usize::from(*owner)).cloned();
                 let agent = if *is_outdated { Agent::Outdated } else { Agent::Current };

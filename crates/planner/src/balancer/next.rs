@@ -65,7 +65,7 @@ fn foreign(key: &Name, facts: &Facts) -> Option<Refusal> {
         Owner::Foreign(owner) => Some(Refusal::Foreign { name, owner: owner.clone() }),
         Owner::Newer(format) => Some(Refusal::Newer { name, format: *format }),
         // On a host of ours, a unit where the other engine is to get one.
-        Owner::Nobody | Owner::Unfinished | Owner::Ours { .. } => {
+        Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {
             facts.foreign.clone().map(|path| Refusal::ForeignFile { name, path })
         }
     }
@@ -97,7 +97,7 @@ fn prepare(desired: &Desired, observed: &Observed) -> PhaseResult {
     if let Some(decision) = conflicts(desired, observed) {
         return Some(decision);
     }
-    let unclaimed = those(|it| it.owner == Owner::Nobody);
+    let unclaimed = those(|it| it.owner == Owner::Unowned);
     if !unclaimed.is_empty() {
         return Some(Next::Act(Step::TakeOwnership { hosts: unclaimed }));
     }

@@ -131,7 +131,7 @@ fn hand_over(observed: &mut Observed) {
 
 fn clean(facts: &mut Facts) {
     *facts = Facts {
-        owner: Owner::Nobody,
+        owner: Owner::Unowned,
         foreign: None,
         on_disk: FileState::Nothing,
         good: FileState::Nothing,

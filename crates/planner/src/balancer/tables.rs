@@ -47,10 +47,10 @@ fn facts(desired: &Desired, key: &str, marks: &str) -> Facts {
     let mut it = fine(desired, key);
     for mark in marks.chars() {
         match mark {
-            'n' => it.owner = Owner::Nobody,
+            'n' => it.owner = Owner::Unowned,
             'u' => it.owner = Owner::Unfinished,
             'o' => it.owner = Owner::Ours { is_current: false },
-            'f' => it.owner = Owner::Foreign("somebody".to_owned()),
+            'f' => it.owner = Owner::Foreign("another".to_owned()),
             'N' => it.has_network = false,
             'p' => it.has_programs = false,
             'c' => it.most_files = 9_100,
@@ -193,14 +193,17 @@ fn listens_before_keepalived_changes() {
         let found = reported(next(&it, &seen));
         assert!(found.starts_with(expected), "{text}: {found}");
     };
-    let nobody = NetworkConflicts::default();
-    let owner =
-        NetworkConflicts { owners: ["02:00:00:00:00:07".to_owned()].into(), ..nobody.clone() };
-    let router = NetworkConflicts { routers: [[10, 0, 0, 9].into()].into(), ..nobody.clone() };
+    let no_conflicts = NetworkConflicts::default();
+    let owner = NetworkConflicts {
+        owners: ["02:00:00:00:00:07".to_owned()].into(),
+        ..no_conflicts.clone()
+    };
+    let router =
+        NetworkConflicts { routers: [[10, 0, 0, 9].into()].into(), ..no_conflicts.clone() };
 
     let listen = "listen on lb1, lb2 whether others hold the virtual IP or its router id";
     check("lb1:npDaGK lb2:npDaGK", None, None, listen);
-    check("lb1:npDaGK lb2:npDaGK", Some(&nobody), None, "take ownership of lb1, lb2");
+    check("lb1:npDaGK lb2:npDaGK", Some(&no_conflicts), None, "take ownership of lb1, lb2");
     check("lb1:i^ lb2:i", None, None, listen);
     check("lb1:k lb2:k", None, None, listen);
     check("lb1:^ lb2:k", None, None, "start keepalived on lb2");
@@ -214,7 +217,7 @@ fn listens_before_keepalived_changes() {
     check("lb1:npDaGK lb2:npDaGK", Some(&router), None, taken);
 
     check("lb1:o^ lb2", None, None, "ask from lb2 whether others hold the virtual IP, too");
-    check("lb1:u^ lb2:u", Some(&nobody), Some(&nobody), "record on lb1, lb2");
+    check("lb1:u^ lb2:u", Some(&no_conflicts), Some(&no_conflicts), "record on lb1, lb2");
     let shared = "refuse virtual_ip.address: 02:00:00:00:00:07 says that it has this address, too";
     check("lb1:o^ lb2", None, Some(&owner), shared);
     // With no node left to ask there is no answer.
@@ -304,7 +307,7 @@ fn restarts_proxy_for_more_connections() {
 #[test]
 fn keeps_foreign_hosts() {
     let it = plain();
-    check(&it, "lb1:f lb2", "refuse nodes[\"lb1\"]: lb1 belongs to somebody");
+    check(&it, "lb1:f lb2", "refuse nodes[\"lb1\"]: lb1 belongs to another");
     let mut seen = observed(&it, "lb1:nDaG lb2:nDaG");
     if let Some(Node::Seen(facts)) = seen.nodes.values_mut().next() {
         facts.foreign = Some("/etc/x".to_owned());

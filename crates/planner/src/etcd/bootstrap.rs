@@ -79,7 +79,7 @@ pub(super) fn prepare_hosts(
     version: Version,
     seeds: Option<&BTreeMap<Name, PeerUrl>>,
 ) -> Option<Step> {
-    let nobodys = names_of(hosts, |it| it.owner == Owner::Nobody);
+    let nobodys = names_of(hosts, |it| it.owner == Owner::Unowned);
     if !nobodys.is_empty() {
         return Some(Step::TakeOwnership { hosts: nobodys });
     }

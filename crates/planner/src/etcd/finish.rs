@@ -23,7 +23,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
     let learners: Vec<_> = view.cluster.members.iter().filter(|it| it.is_learner).collect();
     let member_view = |learner: &Member| view_of_member(view, learner);
-    // Of several, those that nobody waits for go first.
+    // Of several, those that no host waits for go first.
     let learner = match learners.as_slice() {
         [] => return None,
         [one] => one,

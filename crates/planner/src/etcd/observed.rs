@@ -242,7 +242,7 @@ impl Facts {
         Self {
             machine,
             memory: None,
-            owner: Owner::Nobody,
+            owner: Owner::Unowned,
             token: None,
             is_formed: false,
             data: None,

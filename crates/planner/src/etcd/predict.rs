@@ -169,7 +169,7 @@ fn edit(observed: &mut Observed, id: MemberId, edit: impl FnOnce(&mut Member)) {
 
 fn clean(facts: &mut Facts) {
     *facts = Facts {
-        owner: Owner::Nobody,
+        owner: Owner::Unowned,
         token: None,
         is_formed: false,
         data: None,

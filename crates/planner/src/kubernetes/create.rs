@@ -73,7 +73,7 @@ pub(super) fn prepare_hosts(hosts: &[(&Name, &Facts)], version: Version) -> Opti
             hosts.iter().filter(|(_, it)| is_it(it)).map(|(name, _)| (*name).clone()).collect();
         (!names.is_empty()).then_some(names)
     };
-    if let Some(hosts) = names_of(&|it| it.owner == Owner::Nobody) {
+    if let Some(hosts) = names_of(&|it| it.owner == Owner::Unowned) {
         return Some(Step::TakeOwnership { hosts });
     }
     let is_bare = |it: &Facts| {

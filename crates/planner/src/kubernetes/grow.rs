@@ -11,7 +11,7 @@ use crate::host::Owner;
 /// All new members are made ready together, and join one at a time. Their other two components follow as those of a
 /// node that is down.
 pub(super) fn next(view: &View) -> PhaseResult {
-    let is_new = |owner: &Owner| matches!(owner, Owner::Nobody | Owner::Unfinished);
+    let is_new = |owner: &Owner| matches!(owner, Owner::Unowned | Owner::Unfinished);
     let new: Vec<_> = view.seen().filter(|(_, it)| is_new(&it.owner) && !it.is_begun).collect();
     let (first, _) = new.first()?;
     let hosts = strays(view);

@@ -79,7 +79,7 @@ fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
             Owner::Newer(format) => {
                 return Some(Refusal::Newer { name: own(), format: *format });
             }
-            Owner::Nobody | Owner::Unfinished | Owner::Ours { .. } => {}
+            Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {}
         }
         if let Some(other) = machines.insert(&facts.machine, name) {
             return Some(Refusal::SameMachine { name: own(), other: other.clone() });

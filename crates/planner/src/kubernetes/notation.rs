@@ -265,7 +265,7 @@ const FLEET: &Words<Observed> = &[
 /// What is seen of such nodes. It was formed if one of them has a complete record.
 pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String> {
     let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
-    let (mut leader, mut failed, mut of_all) = (Leader::Nobody, BTreeSet::new(), Vec::new());
+    let (mut leader, mut failed, mut of_all) = (Leader::Vacant, BTreeSet::new(), Vec::new());
     for text in text.split(',').map(str::trim) {
         let Some((key, words)) = letter(text) else {
             of_all.push(text);

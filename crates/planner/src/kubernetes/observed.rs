@@ -163,7 +163,7 @@ pub struct Leaders {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leader {
     /// It has run out, or there is none.
-    Nobody,
+    Vacant,
     /// The component on this node.
     Node(Name),
     /// Another party, such as a node that has left.
@@ -201,7 +201,7 @@ impl Facts {
     pub fn new(machine: MachineId) -> Self {
         Self {
             machine,
-            owner: Owner::Nobody,
+            owner: Owner::Unowned,
             keys: None,
             rotation: Rotation::default(),
             is_begun: false,
@@ -278,6 +278,6 @@ impl Leaders {
             (Component::ControllerManager, &self.controller_manager),
             (Component::Scheduler, &self.scheduler),
         ];
-        all.into_iter().find(|(_, it)| **it == Leader::Nobody).map(|(component, _)| component)
+        all.into_iter().find(|(_, it)| **it == Leader::Vacant).map(|(component, _)| component)
     }
 }

@@ -118,7 +118,7 @@ fn former(observed: &mut Observed, hosts: &[Name]) {
 }
 
 fn clean(facts: &mut Facts) {
-    facts.owner = Owner::Nobody;
+    facts.owner = Owner::Unowned;
     facts.keys = None;
     facts.rotation = Rotation::default();
     facts.is_begun = false;
@@ -166,15 +166,15 @@ fn begin(facts: &mut Facts) {
 /// Where no component led, the component that starts does.
 fn elect_leaders(observed: &mut Observed, hosts: &[Name], components: &[Component]) {
     let Some(first) = hosts.first() else { return };
-    let nobody = Leaders { controller_manager: Leader::Nobody, scheduler: Leader::Nobody };
-    let leaders = observed.leaders.get_or_insert(nobody);
+    let vacant = Leaders { controller_manager: Leader::Vacant, scheduler: Leader::Vacant };
+    let leaders = observed.leaders.get_or_insert(vacant);
     for component in components {
         let leader = match component {
             Component::ApiServer => continue,
             Component::ControllerManager => &mut leaders.controller_manager,
             Component::Scheduler => &mut leaders.scheduler,
         };
-        if *leader == Leader::Nobody {
+        if *leader == Leader::Vacant {
             *leader = Leader::Node(first.clone());
         }
     }

@@ -101,7 +101,7 @@ proptest! {
                 it if it.key == Found::Absent => None,
                 it => Some(it.certificate.clone()),
             });
-            let Some(Found::Is(authority)) = holder else { panic!("nobody holds it") };
+            let Some(Found::Is(authority)) = holder else { panic!("no host holds it") };
             for (host, spec) in desired("a b -c").hosts() {
                 let seen = &fleet.hosts[host];
                 prop_assert_eq!(&seen.authority.certificate, &Found::Is(authority.clone()));

@@ -30,7 +30,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     }
     let hosts =
         |is_it: fn(&Facts) -> bool| observed.seen().filter(move |it| is_it(it.1)).map(|it| it.0);
-    act(Action::TakeOwnership, hosts(|it| it.owner == Owner::Nobody))
+    act(Action::TakeOwnership, hosts(|it| it.owner == Owner::Unowned))
         .or_else(|| act(Action::Install, hosts(|it| !it.is_installed)))
         .or_else(|| act(Action::ImportImages, hosts(|it| it.lacks_images)))
         .or_else(|| objects(Action::ApplyObjects, cluster))

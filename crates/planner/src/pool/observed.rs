@@ -124,7 +124,7 @@ impl Facts {
     /// A host with nothing on it.
     pub fn bare(machine: MachineId) -> Self {
         Self {
-            owner: Owner::Nobody,
+            owner: Owner::Unowned,
             is_installed: false,
             files: Files::Absent,
             health: Health::Down,

@@ -59,7 +59,7 @@ impl State {
     }
 
     /// On the same disk.
-    pub(super) fn beside(&self, path: &str, end: &str) -> String {
+    pub(super) fn sibling(&self, path: &str, end: &str) -> String {
         let name = path.rsplit('/').next().unwrap_or_default();
         if self.mounts.contains(path) {
             format!("{path}/{name}{end}")
@@ -70,7 +70,7 @@ impl State {
 
     /// What is below a path, but for what is in a mount point for want of a place next to it.
     pub(super) fn content(&self, path: &str) -> Vec<String> {
-        let (below, own) = (format!("{path}/"), self.beside(path, "."));
+        let (below, own) = (format!("{path}/"), self.sibling(path, "."));
         let is_content = |it: &&String| it.starts_with(&below) && !it.starts_with(&own);
         self.files.keys().filter(is_content).cloned().collect()
     }
@@ -89,7 +89,7 @@ impl State {
     }
 
     pub(super) fn move_aside(&mut self, path: &str, label: &str) -> MoveAsideReply {
-        let goal = self.beside(path, &format!(".aside-{label}"));
+        let goal = self.sibling(path, &format!(".aside-{label}"));
         let changed = if self.mounts.contains(path) {
             let content = self.content(path);
             for name in &content {

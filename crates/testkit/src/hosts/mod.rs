@@ -206,7 +206,7 @@ impl FakeHost {
     fn open(&self) -> Result<impl Stream + use<>, ConnectError> {
         let mut state = self.state();
         if state.is_unreachable {
-            return Err(ConnectError::NoAnswer("it is silent".into()));
+            return Err(ConnectError::NoAnswer("it does not answer".into()));
         }
         state.connection.cancel();
         state.held.clear();

@@ -98,7 +98,7 @@ impl State {
         &mut self,
         request: &PrepareMemberRequest,
     ) -> Result<PrepareMemberReply, Status> {
-        let prepared = self.beside(&text(&request.data_dir), ".restore");
+        let prepared = self.sibling(&text(&request.data_dir), ".restore");
         let mark = format!("{prepared}/{MARK}");
         if self.files.get(&mark).is_some_and(|it| it.content == request.mark.as_bytes()) {
             return Ok(PrepareMemberReply { changed: false });
@@ -113,7 +113,7 @@ impl State {
         let whose = format!("{} {}", request.token, request.initial_cluster);
         self.put(format!("{prepared}/member/restored"), whose.as_bytes(), 0o600);
         if !request.wal_dir.is_empty() {
-            let log = self.beside(&text(&request.wal_dir), ".restore");
+            let log = self.sibling(&text(&request.wal_dir), ".restore");
             self.remove(&log, true)?;
             self.make_directory(log, 0o700);
         }
@@ -133,7 +133,7 @@ impl State {
         if has_mark(&data) {
             return Ok(SwitchMemberReply::default());
         }
-        if !has_mark(&self.beside(&data, ".restore")) {
+        if !has_mark(&self.sibling(&data, ".restore")) {
             return Err(Status::failed_precondition("it was not prepared as a whole"));
         }
         let mut reply = SwitchMemberReply { changed: true, ..SwitchMemberReply::default() };
@@ -141,7 +141,7 @@ impl State {
             if !self.content(path).is_empty() {
                 reply.aside = self.move_aside(path, &request.label).path;
             }
-            self.rename(&self.beside(path, ".restore"), path);
+            self.rename(&self.sibling(path, ".restore"), path);
         }
         Ok(reply)
     }

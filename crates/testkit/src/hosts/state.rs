@@ -43,7 +43,7 @@ pub(super) struct State {
     /// Locks that another party has, by his own connection, and who. A number: the connection is lost, and the lock is let
     /// go when it was asked for so often.
     pub(super) taken: BTreeMap<String, (String, Option<u32>)>,
-    /// By address: how a meeting fails with something between the hosts that answers for whoever is there.
+    /// By address: how a meeting fails with something between the hosts that answers for the host that is there.
     pub(super) between: BTreeMap<String, String>,
     /// Addresses that none of its packets reach.
     pub(super) walls: BTreeSet<String>,

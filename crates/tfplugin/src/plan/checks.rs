@@ -58,7 +58,7 @@ pub fn without_mocked(attributes: &[Attribute], mut config: Datum) -> Datum {
     config
 }
 
-/// Looks at every attribute that is not null, from the outside to the inside. Told with it: whether
+/// Looks at every attribute that is not null, from the outside to the inside. With it: whether
 /// it or an attribute around it is hidden.
 fn walk(
     attributes: &[Attribute],

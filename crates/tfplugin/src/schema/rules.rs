@@ -40,7 +40,7 @@ pub struct Rules {
 pub enum Presence {
     /// The configuration, always.
     Required,
-    /// The configuration, or nobody.
+    /// The configuration, if at all.
     Optional,
     /// The configuration, or the provider.
     OptionalComputed,

@@ -55,7 +55,7 @@ impl Flags {
         let version = service.program.rsplit('/').nth(1).and_then(|it| it.parse().ok());
         let initial = variable("ETCD_INITIAL_CLUSTER");
         if given("listen-peer-urls")? != given("initial-advertise-peer-urls")? {
-            return Err("it listens where nobody looks for it".to_owned());
+            return Err("it listens at the wrong address".to_owned());
         }
         Ok(Self {
             name: given("name")?,

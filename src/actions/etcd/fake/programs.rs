@@ -189,7 +189,7 @@ impl Programs {
             return Ok((cluster, member));
         }
         if !flags.lists_itself() {
-            return Err(format!("{} is not in the list that it is told of", flags.name));
+            return Err(format!("{} is not in the list that it was given", flags.name));
         }
         let (cluster, member) =
             if flags.is_new { self.found(flags) } else { self.join(hosts, flags)? };
@@ -243,13 +243,13 @@ impl Programs {
             cluster.has_majority(&present) && listed.any(|(_, it)| reported.contains(&it.peer_url))
         };
         let found = self.clusters.iter().find(|(_, it)| is_it(it));
-        let (id, cluster) = found.ok_or("none of the peers that it is told of answers")?;
+        let (id, cluster) = found.ok_or("none of the peers that it was given answers")?;
         let mut listed: Vec<_> = cluster.members.values().map(|it| it.peer_url.clone()).collect();
         let mut reported = reported;
         listed.sort();
         reported.sort();
         if listed != reported {
-            return Err(format!("it is told of {reported:?}, and there are {listed:?}"));
+            return Err(format!("it was given {reported:?}, and there are {listed:?}"));
         }
         let own = cluster.members.iter().find(|(_, it)| it.peer_url == flags.peer_url);
         let (member, _) = own.ok_or("it is in no list")?;

@@ -12,7 +12,7 @@ use crate::actions::etcd::consumers::{Consumer, Consumers};
 use crate::actions::kubernetes::api_server_unit;
 use crate::engine::{Fleet, chain, most_severe};
 
-/// From what the hosts remember of a control plane to its hosts. None: nobody can go there.
+/// From what the hosts remember of a control plane to its hosts. None: they cannot be reached.
 pub type Reach<'a> = &'a (dyn Fn(&Consumer) -> Option<Fleet> + Send + Sync);
 
 /// A control plane whose hosts are known.
@@ -79,7 +79,7 @@ impl Restore<'_, '_> {
         Ok(())
     }
 
-    /// Those that do not answer were told of before.
+    /// Those that do not answer were reported before.
     async fn act_on_clients(&mut self, action: Action) -> Result<(), HostError> {
         for client in self.clients.values_mut() {
             let all: BTreeSet<String> = client.fleet.keys().map(str::to_owned).collect();

@@ -91,18 +91,18 @@ impl Restore<'_, '_> {
         let file = path.file_name().map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
         let name = Compression::before_end(&file)
             .ok_or_else(|| self.failed("its name does not end as that of a snapshot"))?;
-        let beside = path.with_file_name(Manifest::beside(name));
-        let manifest = read_here(&beside, MOST_MANIFEST).await.map_err(|it| {
-            self.failed(&format!("{}, which describes it: {it}", beside.display()))
+        let manifest_file = path.with_file_name(Manifest::file_name_of(name));
+        let manifest = read_here(&manifest_file, MOST_MANIFEST).await.map_err(|it| {
+            self.failed(&format!("{}, which describes it: {it}", manifest_file.display()))
         })?;
         let parsed = Manifest::parse(&manifest, name);
-        parsed.map_err(|it| self.failed(&format!("{}: {it}", beside.display())))?;
+        parsed.map_err(|it| self.failed(&format!("{}: {it}", manifest_file.display())))?;
         let sum = sum_here(path).await.map_err(unreadable)?;
         let first = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
         let key = first.ok_or_else(|| self.failed("no wanted host answers"))?;
         let dir = self.unproven();
         let (stored, description) =
-            (format!("{dir}/{file}"), format!("{dir}/{}", Manifest::beside(name)));
+            (format!("{dir}/{file}"), format!("{dir}/{}", Manifest::file_name_of(name)));
         let brought = self.cluster.fleet.one(&key, async |_, host| {
             host.put_snapshot(&stored, (&sum.0, sum.1), Feed::Here(path.to_owned())).await?;
             let (path, content) = (description.clone(), manifest.clone());

@@ -17,8 +17,8 @@ impl Restore<'_, '_> {
         let (key, manifest) =
             self.chosen(found, snapshot, "no host that answers has a verified snapshot")?;
         let path = format!("{directory}/{}", manifest.file());
-        let beside = format!("{directory}/{}", Manifest::beside(&manifest.name));
-        let reply = self.prove(&key, &path, &beside).await?;
+        let manifest_file = format!("{directory}/{}", Manifest::file_name_of(&manifest.name));
+        let reply = self.prove(&key, &path, &manifest_file).await?;
         Ok((key, reply))
     }
 
@@ -43,8 +43,8 @@ impl Restore<'_, '_> {
         });
         let brought = brought.await.map(drop);
         let path = format!("{dir}/{}", manifest.file());
-        let beside = format!("{dir}/{}", Manifest::beside(&manifest.name));
-        self.prove_unproven(key, brought, (&path, &beside)).await
+        let manifest_file = format!("{dir}/{}", Manifest::file_name_of(&manifest.name));
+        self.prove_unproven(key, brought, (&path, &manifest_file)).await
     }
 
     /// The one to restore, with where it lies; `none` begins to say that there is none.

@@ -139,7 +139,7 @@ impl Programs {
         }
         let is_led = |it: &Lease| it.holder.is_some();
         if !others.is_empty() && self.was_led && !self.leases.iter().all(is_led) {
-            self.violations.push(format!("{at} stops while nobody leads"));
+            self.violations.push(format!("{at} stops while no component leads"));
         }
     }
 

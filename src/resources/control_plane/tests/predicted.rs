@@ -239,9 +239,9 @@ async fn predicts_recovery() {
     // Without a bundle there is nothing to be done but a destroy, which no error may stop.
     let reported = reported_with(Some(&json!({})), &json!({}), bare(&["a", "b", "c"])).await;
     assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
-    let transport = "set recover_from to its recovery bundle";
+    let hint = "set recover_from to its recovery bundle";
     let printed: Vec<_> = reported.diags.iter().map(Diagnostic::detail).collect();
-    assert!(printed.iter().any(|it| it.contains(transport)), "{printed:?}");
+    assert!(printed.iter().any(|it| it.contains(hint)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
     // At create, on whatever is in etcd.

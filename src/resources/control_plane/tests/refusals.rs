@@ -288,10 +288,10 @@ async fn warns_of_reduced_fault_tolerance() {
     let closed = json!({"anonymous_paths": []});
     let ready = "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready.";
     check(closed.clone(), closed, &[ready]).await;
-    let nobody = json!({"recovery_recipients": []});
+    let no_recipients = json!({"recovery_recipients": []});
     let lost = "`recovery_recipients` is empty: once no node has the key of Secrets any more, no snapshot of etcd can be read.";
-    check(nobody.clone(), nobody.clone(), &[lost]).await;
-    let open = edited(nobody, &json!({"encryption_at_rest": "none"}));
+    check(no_recipients.clone(), no_recipients.clone(), &[lost]).await;
+    let open = edited(no_recipients, &json!({"encryption_at_rest": "none"}));
     check(open.clone(), open, &[]).await;
 }
 

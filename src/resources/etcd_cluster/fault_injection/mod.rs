@@ -28,7 +28,7 @@ static FIXTURE: Fixture<crate::actions::etcd::fake::Programs> = Fixture {
     resource: "ha_etcd_cluster",
     id: "prod@192.0.2.1",
     plain,
-    beside: clusters,
+    outside_hosts: clusters,
     // At the end of a cluster there is no quorum to keep.
     may_end_so: |it| it.ends_with("stops"),
 };

@@ -99,7 +99,7 @@ impl Machine {
         Self {
             answers: true,
             is_on: true,
-            owner: Owner::Nobody,
+            owner: Owner::Unowned,
             has_programs: false,
             on_disk: ByEngine::new(),
             good: ByEngine::new(),
@@ -340,7 +340,7 @@ impl Fleet {
             if is_wanted && !self.is_current(it) {
                 return Err(format!("{name} runs something else"));
             }
-            if !is_wanted && (it.running.is_some() || it.owner != Owner::Nobody) {
+            if !is_wanted && (it.running.is_some() || it.owner != Owner::Unowned) {
                 return Err(format!("{name} was left behind"));
             }
         }

@@ -33,7 +33,7 @@ impl Fleet {
         }
         self.elect();
         if serving != 0 && self.serving() == 0 {
-            return Err("nobody serves any more".to_owned());
+            return Err("no node serves any more".to_owned());
         }
         let is_possible = self.machines.values().any(|it| it.serves() && it.vrrp.is_some());
         if had_holder
@@ -112,7 +112,7 @@ impl Fleet {
             {
                 let is_other = |it: &(&Name, &Machine)| it.0 != host && it.1.serves();
                 if !self.machines.iter().any(|it| is_other(&it)) {
-                    return Err("nobody else serves".to_owned());
+                    return Err("no other node serves".to_owned());
                 }
                 if self.machines[host].keepalived.is_some() {
                     return Err("it serves, and may hold the virtual IP".to_owned());

@@ -64,7 +64,7 @@ pub struct Wanted {
     pub is_of_survivor: bool,
     /// The present data may be given up though the cluster has a quorum.
     pub discards: bool,
-    /// API servers that nobody here knows or reaches are stopped.
+    /// API servers that the provider does not know or reach are stopped.
     pub clients_stopped: bool,
     /// The id of the cluster in Terraform, which its snapshots have. None while it is created.
     pub resource: Option<String>,
@@ -148,7 +148,7 @@ pub struct Origin {
 /// Who uses the cluster, by the record on its hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clients {
-    /// Of whom nobody can tell whether they are stopped.
+    /// Of which it is not known whether they are stopped.
     pub unknown: BTreeSet<String>,
     /// Who runs.
     pub up: BTreeSet<String>,

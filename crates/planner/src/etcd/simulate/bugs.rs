@@ -174,7 +174,7 @@ fn catches_incomplete_bootstrap() {
                 }
             })
         },
-        "bootstraps while a host is unseen",
+        "bootstraps while a host is unreachable",
     );
 }
 

@@ -147,7 +147,7 @@ fn calm(
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
             End::Refused(refusal) => return Err(format!("refused without reason: {refusal}")),
-            // Nobody can tell a member that was removed from one that is needed, without a list.
+            // No planner can tell a member that was removed from one that is needed, without a list.
             End::NoEffect(step)
                 if step.starts_with("start etcd on") && world.living().is_none() =>
             {
@@ -290,7 +290,7 @@ fn predicts_same_steps_as_apply() {
     }
 }
 
-/// A step without the ids that nobody knows before.
+/// A step without the ids that are not known before.
 fn described(step: &Step) -> String {
     step.to_string()
 }

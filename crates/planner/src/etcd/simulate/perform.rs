@@ -121,7 +121,7 @@ impl World {
                     self.note_voters();
                 }
             }
-            Step::Destroy { .. } => return Err("nobody asked to destroy".to_owned()),
+            Step::Destroy { .. } => return Err("no user asked to destroy".to_owned()),
         }
         Ok(())
     }
@@ -247,7 +247,7 @@ impl World {
         match step {
             Step::Bootstrap { .. } => {
                 let all = self.places.values().all(|it| self.is_visible(it.0));
-                ensure(all, "bootstraps while a host is unseen")?;
+                ensure(all, "bootstraps while a host is unreachable")?;
                 ensure(ring.is_none() && self.known.is_none(), "bootstraps a second cluster")
             }
             Step::CleanUp { hosts } => {
@@ -384,7 +384,7 @@ impl World {
             }
             Step::UpdatePeerUrl { host, member, peer_url } => {
                 ensure(peers.iter().all(|it| it.url != *peer_url), "gives an address twice")?;
-                ensure(peers.iter().any(|it| it.id == *member), "moves nobody")?;
+                ensure(peers.iter().any(|it| it.id == *member), "moves no member")?;
                 self.may_pause(self.at(host))
             }
             _ => Ok(()),

@@ -56,7 +56,7 @@ fn catches_incomplete_first_start() {
             }
         })
     };
-    check(bug, "starts for the first time while a host is unseen");
+    check(bug, "starts for the first time while a host is unreachable");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn catches_rolling_without_leader() {
                 Some(Leaders { controller_manager: Leader::Other, scheduler: Leader::Other });
         })
     };
-    check(bug, "while nobody leads");
+    check(bug, "while no component leads");
 }
 
 #[test]

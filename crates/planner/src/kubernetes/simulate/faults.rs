@@ -162,7 +162,7 @@ impl World {
         let left = self.past.iter().filter(|it| self.is_former(**it) && !self.is_wanted(it.1));
         let is_left = left.into_iter().any(|it| self.is_visible(it.1) && self.is_ours(it.1));
         ensure(!is_left, "a former node is left")?;
-        ensure(self.has_admins, "nobody may administrate")
+        ensure(self.has_admins, "no user may administrate")
     }
 
     /// Whether what a refusal says is true.

@@ -118,7 +118,7 @@ impl World {
                     self.clean(at);
                 }
             }
-            Step::Destroy { .. } => return Err("nobody asked to destroy".to_owned()),
+            Step::Destroy { .. } => return Err("no user asked to destroy".to_owned()),
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl World {
         match step {
             Step::Begin { hosts } => {
                 let all = self.places.values().all(|at| self.is_visible(*at));
-                ensure(all, "starts for the first time while a host is unseen")?;
+                ensure(all, "starts for the first time while a host is unreachable")?;
                 let is_first = !self.is_known || self.recovery.is_some() && !self.has_keys();
                 ensure(is_first, "starts for the first time twice")?;
                 let is_theirs =
@@ -315,7 +315,7 @@ impl World {
         {
             let is_active = components.contains(&component) && self.serves(at, component);
             if is_active && self.leaders[which].is_none() {
-                return Err(format!("stops a {component} while nobody leads"));
+                return Err(format!("stops a {component} while no component leads"));
             }
         }
         Ok(())

@@ -140,7 +140,7 @@ impl World {
         self.places.get(&key_of(name)).copied().unwrap_or_else(|| self.former_at(key_of(name)))
     }
 
-    /// The former machine of a key: one that is nobody's machine now, and still holds something.
+    /// The former machine of a key: one that is no node's machine now, and still holds something.
     pub(super) fn former_at(&self, key: u8) -> usize {
         // Of several, those first that can be cleaned.
         let order = |it: &&(u8, usize)| {
@@ -271,7 +271,7 @@ impl World {
             .values()
             .any(|at| self.is_visible(*at) && self.serves(*at, Component::ApiServer));
         let leader = |at: Option<usize>| match at {
-            None => Leader::Nobody,
+            None => Leader::Vacant,
             Some(at) => {
                 let key = self.places.iter().find(|it| *it.1 == at).map(|it| *it.0);
                 key.map_or(Leader::Other, |it| Leader::Node(key_name(it)))
