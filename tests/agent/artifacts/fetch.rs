@@ -54,7 +54,7 @@ async fn installs_binaries_in_any_order() {
     let mut host = Host::start().await;
     let web = Server::start(b"program".to_vec()).await;
     let request = |name: &str| host.request(web.url("/file"), program("1.35.0", name, b"program"));
-    let requests = ["kubelet", "kubeadm", "kubectl"].map(request);
+    let requests = ["first", "second", "third"].map(request);
     let tasks = requests.map(|request| {
         let mut client = host.agent.client.clone();
         tokio::spawn(async move {
@@ -65,10 +65,8 @@ async fn installs_binaries_in_any_order() {
     for task in tasks {
         task.await.unwrap();
     }
-    assert!(
-        host.fetch(web.url("/file"), program("1.35.0", "kube-proxy", b"program")).await.unwrap()
-    );
-    let expected = [".digests", "kube-proxy", "kubeadm", "kubectl", "kubelet"];
+    assert!(host.fetch(web.url("/file"), program("1.35.0", "last", b"program")).await.unwrap());
+    let expected = [".digests", "first", "last", "second", "third"];
     assert_eq!(names(&host.path("etcd/1.35.0")), expected);
     assert_eq!(host.seen().await.versions[0].files.len(), 4);
 }
