@@ -148,7 +148,7 @@ async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
         .ok()??;
     let since =
         items(&roots["metadata"]["managedFields"]).iter().map(|it| text(&it["time"])).max()?;
-    let is_older = |it: &Value| text(&it["metadata"]["creationTimestamp"]) <= since;
+    let is_older = |it: &Value| text(&it["metadata"]["creationTimestamp"]) < since;
     let both = hex(&Sha256::digest(access.trusted()));
     let nodes = api.list("/api/v1/nodes", "").await.ok()?.into_iter().map(Node);
     let nodes = nodes

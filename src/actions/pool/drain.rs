@@ -6,7 +6,7 @@ use std::time::Duration;
 use clients::kubernetes::Request;
 use host::HostError;
 use planner::pool::Cordon;
-use planner::pool::node::{Drainer, PodKind, text};
+use planner::pool::node::{Drainer, PodKind, items, text};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -17,6 +17,8 @@ use crate::engine::Run;
 const PAUSE: Duration = Duration::from_secs(1);
 /// The budget of CoreDNS holds for so long: there may be no other node for it.
 const DNS_LIMIT: Duration = Duration::from_secs(45);
+/// For Services to follow their pods. A dead node holds up a rollout permanently.
+const SETTLE_LIMIT: Duration = Duration::from_mins(1);
 /// For pods that were deleted by force to end.
 const FORCED_LIMIT: Duration = Duration::from_mins(2);
 
@@ -51,6 +53,15 @@ pub(in crate::actions) async fn drain(
     update_node(session, name, |it| Some(it.set_cordon(by, Cordon::Draining))).await?;
     let mut left = pods().await?;
     left.retain(|it| PodKind::of(it) != PodKind::Stays);
+
+    let settled_by = Instant::now() + SETTLE_LIMIT.min(policy.timeout);
+    while !left.is_empty()
+        && Instant::now() < settled_by
+        && !run.cancelled.is_cancelled()
+        && !services_follow(session, name).await?
+    {
+        sleep(PAUSE / 4).await;
+    }
 
     let began = Instant::now();
     // A kubelet that does not report ends no pod.
@@ -90,6 +101,21 @@ pub(in crate::actions) async fn drain(
         left = now;
     }
     update_node(session, name, |it| Some(it.set_cordon(by, Cordon::Drained))).await
+}
+
+/// Whether a pod that ends would leave its Services in time. After a change of the control plane no controller manager leads for
+/// 15 s, and kube-proxy may be rolled out. The taint of a cordoned node proves that controllers run.
+async fn services_follow(session: &Session, cordoned: &str) -> Result<bool, HostError> {
+    let node = node(session, cordoned).await?;
+    let proxy = session
+        .request(Request::Get, "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy")
+        .await?
+        .unwrap_or_default();
+    Ok(items(&node.0["spec"]["taints"])
+        .iter()
+        .any(|it| it["key"] == "node.kubernetes.io/unschedulable")
+        && proxy["status"]["observedGeneration"] == proxy["metadata"]["generation"]
+        && proxy["status"]["updatedNumberScheduled"] == proxy["status"]["desiredNumberScheduled"])
 }
 
 /// The pod gets its grace period either way. That its budget refuses, or another pod has its name by now, is no error.

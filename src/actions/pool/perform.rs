@@ -233,8 +233,10 @@ async fn start(
     if host.service(Service::Observe, KUBELET).await?.is_some_and(|it| it.load == "loaded") {
         host.service(Service::Stop, KUBELET).await?;
     }
-    // Its certificates may have expired, or be of a CA that is being replaced.
-    host.remove(&format!("{}/pki", paths::STATE), true).await?;
+    // It would keep those of a CA that is being replaced until they expire.
+    if host.read(paths::CA, 0).await?.content != cluster.authority.as_bytes() {
+        host.remove(&format!("{}/pki", paths::STATE), true).await?;
+    }
     host.remove(paths::KUBECONFIG, false).await?;
     for directory in [paths::IMAGES, "/etc/sysctl.d"] {
         host.make_directory(directory, 0o755, ("", ""), true).await?;

@@ -65,7 +65,8 @@ impl State<'_> {
             if self.leads(&api).await? {
                 self.approve(&api).await?;
             }
-            sleep(PAUSE).await;
+            // Each request is a line in the audit log, also of a cluster without nodes.
+            sleep(if self.lease.0.is_null() { 5 * PAUSE } else { PAUSE }).await;
         }
         Ok(())
     }

@@ -74,7 +74,7 @@ impl fmt::Display for Step {
             Action::Drain => "drain ",
             Action::StopPods => "stop the pods on ",
             Action::Uncordon => "uncordon ",
-            Action::Clean => "remove containers and the kubelet from the former host of ",
+            Action::Clean => "remove containers and the kubelet of ",
             Action::Delete => "delete the Node object of ",
             Action::Record => "record the configuration on ",
         };
