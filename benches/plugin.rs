@@ -40,9 +40,9 @@ fn compare() -> Result<()> {
     }
     for _ in 0..STARTS {
         for side in &mut sides {
-            let (took, resident) = bench.start(&side.provider)?;
+            let (took, rss) = bench.start(&side.provider)?;
             side.start.push(took.as_secs_f64() * 1e3);
-            side.resident.push(resident);
+            side.rss.push(rss);
         }
     }
     eprintln!("started {STARTS} times each");
@@ -69,7 +69,7 @@ struct Side {
     provider: PathBuf,
     /// Milliseconds from start to handshake, and megabytes then.
     start: Vec<f64>,
-    resident: Vec<f64>,
+    rss: Vec<f64>,
     /// Most megabytes of a process that served its schema.
     schema: Vec<f64>,
     plan: Vec<Run>,
@@ -79,9 +79,9 @@ struct Side {
 
 impl Side {
     fn new(name: &'static str, provider: PathBuf) -> Self {
-        let (start, resident, schema) = Default::default();
+        let (start, rss, schema) = Default::default();
         let (plan, apply, replan) = Default::default();
-        Self { name, provider, start, resident, schema, plan, apply, replan }
+        Self { name, provider, start, rss, schema, plan, apply, replan }
     }
 }
 
@@ -240,7 +240,7 @@ fn table(engine: &str, ours: &Side, peer: &Side) -> Result<String> {
         writeln!(text, "| {what} | {a:.2} {unit} | {b:.2} {unit} | {ratio:.2} | {aim} | {met} |")
     };
     row("start to handshake", "ms", Aim::AtMost(3.0), &|it| it.start.clone())?;
-    row("memory after start", "MB", Aim::AtMost(10.0), &|it| it.resident.clone())?;
+    row("memory after start", "MB", Aim::AtMost(10.0), &|it| it.rss.clone())?;
     row("memory, schema served, at most", "MB", Aim::AtMost(10.0), &|it| it.schema.clone())?;
     let commands: [(&str, Runs); 3] = [
         ("plan", |it| &it.plan),

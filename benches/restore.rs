@@ -43,7 +43,7 @@ use self::writer::fill;
 const RESTORES: usize = 3;
 const WITH_SERVERS: usize = 3;
 const RESTORED: u64 = 256 << 20;
-/// Between two looks at the API servers.
+/// Between two checks of the API servers.
 const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
@@ -81,8 +81,8 @@ fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
 
 /// The newest snapshot of the backup, on whichever host it is.
 fn newest(on: &ControlPlaneEnv) -> Result<PathBuf> {
-    let folders = NODES.iter().filter_map(|it| fs::read_dir(on.root(it).join("srv/etcd")).ok());
-    let files = folders.flatten().flatten().map(|it| it.path());
+    let directories = NODES.iter().filter_map(|it| fs::read_dir(on.root(it).join("srv/etcd")).ok());
+    let files = directories.flatten().flatten().map(|it| it.path());
     let all = files.filter(|it| it.extension().is_some_and(|it| it == "zst"));
     all.max_by_key(|it| it.metadata().and_then(|it| it.modified()).ok())
         .ok_or_else(|| "there is no snapshot".into())

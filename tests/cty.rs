@@ -11,7 +11,7 @@ use tfplugin::proto::tfplugin6::DynamicValue;
 use tfplugin::types::Type;
 use tfplugin::wire::{decode, decode_state, encode};
 
-/// Any other one is as good: change it to look at other values.
+/// Any other one is as good: change it to check other values.
 const SEED: &str = "1";
 const COUNT: &str = "10000";
 

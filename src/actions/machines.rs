@@ -47,7 +47,7 @@ struct State<P> {
     /// What was asked to change, of hosts and programs alike, in order.
     changes: Vec<String>,
     failure: Option<(usize, Failure)>,
-    moments: Option<Vec<Checkpoint<P>>>,
+    checkpoints: Option<Vec<Checkpoint<P>>>,
 }
 
 /// Everything as it was at one moment, and what was asked next.
@@ -83,7 +83,7 @@ impl<P: SimulatedPrograms> Machines<P> {
     }
 
     fn with(hosts: Hosts, programs: P) -> Arc<Self> {
-        let state = State { programs, changes: Vec::new(), failure: None, moments: None };
+        let state = State { programs, changes: Vec::new(), failure: None, checkpoints: None };
         let machines =
             Arc::new_cyclic(|own| Self { hosts, state: Mutex::new(state), own: own.clone() });
         for host in machines.hosts.values() {
@@ -116,16 +116,16 @@ impl<P: SimulatedPrograms> Machines<P> {
     }
 
     /// From now on every moment before a change is kept.
-    pub(crate) fn keep_moments(&self) {
-        self.state().moments = Some(Vec::new());
+    pub(crate) fn keep_checkpoints(&self) {
+        self.state().checkpoints = Some(Vec::new());
     }
 
     /// Those that were kept, and the present one.
-    pub(crate) fn moments(&self) -> Vec<Checkpoint<P>> {
+    pub(crate) fn checkpoints(&self) -> Vec<Checkpoint<P>> {
         let now = self.moment(&mut self.state(), "the end");
-        let mut moments = self.state().moments.take().unwrap_or_default();
-        moments.push(now);
-        moments
+        let mut checkpoints = self.state().checkpoints.take().unwrap_or_default();
+        checkpoints.push(now);
+        checkpoints
     }
 
     /// What was asked to change, of hosts and programs alike, in order.
@@ -158,9 +158,9 @@ impl<P: SimulatedPrograms> Machines<P> {
     /// A change is asked for. How it fails, if it does.
     pub(crate) fn change(&self, what: String) -> Option<Failure> {
         let mut state = self.programs().0;
-        if state.moments.is_some() {
+        if state.checkpoints.is_some() {
             let moment = self.moment(&mut state, &what);
-            state.moments.get_or_insert_default().push(moment);
+            state.checkpoints.get_or_insert_default().push(moment);
         }
         let at = state.changes.len();
         let failure = state.failure.take_if(|it| it.0 == at).map(|it| it.1);

@@ -112,7 +112,7 @@ impl Change {
             Self::None => Ok(()),
             Self::Remove { unit } => remove_service(host, unit).await,
             Self::Install { unit, file, program, stamp } => {
-                host.place_agent(program).await?;
+                host.install_agent(program).await?;
                 host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
                 host.put(file.clone()).await?;
                 host.service(Action::ReadUnits, "").await?;

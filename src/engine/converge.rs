@@ -69,7 +69,7 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
     let mut run_state =
         RunState { observed: None, steps: Vec::new(), is_fresh: false, failures: 0, waits: 0 };
     let mut stopped = run_state.follow(world, run).await.err();
-    // The others stopped it at or for want of an observation: one more tells nothing new.
+    // The others stopped it at or for want of an observation: one more reports nothing new.
     let is_stale = matches!(
         stopped,
         Some(Stopped::Host { .. } | Stopped::TimedOut { .. } | Stopped::Cancelled { .. })
@@ -133,17 +133,17 @@ impl<O, S: Step> RunState<O, S> {
     {
         let mut tries = 0;
         loop {
-            let looked = select! {
+            let observation = select! {
                 biased;
                 () = run.cancelled.cancelled() => return Err(self.cancelled()),
-                looked = timeout_at(run.by, world.observe()) => looked,
+                observation = timeout_at(run.by, world.observe()) => observation,
             };
-            match looked {
+            match observation {
                 Ok(Ok(observed)) => return Ok(self.observed.insert(observed)),
                 Ok(Err(source)) if tries == run.retries || !source.is_transient() => {
                     return Err(Stopped::StateUnknown(source));
                 }
-                // To look changes nothing, so whether it ran does not matter.
+                // An observation changes nothing, so whether it ran does not matter.
                 Ok(Err(error)) => {
                     warn!(%error, "cannot check the hosts, and tries again");
                     match run.pause(tries).await {

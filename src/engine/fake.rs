@@ -22,7 +22,7 @@ pub(super) struct Host {
     pub(super) joined: u32,
     pub(super) is_started: bool,
     /// A host that was started is up after as many looks.
-    pub(super) looks_to_go: u32,
+    pub(super) observations_to_go: u32,
 }
 
 pub(super) type Hosts = BTreeMap<String, Host>;
@@ -78,7 +78,7 @@ pub(super) fn next(hosts: &Hosts, wanted: &BTreeSet<String>) -> Next<Step, Forei
             Host { is_prepared: false, .. } => return Next::Act(Step::Prepare(name.clone())),
             Host { joined: 0, .. } => return Next::Act(Step::Join(name.clone())),
             Host { is_started: false, .. } => return Next::Act(Step::Start(name.clone())),
-            Host { looks_to_go: 0, .. } => {}
+            Host { observations_to_go: 0, .. } => {}
             Host { .. } => return Next::Wait(format!("{name} to become ready")),
         }
     }
@@ -112,7 +112,7 @@ impl Fleet {
                         is_prepared: 0 < at,
                         joined: u32::from(1 < at),
                         is_started: 2 < at,
-                        looks_to_go: if at == 3 { u32::MAX } else { 0 },
+                        observations_to_go: if at == 3 { u32::MAX } else { 0 },
                     };
                     fleet.hosts.insert(bare.to_owned(), host);
                 }
@@ -136,7 +136,7 @@ impl Fleet {
         match step {
             Step::Prepare(_) => host.is_prepared = true,
             Step::Join(_) => host.joined += 1,
-            Step::Start(_) => (host.is_started, host.looks_to_go) = (true, self.slowness),
+            Step::Start(_) => (host.is_started, host.observations_to_go) = (true, self.slowness),
             Step::Remove(_) => *host = Host::default(),
         }
     }
@@ -160,8 +160,8 @@ impl World for Fleet {
     async fn observe(&mut self) -> Result<Hosts, HostError> {
         self.observations += 1;
         self.transcript.push("look".to_owned());
-        for host in self.hosts.values_mut().filter(|it| it.looks_to_go != u32::MAX) {
-            host.looks_to_go = host.looks_to_go.saturating_sub(1);
+        for host in self.hosts.values_mut().filter(|it| it.observations_to_go != u32::MAX) {
+            host.observations_to_go = host.observations_to_go.saturating_sub(1);
         }
         // An observation takes a moment, in which a run may be cancelled.
         if !self.duration.is_zero() {

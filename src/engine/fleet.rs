@@ -21,7 +21,7 @@ use super::Stopped;
 const LET_BE: Duration = Duration::from_secs(10);
 
 /// How often an observation that was cut off is repeated. A connection that broke may take a moment until it counts as closed.
-const LOOKS_AGAIN: u32 = 3;
+const RETRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Hosts by the keys that the user gave them.
@@ -59,15 +59,15 @@ impl Fleet {
         self.members.keys().map(String::as_str)
     }
 
-    /// Locks all hosts that answer. Those that are `patient` are waited for, at most until `by`: they may be starting. The
+    /// Locks all hosts that answer. Those that are `awaited` are waited for, at most until `by`: they may be starting. The
     /// others that do not answer are named in the log, and are unobserved from then on.
     ///
     /// # Errors
     /// [`Stopped::Locked`]: another run is at work on one of them. Then this one holds none.
-    pub async fn lock(&mut self, patient: &BTreeSet<String>, by: Instant) -> Result<(), Stopped> {
+    pub async fn lock(&mut self, awaited: &BTreeSet<String>, by: Instant) -> Result<(), Stopped> {
         let locks = self.members.iter_mut().map(async |(key, member)| {
             let wait_policy =
-                if patient.contains(key) { WaitPolicy::Boot(by) } else { WaitPolicy::Once };
+                if awaited.contains(key) { WaitPolicy::Boot(by) } else { WaitPolicy::Once };
             member.locked(wait_policy).await.err()
         });
         let mut taken = None;
@@ -93,7 +93,7 @@ impl Fleet {
         let ask = &ask;
         let asked = self.members.iter_mut().map(async |(key, member)| {
             let mut answer = member.ask(key, ask).await;
-            for _ in 0..LOOKS_AGAIN {
+            for _ in 0..RETRIES {
                 if !member.is_expected || !answer.as_ref().is_err_and(HostError::is_transient) {
                     break;
                 }

@@ -39,7 +39,7 @@ impl<R> End<R> {
 /// More than any real plan has: seven members with ten steps each.
 const MOST_STEPS: usize = 256;
 
-/// Asks the planner for one step after the other, and believes that each does what `apply` says.
+/// Asks the planner for one step after the other, and trusts that each does what `apply` says.
 pub fn steps_of<O, S: Step, R>(
     mut observed: O,
     next: impl Fn(&O) -> Next<S, R>,
@@ -88,9 +88,9 @@ mod tests {
             |hosts| next(hosts, &fleet.wanted),
             |hosts, step| {
                 fleet.effect_of(step, hosts);
-                // What is started is believed to become ready.
+                // What is started is trusted to become ready.
                 for host in hosts.values_mut() {
-                    host.looks_to_go = 0;
+                    host.observations_to_go = 0;
                 }
             },
         )

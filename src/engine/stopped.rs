@@ -5,7 +5,7 @@ use std::error::Error;
 use host::HostError;
 use planner::Kind;
 
-use super::preflight::{ClosedWays, PreflightError};
+use super::preflight::{BlockedRoutes, PreflightError};
 
 /// Why a run ended early. What it had reached until then is in [`super::Converged`].
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub enum Stopped {
     PreflightFailed(Vec<(String, PreflightError)>),
     /// Hosts do not reach what they need. Nothing was changed.
     #[error("{0}")]
-    Disconnected(Box<ClosedWays>),
+    Disconnected(Box<BlockedRoutes>),
     /// A step failed, or could not be made to run.
     #[error("cannot {step}")]
     Host {

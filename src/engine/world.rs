@@ -16,10 +16,10 @@ pub trait World: Send {
     /// Why the planner does not continue.
     type Refusal: Error + Send + Sync + 'static;
 
-    /// Looks at everything, and changes nothing.
+    /// Checks everything, and changes nothing.
     ///
     /// # Assumptions
-    /// Work that was [interrupted](HostError::Interrupted) is over before this looks at its host: an agent keeps the
+    /// Work that was [interrupted](HostError::Interrupted) is over before this checks its host: an agent keeps the
     /// lock of its host until then, and to look takes the lock. Otherwise a step could be repeated while it still runs.
     ///
     /// It may be dropped partway, when the run is cancelled or its time is up.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use tfplugin::model::{Model, configured};
 
-use super::host_key_pins::Places;
+use super::host_key_pins::Locations;
 use crate::actions::{SeenHost, former_key, is_former};
 
 /// Their parts of the object, by key, as the records of hosts have them.
@@ -40,12 +40,12 @@ impl Begun {
             .collect()
     }
 
-    /// What is left after a run over the hosts at these `places`. `states` are the parts of the present state and, where the run
+    /// What is left after a run over the hosts at these `locations`. `states` are the parts of the present state and, where the run
     /// was stopped, those that were planned.
     pub(super) fn after<HostObservation: SeenHost>(
         &mut self,
         states: &[Json],
-        places: &Places,
+        locations: &Locations,
         observations: &BTreeMap<String, HostObservation>,
     ) {
         let is_in_state = |key: &str, part: &Json| {
@@ -57,7 +57,7 @@ impl Begun {
             let is_left = match observations.get(&former) {
                 Some(observation) => observation.is_ours(),
                 // One that does not answer to the end of a whole run is left behind.
-                None => planned.is_some() || !places.contains_key(&former),
+                None => planned.is_some() || !locations.contains_key(&former),
             };
             is_left && !is_in_state(key, part)
         });
@@ -108,7 +108,7 @@ mod tests {
         Json::Object(keys.split_whitespace().map(part).collect())
     }
 
-    fn places(observations: &BTreeMap<String, HostObservation>) -> Places {
+    fn locations(observations: &BTreeMap<String, HostObservation>) -> Locations {
         observations.keys().map(|it| (it.clone(), String::new())).collect()
     }
 
@@ -118,7 +118,7 @@ mod tests {
         let check = |begun: &mut Begun, seen: &str, states: &[&str], expected: &str| {
             let observations = observations(seen);
             let states: Vec<_> = states.iter().map(|it| parts(it)).collect();
-            begun.after(&states, &places(&observations), &observations);
+            begun.after(&states, &locations(&observations), &observations);
             assert_eq!(begun.0.keys().cloned().collect::<Vec<_>>().join(" "), expected, "{seen}");
         };
         // Nothing was done on c yet.
@@ -143,8 +143,8 @@ mod tests {
     fn forgets_hosts_that_never_answer() {
         let mut begun = Begun(parts("b").as_object().unwrap().clone());
         assert_eq!(begun.drift(&mut observations("+a")), [""; 0]);
-        let places = Places::from([("former/b".to_owned(), String::new())]);
-        begun.after(&[parts("a")], &places, &observations("+a"));
+        let locations = Locations::from([("former/b".to_owned(), String::new())]);
+        begun.after(&[parts("a")], &locations, &observations("+a"));
         assert_eq!(begun, Begun::default());
     }
 }

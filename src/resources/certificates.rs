@@ -47,15 +47,15 @@ pub(super) fn certificate_spec(
 }
 
 /// Everything that no certificate can be, as far as it is known.
-pub(super) fn faults(model: &Value<CertificatesModel>) -> Diagnostics {
-    let mut faults = Diagnostics::new();
+pub(super) fn errors(model: &Value<CertificatesModel>) -> Diagnostics {
+    let mut errors = Diagnostics::new();
     let Some(CertificatesModel { validity, extra_sans, ca_validity, .. }) = model.known() else {
-        return faults;
+        return errors;
     };
     let at = || Path::root("certificates");
     let mut refuse = |why: &ProfileError, at: Path, hint: &str| {
         let summary = format!("`{at}` cannot be applied");
-        faults.push(Diagnostic::error(summary, why).at(at).hint(hint));
+        errors.push(Diagnostic::error(summary, why).at(at).hint(hint));
     };
     let profile = |name: &str, lifetime: Duration| {
         let lifetime = time::Duration::try_from(lifetime).unwrap_or(time::Duration::MAX);
@@ -77,12 +77,12 @@ pub(super) fn faults(model: &Value<CertificatesModel>) -> Diagnostics {
         let detail = match () {
             () if *authority < DAY => "A CA lives for at least `24h`.",
             () if authority < leaf => "No certificate outlives the CA that signs it.",
-            () => return faults,
+            () => return errors,
         };
-        let fault = Diagnostic::error("The CA would end too early", detail);
-        faults.push(
-            fault.at(at().attribute("ca_validity")).hint("Raise it, and not below `validity`."),
+        let error = Diagnostic::error("The CA would end too early", detail);
+        errors.push(
+            error.at(at().attribute("ca_validity")).hint("Raise it, and not below `validity`."),
         );
     }
-    faults
+    errors
 }

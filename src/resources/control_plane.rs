@@ -31,7 +31,7 @@ use tfplugin::path::Path;
 
 use self::model::ControlPlaneModel;
 use super::begun::Begun;
-use super::host_key_pins::{HostKeyPins, Places};
+use super::host_key_pins::{HostKeyPins, Locations};
 use crate::actions::kubernetes::HostObservation;
 use crate::engine::ApprovedChanges;
 
@@ -88,17 +88,17 @@ fn other_authority(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Op
         return None;
     }
     let detail = "Its CA is another one, and its `generation` is the same: this is another cluster, whose data is not that of this control plane.";
-    let fault = Diagnostic::error("The control plane cannot move to another etcd", detail);
-    Some(fault.at(Path::root("etcd")).hint("Set it back, or create a second control plane."))
+    let error = Diagnostic::error("The control plane cannot move to another etcd", detail);
+    Some(error.at(Path::root("etcd")).hint("Set it back, or create a second control plane."))
 }
 
 fn remember(
     private: &mut PrivateState,
     observations: &BTreeMap<String, HostObservation>,
-    places: &Places,
+    locations: &Locations,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, is_current }) = observation.running() {
             let last = Last { version: version.to_string(), is_current };
             private.last.insert(key.clone(), last);

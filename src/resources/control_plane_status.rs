@@ -75,7 +75,7 @@ impl DataSource for ControlPlaneStatus {
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
             let summary = format!("{key} does not answer, or not completely");

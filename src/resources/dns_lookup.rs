@@ -57,14 +57,14 @@ impl DataSource for DnsLookup {
     fn validate(&self, config: &DnsLookupModel) -> Diagnostics {
         let written = config.servers.known().into_iter().flatten().enumerate();
         let wrong = written.filter(|(_, it)| server(it).is_none());
-        let fault = |(index, text): (usize, &String)| {
+        let error = |(index, text): (usize, &String)| {
             let at = Path::root("servers").index(index);
             let detail = format!(
                 "{text:?} is neither a name nor an IP address, with or without a port like `10.0.0.53:53` or `[2001:db8::53]:53`."
             );
             Diagnostic::error("A name server cannot be asked", detail).at(at)
         };
-        wrong.map(fault).collect()
+        wrong.map(error).collect()
     }
 
     async fn read(
@@ -128,12 +128,12 @@ fn reported(answer: Result<Answer, DnsError>) -> LookupAnswer {
                 error: Value::Null,
             }
         }
-        Err(fault) => {
-            let mut text = fault.to_string();
-            if let Some(source) = std::error::Error::source(&fault) {
+        Err(error) => {
+            let mut text = error.to_string();
+            if let Some(source) = std::error::Error::source(&error) {
                 text = format!("{text}: {source}");
             }
-            let error = format!("{text}. {}", fix_for(&fault)).into();
+            let error = format!("{text}. {}", fix_for(&error)).into();
             LookupAnswer { records: Value::Null, ttl: Value::Null, error }
         }
     }

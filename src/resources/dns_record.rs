@@ -31,7 +31,7 @@ impl Resource for DnsRecord {
     type Private = ();
 
     fn validate(&self, config: &DnsRecordModel) -> Diagnostics {
-        let mut reported = model::check_place(config);
+        let mut reported = model::check_record_key(config);
         reported.extend(model::check_ttl(config));
         reported.extend(spelling::check(config));
         reported
@@ -64,7 +64,7 @@ impl Resource for DnsRecord {
         };
         let desired = match desired(&planned, key.ty, None) {
             Ok(desired) => desired,
-            Err(fault) => return Created::Nothing(fault.into()),
+            Err(error) => return Created::Nothing(error.into()),
         };
         let (mut lifecycle, limits) = (RecordReconciler::new(&settings, &key), limits(context));
         let mut diags = Diagnostics::new();
@@ -93,11 +93,11 @@ impl Resource for DnsRecord {
         let (key, settings) = match ready(client, &state) {
             Ok(ready) => ready,
             Err(Unresolved::Unknown(unknown)) => return kept(state, unknown.warning()),
-            Err(Unresolved::Invalid(fault)) => return Read::Failed(fault.into()),
+            Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
         };
-        let looked = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
-        let (observed, server, is_first) = match looked {
-            Ok(looked) => looked,
+        let observation = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
+        let (observed, server, is_first) = match observation {
+            Ok(observation) => observation,
             Err(failed) if failed.is_transient() => {
                 let summary = "A DNS record cannot be checked";
                 let detail = format!("{key}: {failed}. What is stored is kept.");
@@ -147,7 +147,7 @@ impl Resource for DnsRecord {
         let owned = records(&prior, key.ty).map(|it| it.data);
         let desired = match desired(&planned, key.ty, owned) {
             Ok(desired) => desired,
-            Err(fault) => return done(prior, fault.into()),
+            Err(error) => return done(prior, error.into()),
         };
         let (mut lifecycle, limits) = (RecordReconciler::new(&settings, &key), limits(context));
         if let Err(err) = lifecycle.reach(&desired, &limits).await {
@@ -214,8 +214,8 @@ impl Resource for DnsRecord {
                 .hint("It is `<zone>/<name>/<type>`, such as `example.test/api/A`; the name `@` is the zone itself.")
         })?;
         let settings = client.dns().and_then(settings).map_err(Unresolved::into_error)?;
-        let looked = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
-        let (observed, server, _) = looked.map_err(|failed| {
+        let observation = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
+        let (observed, server, _) = observation.map_err(|failed| {
             let detail = format!("{key}: {failed}.");
             explain(Diagnostic::error("The DNS record cannot be checked", detail), &failed)
         })?;
@@ -275,7 +275,7 @@ fn records(model: &DnsRecordModel, ty: Type) -> Option<Records> {
     Some(Records { ttl, data })
 }
 
-/// What an observation tells: the server holds the whole.
+/// What an observation reports: the server holds the whole.
 fn see(state: &mut DnsRecordModel, records: &Records, ty: Type) {
     let none = BTreeSet::new();
     let own = state.records.known().unwrap_or(&none);
@@ -322,10 +322,10 @@ pub(super) fn lagging(key: &Key, it: NameserverStatus) -> Option<Diagnostic> {
             Some(Diagnostic::error("A name server of the zone lags behind", detail)
                 .hint("Check that it gets NOTIFY messages and may transfer the zone; or raise `timeouts`, or set `wait_for = \"primary\"`."))
         }
-        Shown::Nothing(fault) => {
-            let detail = format!("{key}: {}: {fault}. It was not waited for.", it.server);
+        Shown::Nothing(error) => {
+            let detail = format!("{key}: {}: {error}. It was not waited for.", it.server);
             let summary = "A name server of the zone cannot be asked";
-            Some(Diagnostic::warning(summary, detail).hint(fix_for(&fault)))
+            Some(Diagnostic::warning(summary, detail).hint(fix_for(&error)))
         }
     }
 }

@@ -54,9 +54,9 @@ pub(super) fn open(
     client: &Client,
 ) -> Result<(Access, Fleet), Unresolved> {
     let wrong = |name: &str, detail: &str| {
-        let fault = Diagnostic::error("This is not the `access` of an etcd cluster", detail);
-        let fault = fault.at(at.attribute(name));
-        Unresolved::Invalid(fault.hint("Hand over `access` of an `ha_etcd_cluster` as it is."))
+        let error = Diagnostic::error("This is not the `access` of an etcd cluster", detail);
+        let error = error.at(at.attribute(name));
+        Unresolved::Invalid(error.hint("Hand over `access` of an `ha_etcd_cluster` as it is."))
     };
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, at, "name")?.and_then(|it| it.parse().ok());
@@ -135,7 +135,7 @@ mod tests {
             change(&mut access);
             let unresolved = match opened(&access).unwrap_err() {
                 Unresolved::Unknown(unknown) => format!("unknown {unknown}"),
-                Unresolved::Invalid(fault) => format!("{}: {}", fault.path(), fault.detail()),
+                Unresolved::Invalid(error) => format!("{}: {}", error.path(), error.detail()),
             };
             assert!(unresolved.starts_with(expected), "{unresolved}");
         };

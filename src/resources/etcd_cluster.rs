@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::listed::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 use super::begun::Begun;
-use super::host_key_pins::{HostKeyPins, Places};
+use super::host_key_pins::{HostKeyPins, Locations};
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig};
 use crate::engine::ApprovedChanges;
 
@@ -72,7 +72,7 @@ struct Last {
     is_current: bool,
 }
 
-/// Where its members were last seen to listen, and whom to believe.
+/// Where its members were last seen to listen, and the CAs to trust.
 fn access(
     state: &EtcdClusterModel,
     private: &PrivateState,
@@ -95,7 +95,7 @@ fn access(
 pub(super) fn remember(
     private: &mut PrivateState,
     state: &EtcdClusterModel,
-    (observations, places): (&BTreeMap<String, HostObservation>, &Places),
+    (observations, locations): (&BTreeMap<String, HostObservation>, &Locations),
     cluster: Option<&Cluster>,
 ) {
     if let Some(cluster) = cluster {
@@ -107,7 +107,7 @@ pub(super) fn remember(
     private.degraded =
         degraded::found(&private.degraded, observations, &degraded::corrupt(cluster), is_member);
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {
             let last = Last { version: version.to_string(), address, is_current };
             private.last.insert(key.clone(), last);

@@ -126,7 +126,7 @@ impl DataSource for EtcdSnapshots {
                 let warning = Diagnostic::warning("The hosts cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
         let (directory, name) = (model.directory.or_default(), model.name.or_default());
         let of = Selection { cluster: &cluster, resource: "", backup: &name };

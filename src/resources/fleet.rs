@@ -14,7 +14,7 @@ use tfplugin::value::Value;
 use tokio::time::{Instant, timeout};
 
 use super::host::{HostModel, target};
-use super::host_key_pins::{HostKeyPins, Places, place_of};
+use super::host_key_pins::{HostKeyPins, Locations, location_of};
 use super::provider::{Client, Unresolved};
 use crate::actions::{OwnedResource, former_key, record_name};
 use crate::engine::{Converged, Fleet, Run, Stopped};
@@ -27,7 +27,7 @@ pub(super) struct Ready<RunConfig, HostLayout, More = ()> {
     pub(super) run_config: RunConfig,
     pub(super) layouts: BTreeMap<String, HostLayout>,
     pub(super) targets: BTreeMap<String, Target>,
-    pub(super) places: Places,
+    pub(super) locations: Locations,
     pub(super) more: More,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Ready<RunConfig, HostLayout, More = ()> {
 pub(super) struct HostSet<HostLayout> {
     pub(super) layouts: BTreeMap<String, HostLayout>,
     pub(super) targets: BTreeMap<String, Target>,
-    pub(super) places: Places,
+    pub(super) locations: Locations,
 }
 
 impl<HostLayout> HostSet<HostLayout> {
@@ -52,22 +52,22 @@ impl<HostLayout> HostSet<HostLayout> {
         is_wanted: impl Fn(&Name) -> bool,
         layout: impl Fn(&ResolvedHost<'_>, Part) -> Result<HostLayout, Unresolved>,
     ) -> Result<Self, Unresolved> {
-        let (layouts, targets, places) = (BTreeMap::new(), BTreeMap::new(), Places::new());
-        let mut host_set = Self { layouts, targets, places };
+        let (layouts, targets, locations) = (BTreeMap::new(), BTreeMap::new(), Locations::new());
+        let mut host_set = Self { layouts, targets, locations };
         for (key, host, part) in parts {
             let (Some(host), Ok(name)) = (host.known(), key.parse::<Name>()) else { continue };
             let at = map.key(key);
             let transport =
                 target(host, key, &at.attribute("host"), client, host_key_pins.of(host))?;
             // What leads to a host that is wanted needs no second way.
-            if host_set.targets.values().any(|it| it.is_same_place(&transport)) {
+            if host_set.targets.values().any(|it| it.is_same_location(&transport)) {
                 continue;
             }
             let is_former = host_set.targets.contains_key(key) || !is_wanted(&name);
             let fleet_key = if is_former { former_key(&name) } else { key.clone() };
             let layout =
                 layout(&ResolvedHost { key, name, host, at, transport: &transport }, part)?;
-            host_set.places.insert(fleet_key.clone(), place_of(host));
+            host_set.locations.insert(fleet_key.clone(), location_of(host));
             host_set.layouts.insert(fleet_key.clone(), layout);
             host_set.targets.insert(fleet_key, transport);
         }
@@ -88,8 +88,8 @@ pub(super) struct ResolvedHost<'a> {
 impl ResolvedHost<'_> {
     /// Nothing can be put below its root.
     pub(super) fn invalid_error(&self, err: TextError) -> Unresolved {
-        let fault = Diagnostic::error("The root of a host cannot be used", &err);
-        Unresolved::Invalid(fault.at(self.at.attribute("host").attribute("root")))
+        let error = Diagnostic::error("The root of a host cannot be used", &err);
+        Unresolved::Invalid(error.at(self.at.attribute("host").attribute("root")))
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) struct RunResult<Observed, HostObservation> {
     pub(super) observed: Option<Observed>,
     pub(super) stopped: Option<Stopped>,
     pub(super) observations: BTreeMap<String, HostObservation>,
-    pub(super) places: Places,
+    pub(super) locations: Locations,
     /// The keys that hosts have shown.
     pub(super) shown: BTreeMap<String, String>,
     pub(super) warnings: Diagnostics,
@@ -117,13 +117,13 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
         HostObservation: Clone,
     {
         let Converged { observed, stopped, .. } = converged;
-        let (places, shown) = (Places::new(), BTreeMap::new());
+        let (locations, shown) = (Locations::new(), BTreeMap::new());
         Self {
             id: id.to_owned(),
             observed,
             stopped,
             observations: observations.clone(),
-            places,
+            locations,
             shown,
             warnings,
         }
@@ -136,7 +136,7 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
             observed: None,
             stopped: Some(stopped),
             observations: BTreeMap::new(),
-            places: Places::new(),
+            locations: Locations::new(),
             shown: BTreeMap::new(),
             warnings: Diagnostics::new(),
         }
@@ -152,18 +152,18 @@ pub(super) fn fleet(
     Fleet::new(Arc::clone(&client.hosts), targets, &record_name(&own.claim))
 }
 
-/// The same, locked for a run. Those that are `patient` are waited for as long as their connections say.
+/// The same, locked for a run. Those that are `awaited` are waited for as long as their connections say.
 pub(super) async fn locked(
     client: &Client,
     targets: BTreeMap<String, Target>,
     own: &OwnedResource,
-    patient: &BTreeSet<String>,
+    awaited: &BTreeSet<String>,
     run: &Run,
 ) -> Result<Fleet, Stopped> {
     let wait_policy = targets.values().map(Target::boot_wait).max().unwrap_or_default();
     let by = run.by.min(Instant::now() + wait_policy);
     let mut fleet = fleet(client, targets, own);
-    fleet.lock(patient, by).await?;
+    fleet.lock(awaited, by).await?;
     Ok(fleet)
 }
 

@@ -76,8 +76,8 @@ pub fn target(
 fn local(model: &HostModel, at: &Path) -> Result<Transport, Unresolved> {
     if !cfg!(target_os = "linux") {
         let detail = "With `transport = \"local\"` the machine that runs Terraform is the host.";
-        let fault = Diagnostic::error("A local host needs Linux", detail);
-        return Err(Unresolved::Invalid(fault.at(at.attribute("transport"))));
+        let error = Diagnostic::error("A local host needs Linux", detail);
+        return Err(Unresolved::Invalid(error.at(at.attribute("transport"))));
     }
     match known(&model.root, at, "root")? {
         Some(root) => Ok(Transport::Local { root: root.into() }),
@@ -194,7 +194,7 @@ mod tests {
         let check = |host: Json, key: &str, expected: &str| {
             let unresolved = match found(&host, key).unwrap_err() {
                 Unresolved::Unknown(unknown) => format!("unknown {unknown}"),
-                Unresolved::Invalid(fault) => format!("{}: {}", fault.path(), fault.summary()),
+                Unresolved::Invalid(error) => format!("{}: {}", error.path(), error.summary()),
             };
             assert_eq!(unresolved, expected, "{host}");
         };

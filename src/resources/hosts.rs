@@ -44,11 +44,11 @@ pub(super) fn is_one_machine(
 
 /// Everything that is wrong with the hosts of the map at `map`, as far as they are known. For validate and plan.
 pub fn check(map: &Path, configs: &[HostConfig<'_>]) -> Diagnostics {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     for it in configs {
         if let Err(err) = it.key.parse::<HostName>() {
             let summary = format!("{:?} is not a valid host name", it.key);
-            faults.push(Diagnostic::error(summary, &err).at(map.key(it.key)));
+            errors.push(Diagnostic::error(summary, &err).at(map.key(it.key)));
         }
     }
     let hosts: Vec<_> = configs
@@ -62,37 +62,37 @@ pub fn check(map: &Path, configs: &[HostConfig<'_>]) -> Diagnostics {
             })
         })
         .collect();
-    faults.extend(hosts.iter().flat_map(|it| check_one(it.model, &it.at.attribute("host"))));
+    errors.extend(hosts.iter().flat_map(|it| check_one(it.model, &it.at.attribute("host"))));
     let is_loopback_legal = configs.iter().all(|it| match it.host {
         Value::Known(host) => host.is_local() != Some(false),
         _ => true,
     });
-    faults.extend(hosts.iter().filter_map(|it| it.invalid_error(is_loopback_legal)));
-    faults.extend(twice(
+    errors.extend(hosts.iter().filter_map(|it| it.invalid_error(is_loopback_legal)));
+    errors.extend(twice(
         &hosts,
         "Two hosts have the same address in the cluster",
         Host::own_address,
     ));
-    faults.extend(twice(&hosts, "Two hosts are the same machine", Host::machine));
-    faults
+    errors.extend(twice(&hosts, "Two hosts are the same machine", Host::machine));
+    errors
 }
 
 /// Everything that is wrong with one `host` object on its own, as far as it is known.
 pub fn check_one(host: &HostModel, at: &Path) -> Diagnostics {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     match host.is_local() {
         Some(true) => {
             if host.root.is_null() {
-                faults.push(no_root(at));
+                errors.push(no_root(at));
             }
             let address = host.address.known();
             if let Some(address) = address.filter(|it| !ip(it).is_some_and(is_local_address)) {
                 let detail = format!(
                     "With `transport = \"local\"` it must be one of 127.0.0.0/8, and is {address:?}."
                 );
-                let fault = Diagnostic::error("The address of a local host is not local", detail);
-                faults.push(
-                    fault
+                let error = Diagnostic::error("The address of a local host is not local", detail);
+                errors.push(
+                    error
                         .at(at.attribute("address"))
                         .hint("Choose one of its own, such as 127.0.0.2."),
                 );
@@ -100,7 +100,7 @@ pub fn check_one(host: &HostModel, at: &Path) -> Diagnostics {
         }
         Some(false) if host.root.is_known() => {
             let detail = "Only a local host has its files below a directory.";
-            faults.push(
+            errors.push(
                 Diagnostic::error("A host that is reached by SSH has a root", detail)
                     .at(at.attribute("root"))
                     .hint("Remove it, or set `transport = \"local\"`."),
@@ -108,7 +108,7 @@ pub fn check_one(host: &HostModel, at: &Path) -> Diagnostics {
         }
         _ => (),
     }
-    faults
+    errors
 }
 
 /// What is wrong with the connections that the hosts name. For a plan, where the provider block may still be unknown.
@@ -117,16 +117,16 @@ pub fn check_connections<'a>(
     configs: impl Iterator<Item = HostConfig<'a>>,
     client: &Client,
 ) -> Diagnostics {
-    let fault = |it: HostConfig<'_>| {
+    let error = |it: HostConfig<'_>| {
         let host = it.host.known().filter(|it| it.is_local() == Some(false))?;
         let at = map.key(it.key).attribute("host");
         let name = known(&host.connection, &at, "connection").ok()?;
         match client.connection(name.map(String::as_str), &at.attribute("connection")) {
-            Err(Unresolved::Invalid(fault)) => Some(fault),
+            Err(Unresolved::Invalid(error)) => Some(error),
             Err(Unresolved::Unknown(_)) | Ok(_) => None,
         }
     };
-    configs.filter_map(fault).collect()
+    configs.filter_map(error).collect()
 }
 
 /// The address that the cluster uses for the host of the element at `at`: its `address`, otherwise that of its host.
@@ -142,16 +142,16 @@ pub fn cluster_address(
         return ip(text).ok_or_else(|| {
             let detail =
                 format!("Services bind to it, so it must be an IP address, and is {text:?}.");
-            let fault =
+            let error =
                 Diagnostic::error("The address in the cluster is not an IP address", detail);
-            Unresolved::Invalid(fault.at(at.attribute("address")))
+            Unresolved::Invalid(error.at(at.attribute("address")))
         });
     }
     let text = known(&host.address, &at.attribute("host"), "address")?;
     text.and_then(|it| ip(it)).ok_or_else(|| {
         let detail = "`host.address` is a name, and services bind to an IP address.";
-        let fault = Diagnostic::error("The address in the cluster is missing", detail);
-        Unresolved::Invalid(fault.at(at.attribute("address")).hint("Set `address` next to `host`."))
+        let error = Diagnostic::error("The address in the cluster is missing", detail);
+        Unresolved::Invalid(error.at(at.attribute("address")).hint("Set `address` next to `host`."))
     })
 }
 
@@ -176,23 +176,23 @@ impl Host<'_> {
     fn invalid_error(&self, is_loopback_legal: bool) -> Option<Diagnostic> {
         let address = match cluster_address(self.model, self.address, &self.at) {
             Ok(address) => address,
-            Err(Unresolved::Invalid(fault)) => return Some(fault),
+            Err(Unresolved::Invalid(error)) => return Some(error),
             Err(Unresolved::Unknown(_)) => return None,
         };
         if address.is_unspecified() || address.is_multicast() {
             let detail = format!("{address} is the address of no single host.");
-            let fault = Diagnostic::error("The address in the cluster cannot be used", detail);
+            let error = Diagnostic::error("The address in the cluster cannot be used", detail);
             return Some(
-                fault.at(self.address_at()).hint("Give the address that the others reach it at."),
+                error.at(self.address_at()).hint("Give the address that the others reach it at."),
             );
         }
         if address.is_loopback() && !is_loopback_legal {
             let detail = format!(
                 "{address} is a loopback address. It is allowed only where every host is local."
             );
-            let fault = Diagnostic::error("Other hosts cannot reach this address", detail);
+            let error = Diagnostic::error("Other hosts cannot reach this address", detail);
             return Some(
-                fault
+                error
                     .at(self.address_at())
                     .hint("Set `address` to the one that the others reach it at."),
             );
@@ -241,25 +241,25 @@ fn is_local_address(address: IpAddr) -> bool {
     address.is_ipv4() && address.is_loopback()
 }
 
-/// A fault at each host of which another before it has the same.
+/// An error at each host of which another before it has the same.
 fn twice<'a>(
     hosts: &[Host<'a>],
     summary: &str,
     of: impl Fn(&Host<'a>) -> Option<(String, Path)>,
 ) -> Diagnostics {
     let mut seen: Vec<(String, &str)> = Vec::new();
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     for host in hosts {
         let Some((what, at)) = of(host) else { continue };
         match seen.iter().find(|(it, _)| *it == what) {
             Some((_, first)) => {
                 let detail = format!("{first:?} and {:?} both have {what}.", host.key);
-                faults.push(Diagnostic::error(summary, detail).at(at).hint("Give each its own."));
+                errors.push(Diagnostic::error(summary, detail).at(at).hint("Give each its own."));
             }
             None => seen.push((what, host.key)),
         }
     }
-    faults
+    errors
 }
 
 #[cfg(test)]
@@ -308,8 +308,8 @@ mod tests {
         work(&Path::root("members"), &configs.collect::<Vec<_>>())
     }
 
-    fn reported(faults: &Diagnostics) -> Vec<String> {
-        let reported = faults.iter().map(|it| {
+    fn reported(errors: &Diagnostics) -> Vec<String> {
+        let reported = errors.iter().map(|it| {
             let path = it.path().to_string();
             format!("{}: {}", path.trim_start_matches("members"), it.summary())
         });
@@ -421,9 +421,9 @@ mod tests {
             json!({"a": local("127.0.0.2", "/r"), "b": local("127.0.0.3", "/r/")}),
             &[&format!("[\"b\"].host.root: {machines}")],
         );
-        let faults = with(&json!({"a": by_ssh("10.0.0.1"), "b": by_ssh("10.0.0.1")}), check);
+        let errors = with(&json!({"a": by_ssh("10.0.0.1"), "b": by_ssh("10.0.0.1")}), check);
         let detail = "\"a\" and \"b\" both have 10.0.0.1.";
-        assert!(faults.iter().all(|it| it.detail().starts_with(detail)), "{faults:?}");
+        assert!(errors.iter().all(|it| it.detail().starts_with(detail)), "{errors:?}");
     }
 
     #[test]
@@ -454,10 +454,10 @@ mod tests {
         let by = |name: &str| json!({"a": {"host": {"address": "10.0.0.1", "connection": name}}});
         let check = |provider: Json, members: Json, expected: &[&str]| {
             let client = tests::client(provider, &[]);
-            let faults = with(&members, |map, configs| {
+            let errors = with(&members, |map, configs| {
                 check_connections(map, configs.iter().copied(), &client)
             });
-            assert_eq!(reported(&faults), expected, "{members}");
+            assert_eq!(reported(&errors), expected, "{members}");
         };
         let at = "[\"a\"].host.connection";
         let missing = format!("{at}: `members{at}` names what the provider does not have");
@@ -475,8 +475,8 @@ mod tests {
         let check = |host: Json, attribute: Option<&str>| {
             let schema = Cluster::schema(0);
             let cluster = datum(&json!({"members": {"a": {"host": host}}}), schema.ty());
-            let faults = plan::check(&schema.attributes, &cluster);
-            let paths: Vec<_> = faults.iter().map(|it| it.path().to_string()).collect();
+            let errors = plan::check(&schema.attributes, &cluster);
+            let paths: Vec<_> = errors.iter().map(|it| it.path().to_string()).collect();
             let expected = attribute.map(|it| format!("members[\"a\"].host.{it}"));
             assert_eq!(paths, Vec::from_iter(expected));
         };

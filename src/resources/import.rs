@@ -12,7 +12,7 @@ use tfplugin::value::{Datum, Value};
 
 pub use self::identity::HostResourceIdentity;
 pub use self::notation::import_command;
-use self::notation::{place_of, placement};
+use self::notation::{location_of, placement};
 use super::checks;
 use super::host::{HostModel, target};
 use super::provider::{Client, Unresolved};
@@ -107,7 +107,7 @@ impl ImportTarget {
 
     fn parse(id: &str) -> Result<Self, KeyError> {
         let (name, placement) = id.split_once('@').ok_or(KeyError::NoHost)?;
-        Self { cluster: None, name: name.to_owned(), host: place_of(placement)? }.checked()
+        Self { cluster: None, name: name.to_owned(), host: location_of(placement)? }.checked()
     }
 
     fn from_identity(identity: HostResourceIdentity) -> Result<Self, KeyError> {

@@ -209,7 +209,7 @@ enum Writer {
     User,
 }
 
-/// An object that goes away before its replacement comes has no private data: then its state tells.
+/// An object that goes away before its replacement comes has no private data: then its state decides.
 fn writer_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]) -> Writer {
     let found = written_for(state, content);
     let is_same = if private.digest.is_empty() {

@@ -75,7 +75,7 @@ impl DataSource for LoadBalancerStatus {
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
-            Err(Unresolved::Invalid(fault)) => return Err(fault.into()),
+            Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
         // An observation that takes its whole time is an error, and this one never fails.
         let limit = context.remaining() * 9 / 10;
@@ -97,9 +97,9 @@ pub(super) fn open(
 ) -> Result<(ClusterName, String, Fleet), Unresolved> {
     let at = Path::root("load_balancer");
     let wrong = |name: &str, detail: &str| {
-        let fault = Diagnostic::error("This is not the `access` of a load balancer", detail);
-        let fault = fault.at(Path::root("load_balancer").attribute(name));
-        Unresolved::Invalid(fault.hint("Hand over `access` of an `ha_load_balancer` as it is."))
+        let error = Diagnostic::error("This is not the `access` of a load balancer", detail);
+        let error = error.at(Path::root("load_balancer").attribute(name));
+        Unresolved::Invalid(error.hint("Hand over `access` of an `ha_load_balancer` as it is."))
     };
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, &at, "name")?.and_then(|it| it.parse().ok());

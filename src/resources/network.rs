@@ -23,20 +23,20 @@ pub(super) async fn check_network<HostLayout>(
     let has_former = |it: Name| layouts.contains_key(&former_key(&it));
     let moved = layouts.keys().filter(|it| it.parse().is_ok_and(has_former));
     let new = added.iter().chain(moved).cloned().collect();
-    let faults = fleet.check_network(needs, &new).await;
+    let errors = fleet.check_network(needs, &new).await;
     let is_new = own.claim.id.is_none();
-    match &faults.closed {
+    match &errors.closed {
         Some(closed) if is_new && closed.is_vital => {
             Err(Stopped::Disconnected(Box::new(closed.clone())))
         }
-        _ => Ok(warning(&faults)),
+        _ => Ok(warning(&errors)),
     }
 }
 
 /// All in one, or none of nothing.
-pub(super) fn warning(faults: &NetworkFaults) -> Option<Diagnostic> {
-    let closed = faults.closed.iter().map(ToString::to_string);
-    let differences = faults.differences.iter().map(|it| format!("{it}."));
+pub(super) fn warning(errors: &NetworkFaults) -> Option<Diagnostic> {
+    let closed = errors.closed.iter().map(ToString::to_string);
+    let differences = errors.differences.iter().map(|it| format!("{it}."));
     let detail = closed.chain(differences).collect::<Vec<_>>().join("\n\n");
     let summary = "The network between the hosts needs attention";
     (!detail.is_empty()).then(|| Diagnostic::warning(summary, detail))

@@ -132,7 +132,7 @@ impl HostResource for NodePool {
         state.drift = Value::Known(report.drift);
         private.needs.clear();
         for (key, it) in report.observations {
-            private.pins.trust_on_first_use(&ready.places, &key, it.host_key.as_deref());
+            private.pins.trust_on_first_use(&ready.locations, &key, it.host_key.as_deref());
             if it.facts.files == Files::Outdated {
                 private.needs.insert(key, Need::Drain);
             } else if it.facts.health == Health::Down {
@@ -149,7 +149,7 @@ impl HostResource for NodePool {
         private: &PrivateState,
         id: &str,
     ) -> Result<Work<Self>, Unresolved> {
-        let HostSet { layouts, targets, places } = HostSet::out(
+        let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.pins,
             &Path::root("nodes"),
@@ -178,7 +178,7 @@ impl HostResource for NodePool {
             run_config: spec::run_config(client, wanted, own)?,
             layouts,
             targets,
-            places,
+            locations,
             more: (),
         })
     }
@@ -197,7 +197,7 @@ impl HostResource for NodePool {
     }
 
     async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<End<Self>, Stopped> {
-        let Job { run_config, layouts, leaves, patient, run, .. } = job;
+        let Job { run_config, layouts, leaves, awaited, run, .. } = job;
         let needs = async |key: String, _| {
             Ok(Needs {
                 root: true,
@@ -205,7 +205,7 @@ impl HostResource for NodePool {
                 ..Needs::default()
             })
         };
-        fleet.preflight(patient, needs).await?;
+        fleet.preflight(awaited, needs).await?;
         let mut world = Pool::new(fleet, run_config, layouts, leaves.is_some(), run);
         let converged = converge(&mut world, run).await;
         let mut warnings = Diagnostics::new();
@@ -226,7 +226,7 @@ impl HostResource for NodePool {
         mut private: PrivateState,
         states: &[&NodePoolModel],
     ) -> PrivateState {
-        private.pins.take(&result.places, &result.shown);
+        private.pins.take(&result.locations, &result.shown);
         private
             .pins
             .retain(states.iter().flat_map(|it| nodes(it)).filter_map(|it| it.1.host.known()));

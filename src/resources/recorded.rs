@@ -95,9 +95,9 @@ pub(super) fn restored<M: Model>(
     parts: &str,
     has_parts: impl Fn(&M) -> bool,
 ) -> Result<M, Diagnostics> {
-    let invalid_error = |faults: &Diagnostics| {
+    let invalid_error = |errors: &Diagnostics| {
         let none = format!("it has no {parts}.");
-        let why = faults.iter().next().map_or(none.as_str(), Diagnostic::detail);
+        let why = errors.iter().next().map_or(none.as_str(), Diagnostic::detail);
         let detail = format!("The {} {:?}: {why}", record.kind, record.name);
         let hint = "Use the provider that wrote it or a later one, or name another host of it.";
         let summary = format!("The record does not describe a valid {what}");
@@ -105,7 +105,7 @@ pub(super) fn restored<M: Model>(
     };
     let mut applied = record.applied.clone();
     applied.insert("name".to_owned(), record.name.as_str().into());
-    let model = configured::<M>(&Json::Object(applied)).map_err(|faults| invalid_error(&faults))?;
+    let model = configured::<M>(&Json::Object(applied)).map_err(|errors| invalid_error(&errors))?;
     if has_parts(&model) { Ok(model) } else { Err(invalid_error(&Diagnostics::new())) }
 }
 

@@ -103,12 +103,12 @@ fn host(root: &str) -> FakeHost {
 
 /// By the paths that the host has for them.
 fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let (mut folders, mut found) = (vec![dir.to_owned()], BTreeMap::new());
-    while let Some(next) = folders.pop() {
+    let (mut directories, mut found) = (vec![dir.to_owned()], BTreeMap::new());
+    while let Some(next) = directories.pop() {
         for entry in fs::read_dir(&next).into_iter().flatten() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 let name = format!("/{}", path.strip_prefix(dir).unwrap().display());
                 found.insert(name, fs::read(&path).unwrap());

@@ -21,7 +21,7 @@ pub(crate) const MOMENT: Duration = Duration::from_millis(200);
 
 /// A host in a directory. Whatever still runs on it is killed at the end of the test.
 pub(crate) struct Host {
-    _folder: TempDir,
+    _directory: TempDir,
     pub(crate) root: PathBuf,
     pub(crate) agent: Agent,
     pub(crate) claim: Claim,
@@ -39,7 +39,7 @@ impl Host {
         fs::create_dir_all(root.join("etc/systemd/system")).unwrap();
         let mut agent = Agent::start(&root).await;
         let claim = agent.lock("test").await;
-        Self { _folder: dir, root, agent, claim }
+        Self { _directory: dir, root, agent, claim }
     }
 
     /// A host whose service is a script of the shell.

@@ -149,8 +149,8 @@ fn renders_units_that_systemd_reads() {
         };
         let reported = String::from_utf8_lossy(&verified.stderr).into_owned();
         let name = definition.unit();
-        let faults: Vec<_> = reported.lines().filter(|it| it.contains(&name)).collect();
-        assert!(faults.is_empty() && verified.status.success(), "{reported}");
+        let errors: Vec<_> = reported.lines().filter(|it| it.contains(&name)).collect();
+        assert!(errors.is_empty() && verified.status.success(), "{reported}");
         let environment = service::render_environment(&definition, &service::Secrets::default());
         let read = service::parse(&definition.name, &render(&definition), &environment);
         assert_eq!(read, Ok(definition));

@@ -15,7 +15,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, Server
 /// Everything here takes milliseconds on a machine with nothing else to do.
 const LONG: Duration = Duration::from_secs(20);
 
-/// Whom a client believes, who it is, and what it asks for.
+/// Whom a client trusts, who it is, and what it asks for.
 #[derive(Clone)]
 pub(crate) struct Caller {
     config: Arc<ClientConfig>,

@@ -23,7 +23,7 @@ fn adds_and_removes_nodes_and_recovers_state() {
     for node in NODES {
         assert_eq!(on.kubectl(node, &read), "apple", "{node}");
     }
-    // What one of them signs the others believe.
+    // What one of them signs the others trust.
     let keys =
         NODES.map(|it| fs::read(on.root(it).join("etc/kubernetes-prod/pki/sa.pub")).unwrap());
     assert!(keys.iter().all(|it| *it == keys[0]));

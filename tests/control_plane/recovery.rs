@@ -1,4 +1,4 @@
-//! All nodes are lost, and a bundle brings their keys back: what was encrypted is read again, and tokens are believed.
+//! All nodes are lost, and a bundle brings their keys back: what was encrypted is read again, and tokens are trusted.
 
 use std::fs;
 use std::path::Path;
@@ -184,7 +184,7 @@ fn rebuild(on: &ControlPlaneEnv, node: &str) {
     fs::create_dir(on.root(node)).unwrap();
 }
 
-/// Everybody reads what was written, and believes what was signed.
+/// Everybody reads what was written, and trusts what was signed.
 #[track_caller]
 fn back(on: &ControlPlaneEnv, token: &str) {
     for node in NODES {

@@ -80,7 +80,7 @@ fn restores_namespace_for_controllers() {
     on.destroy_all();
 }
 
-/// The manifest of the newest snapshot names the key of Secrets by its fingerprint, and tells nothing else of it.
+/// The manifest of the newest snapshot names the key of Secrets by its fingerprint, and reports nothing else of it.
 fn names_owner_of_missing_key(on: &ControlPlaneEnv) {
     let manifests = fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap();
     let manifests = manifests.map(|it| it.unwrap().path());

@@ -12,7 +12,7 @@ for_each_engine![
     warns_of_unreachable_name_server,
 ];
 
-/// A primary that tells its secondary of changes, or does not.
+/// A primary that notifies its secondary of changes, or does not.
 fn pair(engine: Engine, is_reported: bool) -> Option<(Workspace, Bind, Bind)> {
     if !has_ipv6() {
         return None;

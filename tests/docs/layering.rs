@@ -24,8 +24,8 @@ fn keeps_layers_apart() {
     let sources = sources();
     let provider =
         sources.iter().filter_map(|(path, text)| Some((path.strip_prefix("src/")?, text)));
-    let faults: Vec<_> = provider.flat_map(|(path, text)| layering(path, text)).collect();
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    let errors: Vec<_> = provider.flat_map(|(path, text)| layering(path, text)).collect();
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
 
 #[test]
@@ -220,14 +220,14 @@ fn admits_effects_first(text: &str) -> bool {
 fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let libraries = fs::read_dir(root.join("crates")).unwrap();
-    let mut folders: Vec<_> = libraries.map(|it| it.unwrap().path().join("src")).collect();
-    folders.push(root.join("src"));
+    let mut directories: Vec<_> = libraries.map(|it| it.unwrap().path().join("src")).collect();
+    directories.push(root.join("src"));
     let mut found = Vec::new();
-    while let Some(dir) = folders.pop() {
+    while let Some(dir) = directories.pop() {
         for entry in fs::read_dir(&dir).unwrap() {
             let path: PathBuf = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else if path.extension().is_some_and(|it| it == "rs") {
                 let name = path.strip_prefix(root).unwrap().to_str().unwrap().replace('\\', "/");
                 found.push((name, fs::read_to_string(&path).unwrap()));
@@ -242,13 +242,13 @@ fn sources() -> Vec<(String, String)> {
 mod tests_of_the_tests {
     use super::*;
 
-    fn check(path: &str, text: &str, faults: &[&str]) {
-        assert_eq!(layering(path, text), faults, "in {path}: {text}");
+    fn check(path: &str, text: &str, errors: &[&str]) {
+        assert_eq!(layering(path, text), errors, "in {path}: {text}");
     }
 
     #[test]
     fn detects_forbidden_use() {
-        let fault = "engine/etcd/next.rs: `engine` may not use `actions`";
+        let error = "engine/etcd/next.rs: `engine` may not use `actions`";
         for text in [
             "use crate::actions::Session;",
             "use crate::{engine::etcd, actions::{self, fake}};",
@@ -261,7 +261,7 @@ mod tests_of_the_tests {
             "macro_rules! m { () => { $crate::actions::f() } }",
             r##"const S: &str = r#"a "quoted" text"#; use crate::actions;"##,
         ] {
-            check("engine/etcd/next.rs", text, &[fault]);
+            check("engine/etcd/next.rs", text, &[error]);
         }
     }
 

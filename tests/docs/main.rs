@@ -50,7 +50,7 @@ fn pairs_types_with_examples() {
     let all: Vec<_> = provider_pages().iter().map(|it| it.path.clone()).collect();
     assert_eq!(with_examples, all, "pages with an example, and all pages");
     for dir in ["resources", "data-sources", "ephemeral-resources"] {
-        for name in tree::folders(&repository().join("examples").join(dir)) {
+        for name in tree::directories(&repository().join("examples").join(dir)) {
             let page = format!("{dir}/{}.md", name.trim_start_matches("ha_"));
             assert!(all.contains(&page), "examples/{dir}/{name} is of no type");
         }
@@ -132,7 +132,7 @@ fn documents_every_rule() {
 }
 
 #[test]
-fn names_place_of_each_flaw() {
+fn names_location_of_each_flaw() {
     let flawed = [
         "resource sample_flawed: count: the name is reserved",
         "identity of sample_flawed: tags: an identity holds primitives and lists of them",

@@ -1,4 +1,4 @@
-//! A provider that serves nothing and declares everything: each rule that documentation tells.
+//! A provider that serves nothing and declares everything: each rule that documentation shows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

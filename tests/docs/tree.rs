@@ -15,7 +15,7 @@ pub(crate) fn compare(word: &str, root: &Path, pages: &[Page], ours: impl Fn(&st
         update(root, &wanted, &ours);
     }
     let found: BTreeSet<_> = files(root, "").into_iter().filter(|it| ours(it)).collect();
-    let mut faults: Vec<_> = wanted
+    let mut errors: Vec<_> = wanted
         .iter()
         .filter_map(|(path, text)| match fs::read_to_string(root.join(path)) {
             Ok(file) if file == **text => None,
@@ -24,12 +24,12 @@ pub(crate) fn compare(word: &str, root: &Path, pages: &[Page], ours: impl Fn(&st
         })
         .collect();
     let orphans = found.iter().filter(|it| !wanted.contains_key(*it));
-    faults.extend(orphans.map(|it| format!("{it} is of nothing that is served")));
+    errors.extend(orphans.map(|it| format!("{it} is of nothing that is served")));
     assert!(
-        faults.is_empty(),
+        errors.is_empty(),
         "in {}:\n{}\n`UPDATE={word} cargo test --test docs` writes all of them again",
         root.display(),
-        faults.join("\n"),
+        errors.join("\n"),
     );
 }
 
@@ -71,10 +71,10 @@ fn files(root: &Path, below: &str) -> Vec<String> {
 }
 
 /// The names of the directories in a directory that may not exist.
-pub(crate) fn folders(root: &Path) -> Vec<String> {
+pub(crate) fn directories(root: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root) else { return Vec::new() };
-    let folders = entries.map(Result::unwrap).filter(|it| it.file_type().unwrap().is_dir());
-    folders.map(|it| it.file_name().to_str().unwrap().to_owned()).collect()
+    let directories = entries.map(Result::unwrap).filter(|it| it.file_type().unwrap().is_dir());
+    directories.map(|it| it.file_name().to_str().unwrap().to_owned()).collect()
 }
 
 /// A directory of its own for a test.

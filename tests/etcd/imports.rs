@@ -23,7 +23,7 @@ fn imports_from_any_host(on: &Local) {
     let mut before = on.attributes();
     fs::remove_file(on.path(STATE)).unwrap();
 
-    // A create would be of another cluster on these hosts: it tells how this one comes back.
+    // A create would be of another cluster on these hosts: it reports how this one comes back.
     let command = format!("terraform import ha_etcd_cluster.NAME {}", id(on, "prod", "a"));
     on.apply_fails().prints("belongs to the etcd_cluster \"prod\"").prints(&command);
     assert!(!on.path(STATE).exists() || on.is_empty());

@@ -97,7 +97,7 @@ fn reads_status_and_connects(on: &Local) {
         assert!(!is_of_engine || !text.contains("PRIVATE KEY"), "{} has a key", path.display());
     }
 
-    // Neither an observation nor a signature takes a lock or writes anything, and the journal has nothing to tell.
+    // Neither an observation nor a signature takes a lock or writes anything, and the journal has nothing to report.
     let kept = || ["etc", "var/lib/ha", "var/lib/ha-agent"].map(|it| tree(&on.root("a").join(it)));
     let held = hold(on, "a");
     let before = kept();

@@ -1,4 +1,4 @@
-//! Faults of the first release in plans and object stores, as those on hosts in `tests/lab/regressions`.
+//! Bugs of the first release in plans and object stores, as those on hosts in `tests/lab/regressions`.
 
 use std::fs;
 

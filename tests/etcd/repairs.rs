@@ -124,9 +124,9 @@ fn has_leader(on: &Local, node: &str) -> bool {
 /// Writes over each place of a file where this is, in the file itself: who has it mapped sees it. Says how many there were.
 fn rot(file: &Path, what: &[u8], instead: &[u8]) -> usize {
     let content = fs::read(file).unwrap();
-    let places = content.windows(what.len()).enumerate().filter(|(_, it)| *it == what);
+    let locations = content.windows(what.len()).enumerate().filter(|(_, it)| *it == what);
     let opened = fs::File::options().write(true).open(file).unwrap();
-    places.map(|(at, _)| opened.write_all_at(instead, at.try_into().unwrap()).unwrap()).count()
+    locations.map(|(at, _)| opened.write_all_at(instead, at.try_into().unwrap()).unwrap()).count()
 }
 
 fn leaves_lost_hosts_behind(on: &Local) {

@@ -86,22 +86,22 @@ fn read(pages: &[u8]) -> Result<Facts, String> {
 fn each_fault_is_found(whole: &[u8], facts: &Facts) {
     let body = whole.len() - DIGEST;
     let mut found = 0;
-    for fault in 0..FAULTS {
+    for error in 0..FAULTS {
         // Over all of the file, and never twice at one place.
-        let at = whole.len() / FAULTS * fault + fault % 7;
+        let at = whole.len() / FAULTS * error + error % 7;
         let mut damaged = whole.to_vec();
-        if fault % 10 == 0 {
+        if error % 10 == 0 {
             damaged.truncate(at);
         } else {
-            damaged[at] ^= 1 << (fault % 8);
+            damaged[at] ^= 1 << (error % 8);
         }
         let mut proof = Proof::default();
         proof.push(&damaged);
-        assert!(proof.finish().is_err(), "fault {fault}, at {at}");
+        assert!(proof.finish().is_err(), "fault {error}, at {at}");
         let pages = &damaged[..body.min(damaged.len())];
         match read(pages) {
             Err(_) => found += 1,
-            Ok(read) => assert_eq!(&read, facts, "fault {fault}, at {at}"),
+            Ok(read) => assert_eq!(&read, facts, "fault {error}, at {at}"),
         }
     }
     assert!(FAULTS / 10 <= found, "{found} of {FAULTS}");

@@ -275,7 +275,7 @@ fn uploads_snapshots(on: &Local) {
 
 fn keeps_snapshots_until_store_returns(on: &Local) {
     let Some(it) = Backed::new(on) else { return };
-    // With a wrong key the apply tells, and what it has taken is not lost.
+    // With a wrong key the apply fails, and what it has taken is not lost.
     it.spec(YEARLY, "retention = { last = 3 }");
     it.run_as(ACCESS, "hunter2-of-nobody", &["apply", "-auto-approve"])
         .fails()

@@ -51,7 +51,7 @@ async fn serves_during_change_of_arguments_and_certificates() {
     assert_eq!(at.processes(), before, "nothing restarts");
     assert_eq!(at.drift().await, Vec::<String>::new());
 
-    // No client believes any of them any more, and still nothing has to restart.
+    // No client trusts any of them any more, and still nothing has to restart.
     for node in NODES {
         expire(&at, node);
     }

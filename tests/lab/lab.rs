@@ -1,4 +1,4 @@
-//! A lab: hosts on a network of their own, and the ways to look at them.
+//! A lab: hosts on a network of their own, and the ways to check them.
 
 use std::env;
 use std::fs::{self, File};

@@ -66,16 +66,16 @@ fn leaves_no_secret() {
     assert_eq!(holders(&here, &secrets), [on.at.path("sample").display().to_string()]);
     assert!(fs::metadata(&log).unwrap().len() > 100_000);
 
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     for host in &on.lab.hosts {
         // What is on its disk next to the image, its journal, and what it holds in memory.
-        places.push(on.lab.directory().join(&host.name).join("upper"));
+        locations.push(on.lab.directory().join(&host.name).join("upper"));
         let process = cgroup::processes(&format!("{}/payload", host.machine))[0];
-        places.extend(
+        locations.extend(
             ["run", "tmp", "dev/shm"].map(|it| format!("/proc/{process}/root/{it}").into()),
         );
     }
-    for place in places {
+    for place in locations {
         assert!(place.exists(), "{}", place.display());
         assert_eq!(holders(&place, &secrets), [""; 0]);
     }

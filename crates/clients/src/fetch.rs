@@ -138,7 +138,7 @@ async fn get(
         .map_err(|source| FetchError::Route { url: shown.clone(), source })?;
     for pause in pauses {
         match get_once(&client, url.clone(), most).await {
-            Err(fault) if fault.is_transient() => tokio::time::sleep(*pause).await,
+            Err(error) if error.is_transient() => tokio::time::sleep(*pause).await,
             done => return Ok((shown, done?)),
         }
     }
@@ -152,7 +152,7 @@ async fn get_once(
 ) -> Result<Option<Vec<u8>>, FetchError> {
     let shown = http::shown(&url);
     let unreachable =
-        |error| FetchError::Unreachable { url: shown.clone(), source: http::fault(error) };
+        |error| FetchError::Unreachable { url: shown.clone(), source: http::failure(error) };
     let mut response = client.get(url).send().await.map_err(unreachable)?;
     let status = response.status();
     if status != StatusCode::OK {
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
     use crate::http::Proxy;
 
-    /// Gives these answers, one to each connection, the last one again and again. Tells what came of it and how many
+    /// Gives these answers, one to each connection, the last one again and again. Reports what came of it and how many
     /// were asked for.
     async fn answers(texts: &[&str]) -> (Result<String, FetchError>, usize) {
         let route = Route { proxy: Proxy::Direct, authorities: None };

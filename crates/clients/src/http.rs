@@ -18,12 +18,12 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Clouds tell each machine its role at such an address (RFC 3927), which no proxy reaches.
 const LINK_LOCAL: &str = "169.254.0.0/16";
 
-/// The way to servers, and whom to believe there.
+/// The way to servers, and the CAs to trust there.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Route {
     /// Who stands between.
     pub proxy: Proxy,
-    /// PEM of the only CAs that are believed. Absent: those of the system.
+    /// PEM of the only CAs that are trusted. Absent: those of the system.
     pub authorities: Option<String>,
 }
 
@@ -138,15 +138,15 @@ pub fn shown(url: &Url) -> String {
     format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
 }
 
-/// A fault without its URL, as the source of another.
-pub fn fault(error: reqwest::Error) -> io::Error {
+/// An error without its URL, as the source of another.
+pub fn failure(error: reqwest::Error) -> io::Error {
     io::Error::other(error.without_url())
 }
 
-/// None of the system at all is no fault here: the server may need none.
+/// None of the system at all is no error here: the server may need none.
 fn of_system() -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    // One that cannot be read or used is one that no server is believed by.
+    // One that cannot be read or used is one that no server is trusted by.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
 }
@@ -186,7 +186,7 @@ mod tests {
         let server = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                // A client that does not believe goes away.
+                // A client that does not trust goes away.
                 let Ok(mut stream) = acceptor.accept(stream).await else { continue };
                 let _ = stream.read(&mut [0; 4096]).await;
                 let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\nconnection: close\r\n\r\nx";
@@ -248,14 +248,14 @@ mod tests {
             "Route { proxy: At(…), .. }"
         );
         for wrong in ["me:secret", "ftp://me:secret@a", "secret"] {
-            let fault = client(backend(), &route(wrong, None), CONNECT_LIMIT).unwrap_err();
-            assert!(!format!("{fault:?} {fault}").contains("secret"));
+            let failure = client(backend(), &route(wrong, None), CONNECT_LIMIT).unwrap_err();
+            assert!(!format!("{failure:?} {failure}").contains("secret"));
         }
         client(backend(), &route("http://me:secret@a", None), CONNECT_LIMIT).unwrap();
         for pem in ["", "secret", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"]
         {
-            let fault = client(backend(), &route("http://a", Some(pem)), CONNECT_LIMIT);
-            assert!(matches!(fault, Err(RouteError::Authorities)), "{pem}");
+            let failure = client(backend(), &route("http://a", Some(pem)), CONNECT_LIMIT);
+            assert!(matches!(failure, Err(RouteError::Authorities)), "{pem}");
         }
     }
 }

@@ -13,7 +13,7 @@ const CHECKS: &str = "# Health checks: ";
 /// One connection that fails tells others for a second: a dead backend is passed over until it is marked.
 const SERVER: &str = " max_fails=1 fail_timeout=1s";
 
-/// Before what Nginx tells: the client that asks over HTTP whether it is alive has an answer, too.
+/// Before what Nginx reports: the client that asks over HTTP whether it is alive has an answer, too.
 const ALIVE: &str = "HTTP/1.0 200 OK";
 
 /// How backends are checked. Times are in milliseconds.
@@ -36,7 +36,7 @@ pub struct Checks {
 /// A page over TLS, answered with 200.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// A file of the host with the CAs that are believed.
+    /// A file of the host with the CAs that are trusted.
     pub authority: String,
     /// The name in the certificate of every backend.
     pub server_name: String,
@@ -44,7 +44,7 @@ pub struct Page {
     pub path: String,
 }
 
-/// What a running Nginx tells.
+/// What a running Nginx reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Stands for the file that it has read.
@@ -74,7 +74,7 @@ pub fn server(endpoint: SocketAddr) -> String {
     format!("server {endpoint}{SERVER};")
 }
 
-/// The text that Nginx tells, as an argument in its file. Names have nothing in them that this file would read otherwise.
+/// The text that Nginx reports, as an argument in its file. Names have nothing in them that this file would read otherwise.
 pub fn status<'a>(
     digest: &str,
     listens: &[SocketAddr],
@@ -145,7 +145,7 @@ fn down(endpoint: SocketAddr) -> String {
 }
 
 impl Status {
-    /// As Nginx tells it. None: it is something else.
+    /// As Nginx reports it. None: it is something else.
     pub fn parse(text: &str) -> Option<Self> {
         let mut lines = text.strip_prefix(ALIVE)?.trim_start().lines();
         let digest = lines.next()?.to_owned();

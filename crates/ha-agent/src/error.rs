@@ -46,9 +46,9 @@ pub(super) fn chain(error: &dyn Error) -> String {
 }
 
 impl From<AgentError> for Status {
-    fn from(fault: AgentError) -> Self {
-        let text = chain(&fault);
-        match fault {
+    fn from(error: AgentError) -> Self {
+        let text = chain(&error);
+        match error {
             AgentError::Invalid(_) => Self::invalid_argument(text),
             AgentError::Refused(_) => Self::failed_precondition(text),
             AgentError::Failed { .. } => Self::internal(text),

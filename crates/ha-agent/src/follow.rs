@@ -48,8 +48,8 @@ async fn live(args: &Follow, (interval, again): (Duration, Duration), is_here: i
             match run(args, interval, &is_here).await {
                 Ok(()) => longer = PAUSE,
                 Err(_) if !is_here() => break,
-                Err(fault) => {
-                    log(&format!("{}; it is run again", chain(&fault)));
+                Err(error) => {
+                    log(&format!("{}; it is run again", chain(&error)));
                     (pause, longer) = (longer, LONGEST_PAUSE.min(2 * longer));
                 }
             }

@@ -130,7 +130,7 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
 
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn reads_entries_by_lock_and_number() {
-        let (_folder, root) = root();
+        let (_directory, root) = root();
         assert_eq!(read(&root, 0, "").unwrap(), (vec![], 0));
         let other = Entry { lock: "other".to_owned(), ..entry("b") };
         for entry in [&entry("a"), &other, &entry("c")] {

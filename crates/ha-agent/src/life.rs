@@ -45,7 +45,7 @@ impl Life {
         Ok(Step { _running: running })
     }
 
-    /// Becomes true when the end has begun: what can be broken off without harm looks at it.
+    /// Becomes true when the end has begun: what can be broken off without harm checks it.
     pub(super) fn ending(&self) -> watch::Receiver<bool> {
         self.ending.subscribe()
     }

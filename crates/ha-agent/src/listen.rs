@@ -157,7 +157,7 @@ fn receive(socket: &OwnedFd) -> Option<(Vec<u8>, Option<IpAddr>)> {
 fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
     let link = match address {
         IpAddr::V4(address) => {
-            // Ethernet and IPv4, whether it asks, answers or tells.
+            // Ethernet and IPv4, whether it asks, answers or announces.
             (packet.get(..6)? == [0, 1, 8, 0, 6, 4]).then_some(())?;
             (packet.get(14..18)? == address.octets()).then_some(())?;
             packet.get(8..14)?

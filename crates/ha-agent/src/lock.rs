@@ -232,7 +232,7 @@ fn grant(asked: u64, last: u64) -> Grant {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;

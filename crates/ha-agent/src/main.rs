@@ -41,7 +41,7 @@ mod program;
 mod record;
 mod recovery;
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;
 mod restore;
 mod rpc;

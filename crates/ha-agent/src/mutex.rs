@@ -67,16 +67,16 @@ mod tests {
         let life = watch::Sender::new(false);
         let long = Duration::from_secs(20);
         let first = alone(&root, long, life.subscribe()).await.unwrap();
-        let fault = alone(&root, Duration::ZERO, life.subscribe()).await.unwrap_err();
-        assert!(fault.to_string().starts_with("another agent has been at"), "{fault}");
+        let error = alone(&root, Duration::ZERO, life.subscribe()).await.unwrap_err();
+        assert!(error.to_string().starts_with("another agent has been at"), "{error}");
         let second = async {
             let second = alone(&root, long, life.subscribe());
             tokio::join!(second, async { drop(first) }).0
         };
         let second = second.await.unwrap();
         life.send_replace(true);
-        let fault = alone(&root, long, life.subscribe()).await.unwrap_err();
-        assert!(matches!(fault, AgentError::Ending));
+        let error = alone(&root, long, life.subscribe()).await.unwrap_err();
+        assert!(matches!(error, AgentError::Ending));
         drop(second);
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use agent_api::{PlaceAgentReply, PlaceAgentRequest};
+use agent_api::{InstallAgentReply, InstallAgentRequest};
 use rustix::fs::Mode;
 
 use super::change::{Host, JournaledChange};
@@ -17,22 +17,22 @@ use super::path_handle::{HostPath, Root};
 const PROGRAM: &str = "/proc/self/exe";
 
 /// The backups of a host share the copy, and one apply may update several of them at the same time.
-static PLACING: Mutex<()> = Mutex::new(());
+static INSTALLING: Mutex<()> = Mutex::new(());
 
 /// Puts a copy to a path.
-pub(super) async fn place_agent(
+pub(super) async fn install_agent(
     host: &Arc<Host>,
-    mut request: PlaceAgentRequest,
-) -> Result<PlaceAgentReply, AgentError> {
+    mut request: InstallAgentRequest,
+) -> Result<InstallAgentReply, AgentError> {
     let (claim, path) = (request.claim.take(), HostPath::parse(&request.path)?);
     let journaled = JournaledChange::new(format!("place the agent at {path}"), &request);
-    let changed = host.change_files(claim, journaled, move |root| place(root, &path)).await?;
-    Ok(PlaceAgentReply { changed })
+    let changed = host.change_files(claim, journaled, move |root| install(root, &path)).await?;
+    Ok(InstallAgentReply { changed })
 }
 
 /// True when something else was there.
-fn place(root: &Root, path: &HostPath) -> Result<bool, AgentError> {
-    let _one_at_a_time = PLACING.lock().unwrap_or_else(PoisonError::into_inner);
+fn install(root: &Root, path: &HostPath) -> Result<bool, AgentError> {
+    let _one_at_a_time = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
     let content = std::fs::read(PROGRAM).map_err(AgentError::failed("read the agent itself"))?;
     directory::make_above(root, path)?;
     let mode = Mode::RWXU | Mode::RGRP | Mode::XGRP | Mode::ROTH | Mode::XOTH;
@@ -48,10 +48,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
         let path = HostPath::parse(b"/usr/lib/x/ha-agent").unwrap();
-        assert!(place(&root, &path).unwrap());
-        assert!(!place(&root, &path).unwrap());
-        let placed = std::fs::read(dir.path().join("usr/lib/x/ha-agent")).unwrap();
-        assert!(placed == std::fs::read(PROGRAM).unwrap());
+        assert!(install(&root, &path).unwrap());
+        assert!(!install(&root, &path).unwrap());
+        let installed = std::fs::read(dir.path().join("usr/lib/x/ha-agent")).unwrap();
+        assert!(installed == std::fs::read(PROGRAM).unwrap());
     }
 
     #[test]
@@ -60,7 +60,7 @@ mod tests {
         let root = Root::open(Some(dir.path())).unwrap();
         let path = HostPath::parse(b"/usr/lib/x/ha-agent").unwrap();
         let changed = std::thread::scope(|scope| {
-            let both = [(); 2].map(|()| scope.spawn(|| place(&root, &path).unwrap()));
+            let both = [(); 2].map(|()| scope.spawn(|| install(&root, &path).unwrap()));
             both.map(|it| it.join().unwrap())
         });
         assert_eq!(changed.into_iter().filter(|it| *it).count(), 1);

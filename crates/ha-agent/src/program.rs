@@ -209,7 +209,7 @@ async fn keep(
     let Some(mut stream) = stream else { return (Vec::new(), false) };
     let mut kept = Vec::new();
     let mut first = (&mut stream).take(KEPT as u64);
-    // What was read before a fault is worth more than the fault.
+    // What was read before an error is worth more than the error.
     while let Ok(1..) = first.read_buf(&mut kept).await {
         if !until.is_empty() && kept.windows(until.len()).any(|it| it == until) {
             written.notify_one();

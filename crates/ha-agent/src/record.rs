@@ -77,7 +77,7 @@ fn all(root: &Root) -> Result<Vec<String>, AgentError> {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use proptest::prelude::*;
 
@@ -122,7 +122,7 @@ mod tests {
         let root = Root::open(Some(dir.path())).unwrap();
         put_record(&root, &record("a", 1, b"x")).unwrap();
         std::fs::write(dir.path().join("var/lib/ha-agent/records/a"), "half").unwrap();
-        let fault = get_records(&root, &[]).unwrap_err();
-        assert_eq!(fault.to_string(), "/var/lib/ha-agent/records/a is not a record");
+        let error = get_records(&root, &[]).unwrap_err();
+        assert_eq!(error.to_string(), "/var/lib/ha-agent/records/a is not a record");
     }
 }

@@ -98,9 +98,9 @@ mod tests {
         let one = sealed(&root, request("/sa.key"), to()).unwrap().bundle;
         let other = sealed(&root, request("/sa.key"), to()).unwrap().bundle;
         assert!(one.starts_with("-----BEGIN AGE ENCRYPTED FILE-----") && one != other, "{one}");
-        let fault = |path, to| sealed(&root, request(path), to).unwrap_err().to_string();
-        assert_eq!(fault("/absent", to()), "there is no /absent");
-        assert_eq!(fault("/sa.key", vec![]), "there is no recipient");
+        let error = |path, to| sealed(&root, request(path), to).unwrap_err().to_string();
+        assert_eq!(error("/absent", to()), "there is no /absent");
+        assert_eq!(error("/sa.key", vec![]), "there is no recipient");
     }
 
     #[test]

@@ -247,8 +247,8 @@ impl Agent for Rpc {
         answer(snapshot::save(&self.host, request.into_inner()).await?)
     }
 
-    async fn place_agent(&self, request: Request<PlaceAgentRequest>) -> Answer<PlaceAgentReply> {
-        answer(own::place_agent(&self.host, request.into_inner()).await?)
+    async fn install_agent(&self, request: Request<InstallAgentRequest>) -> Answer<InstallAgentReply> {
+        answer(own::install_agent(&self.host, request.into_inner()).await?)
     }
 
     async fn back_up(&self, request: Request<BackUpRequest>) -> Answer<BackUpReply> {

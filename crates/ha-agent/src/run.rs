@@ -144,7 +144,7 @@ mod tests {
     async fn refuses_missing_binary() {
         let root = Arc::new(Root::open(None).unwrap());
         let ending = watch::Sender::new(false).subscribe();
-        let fault = run(&root, RunRequest::default(), ending).await.unwrap_err();
-        assert!(matches!(fault, AgentError::Invalid(_)));
+        let error = run(&root, RunRequest::default(), ending).await.unwrap_err();
+        assert!(matches!(error, AgentError::Invalid(_)));
     }
 }

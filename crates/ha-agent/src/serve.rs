@@ -65,7 +65,7 @@ pub(super) fn run() -> ExitCode {
 }
 
 fn report(text: &str) {
-    // There is no other process to tell.
+    // There is no other process to notify.
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
@@ -99,7 +99,7 @@ async fn live(
     stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
-    // A handler that nothing looks at: Ctrl-C reaches the whole group of a terminal, and the client decides.
+    // A handler that nothing checks: Ctrl-C reaches the whole group of a terminal, and the client decides.
     let _interrupt = signal(SignalKind::interrupt())?;
     let _hangup = signal(SignalKind::hangup())?;
     let service = AgentServer::new(Rpc::new(Arc::clone(&host)))

@@ -94,10 +94,10 @@ async fn act(
     let work = systemctl(&arguments, limit, Some(ending));
     let done = if action == Action::End { end(unit, work).await? } else { work.await? };
     match judge(done, &format!("{verb} {unit}")).await {
-        Err(fault @ AgentError::GoingDown(_)) => {
+        Err(error @ AgentError::GoingDown(_)) => {
             // The client that asks again at once hears the same, until he has asked too often.
             sleep(GOES_DOWN).await;
-            Err(fault)
+            Err(error)
         }
         judged => judged.map(drop),
     }
@@ -120,7 +120,7 @@ async fn end(
 /// What systemd says while it goes down is no refusal: the same may work once the host is up again.
 async fn judge(ended: program::Ended, doing: &str) -> Result<program::Ended, AgentError> {
     match ended.success(doing) {
-        Err(fault) if is_going_down().await => Err(AgentError::GoingDown(fault.to_string())),
+        Err(error) if is_going_down().await => Err(AgentError::GoingDown(error.to_string())),
         judged => judged,
     }
 }
@@ -235,7 +235,7 @@ fn unit(name: &str, block: &str) -> Unit {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use super::*;
 

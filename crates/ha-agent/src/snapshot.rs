@@ -86,7 +86,7 @@ async fn bring(
     let sending = send(&api, &member, sender, Some(host.life.ending()));
     let filling = host.blocking(move |_| saving.fill(parts, keep, revision));
     let (sent, kept) = tokio::join!(sending, filling);
-    // What broke off on its way is damaged too. A disk that is full is no fault of the member.
+    // What broke off on its way is damaged too. A disk that is full is not the member's fault.
     sent?;
     kept
 }
@@ -151,7 +151,7 @@ pub(super) async fn send(
     }
 }
 
-/// Whom to believe, what to show, and its key: files in PEM.
+/// The CAs to trust, what to show, and its key: files in PEM.
 pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials, AgentError> {
     let read = |path| read_pem(root, path);
     let [authority, certificate, key] = paths;
@@ -260,7 +260,7 @@ impl Source for Pages<'_> {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;

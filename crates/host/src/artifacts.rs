@@ -24,7 +24,7 @@ use super::{HostError, Locked};
 /// The most that one message may hold.
 const CHUNK: usize = 256 << 10;
 const WAITING: usize = 8;
-/// How often the log tells how far it is.
+/// How often the log reports how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Where an artifact comes from.
@@ -156,8 +156,8 @@ async fn send(
     let mut buffer = BytesMut::new();
     while sender.send(UploadArtifactRequest { message: Some(message) }).await.is_ok() {
         buffer.reserve(CHUNK);
-        let room = buffer.capacity().min(CHUNK);
-        let read = (&mut file).take(room as u64).read_buf(&mut buffer).await;
+        let size = buffer.capacity().min(CHUNK);
+        let read = (&mut file).take(size as u64).read_buf(&mut buffer).await;
         if !matches!(read, Ok(1..)) {
             return;
         }

@@ -33,7 +33,7 @@ impl Target {
     }
 
     /// Whether both lead to the same machine as far as their words tell, no matter who logs in.
-    pub fn is_same_place(&self, other: &Self) -> bool {
+    pub fn is_same_location(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
             (Transport::Local { root }, Transport::Local { root: other }) => root == other,
             (Transport::Ssh(it), Transport::Ssh(other)) => {

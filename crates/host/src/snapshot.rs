@@ -2,7 +2,7 @@
 
 use super::messages::{
     BackUpRequest, Backup, FetchBackupRequest, ForgetBackupsRequest, ListBackupsReply,
-    ListBackupsRequest, ObjectStore, PlaceAgentRequest, SaveSnapshotReply, SaveSnapshotRequest,
+    ListBackupsRequest, ObjectStore, InstallAgentRequest, SaveSnapshotReply, SaveSnapshotRequest,
 };
 use super::{Host, HostError, Locked};
 
@@ -68,10 +68,10 @@ impl Locked {
     ///
     /// # Errors
     /// As every call.
-    pub async fn place_agent(&self, path: &str) -> Result<bool, HostError> {
-        let request = PlaceAgentRequest { claim: self.claim(), path: path.to_owned().into() };
+    pub async fn install_agent(&self, path: &str) -> Result<bool, HostError> {
+        let request = InstallAgentRequest { claim: self.claim(), path: path.to_owned().into() };
         let call = format!("place the agent at {path}");
-        Ok(self.call(call, async |mut it| it.place_agent(request).await).await?.changed)
+        Ok(self.call(call, async |mut it| it.install_agent(request).await).await?.changed)
     }
 
     /// Takes a snapshot now, as the settings of a backup in this file say. Its manifest.

@@ -73,21 +73,21 @@ pub(crate) fn apply<T>(
 }
 
 /// Asks the planner every case in the files of this directory.
-pub(crate) fn check<C: Case>(folder: &str) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(folder);
-    let mut faults = Vec::new();
-    for file in fs::read_dir(folder).unwrap() {
+pub(crate) fn check<C: Case>(directory: &str) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(directory);
+    let mut errors = Vec::new();
+    for file in fs::read_dir(directory).unwrap() {
         let path = file.unwrap().path();
         let mut text = fs::read_to_string(&path).unwrap();
         if env::var_os("UPDATE").is_some() {
             text = answer::<C>(&text, &mut |_, _| ());
             fs::write(&path, &text).unwrap();
         }
-        answer::<C>(&text, &mut |line, fault| {
-            faults.push(format!("{}:{line}: {fault}", path.display()));
+        answer::<C>(&text, &mut |line, error| {
+            errors.push(format!("{}:{line}: {error}", path.display()));
         });
     }
-    assert!(faults.is_empty(), "{}\nUPDATE=1 accepts new answers", faults.join("\n"));
+    assert!(errors.is_empty(), "{}\nUPDATE=1 accepts new answers", errors.join("\n"));
 }
 
 /// The same text with what the planner answers now. Tells of each line from which that differs.
@@ -119,7 +119,7 @@ fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String 
                         report(at, format!("the file says\n{part}and the planner\n{now}"));
                         part = now;
                     }
-                    Err(fault) => report(have.0, fault),
+                    Err(error) => report(have.0, error),
                 }
             }
             _ => report(
@@ -164,8 +164,8 @@ fn print(keyword: &str, texts: &[String]) -> String {
 fn names_line_of_mistake() {
     let mut found = Vec::new();
     let text = "# A case.\nwant   a b\nhave   a healthy, b happy\nnext\nthen\n";
-    let same = answer::<crate::etcd::notation::EtcdCase>(text, &mut |line, fault| {
-        found.push(format!("{line}: {}", fault.split(',').next().unwrap_or_default()));
+    let same = answer::<crate::etcd::notation::EtcdCase>(text, &mut |line, error| {
+        found.push(format!("{line}: {}", error.split(',').next().unwrap_or_default()));
     });
     assert_eq!(same, text);
     assert_eq!(found, ["3: \"happy\" is none of: a version", "5: \"then\" is none of want"]);

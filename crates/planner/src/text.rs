@@ -1,9 +1,9 @@
 //! What types of text have in common, each of which admits one safe spelling.
 
 /// Types that hold a text as it was written, once a rule has found it fine. Each line: its documentation, its name, the
-/// variant of the fault for whatever else is written, and the rule.
+/// variant of the error for whatever else is written, and the rule.
 macro_rules! texts {
-    ($fault:ident: $($(#[$doc:meta])* $name:ident else $variant:ident if $is_fine:expr;)*) => {$(
+    ($error:ident: $($(#[$doc:meta])* $name:ident else $variant:ident if $is_fine:expr;)*) => {$(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(String);
@@ -16,11 +16,11 @@ macro_rules! texts {
         }
 
         impl std::str::FromStr for $name {
-            type Err = $fault;
+            type Err = $error;
 
-            fn from_str(text: &str) -> Result<Self, $fault> {
+            fn from_str(text: &str) -> Result<Self, $error> {
                 let is_fine: fn(&str) -> bool = $is_fine;
-                if is_fine(text) { Ok(Self(text.to_owned())) } else { Err($fault::$variant) }
+                if is_fine(text) { Ok(Self(text.to_owned())) } else { Err($error::$variant) }
             }
         }
 

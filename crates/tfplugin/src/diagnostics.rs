@@ -14,7 +14,7 @@ pub enum Severity {
     Warning,
 }
 
-/// One problem. The summary says what is not as planned; the detail tells the whole chain, what is
+/// One problem. The summary says what is not as planned; the detail reports the whole chain, what is
 /// saved and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
@@ -211,12 +211,12 @@ mod tests {
     fn names_nested_path() {
         let detail = |diag: Diagnostic| diag.to_proto().detail;
         let nested = Path::root("members").key("a").attribute("address");
-        let fault = |text: &str| Diagnostic::error("Two members share an address", text);
-        assert_eq!(detail(fault("Why.").at(Path::root("members"))), "Why.");
+        let error = |text: &str| Diagnostic::error("Two members share an address", text);
+        assert_eq!(detail(error("Why.").at(Path::root("members"))), "Why.");
         let named = "Why.\n\nThis is about `members[\"a\"].address`.";
-        assert_eq!(detail(fault("Why.").at(nested.clone())), named);
+        assert_eq!(detail(error("Why.").at(nested.clone())), named);
         let reported = "`members[\"a\"].address` is used twice.";
-        assert_eq!(detail(fault(reported).at(nested)), reported);
+        assert_eq!(detail(error(reported).at(nested)), reported);
     }
 
     #[test]

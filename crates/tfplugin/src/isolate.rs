@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn reports_panic_with_place() {
+    async fn reports_panic_with_location() {
         crate::log::catch_panics();
         let panicked = isolate::<()>(async { panic!("no {}", "way") }).await.unwrap_err();
         let text = panicked.to_string();

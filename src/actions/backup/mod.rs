@@ -1,6 +1,6 @@
 //! Backups of etcd: what is seen of them on the hosts, and how each step of the planner is done.
 //!
-//! [`Backups`] is the world of one run. The snapshots themselves are taken by a service on the hosts; [`stored`] tells
+//! [`Backups`] is the world of one run. The snapshots themselves are taken by a service on the hosts; [`stored`] reports
 //! what there is.
 
 mod layout;
@@ -117,7 +117,7 @@ impl World for Backups<'_> {
     }
 }
 
-/// Looks at every host without a lock, for a read. What did not answer, and why, comes second.
+/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,

@@ -152,7 +152,7 @@ fn missing_disk(
     MissingDisk::find(directory, &noted.content, &String::from_utf8_lossy(&disk.mount))
 }
 
-/// Looks at one host.
+/// Checks one host.
 ///
 /// # Errors
 /// It did not answer, or not completely: it is unobserved then.

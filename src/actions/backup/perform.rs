@@ -55,7 +55,7 @@ impl Backups<'_> {
             let Some(observation) = observations.get(&key) else { return Ok(()) };
             // Another one may run, and is replaced when its service restarts.
             if !observation.has_program() {
-                host.place_agent(&layouts[&key].program()).await?;
+                host.install_agent(&layouts[&key].program()).await?;
             }
             for file in &observation.files {
                 directory_of(&host, &file.path, 0o755).await?;
@@ -87,7 +87,7 @@ impl Backups<'_> {
         let started = async |key: String, host: Locked| {
             let Some(observation) = observations.get(&key) else { return Ok(()) };
             if !observation.has_agent() {
-                host.place_agent(&layouts[&key].program()).await?;
+                host.install_agent(&layouts[&key].program()).await?;
             }
             let act = if observation.has_unit() && observation.is_up() {
                 Act::Restart

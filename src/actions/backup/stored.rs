@@ -34,9 +34,9 @@ impl Stored {
             // The agent has judged; a later one may write what this version cannot read.
             match Manifest::parse(&backup.manifest, &backup.name) {
                 Ok(manifest) => self.snapshots.push((at.to_owned(), manifest)),
-                Err(fault) => {
+                Err(error) => {
                     let why =
-                        if backup.fault.is_empty() { fault.to_string() } else { backup.fault };
+                        if backup.error.is_empty() { error.to_string() } else { backup.error };
                     self.unverified.insert(backup.name, (at.to_owned(), why));
                 }
             }

@@ -13,10 +13,10 @@ use clients::haproxy::{Server, Status, status};
 
 /// A process that hangs takes the connection and says nothing.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Nginx tells no more.
+/// Nginx reports no more.
 const MOST: u64 = 4096;
 
-/// How the process is, and where clients connect if it tells. None: it does not answer.
+/// How the process is, and where clients connect if it reports. None: it does not answer.
 pub(super) async fn answer(
     host: &Host,
     engine: Engine,

@@ -6,7 +6,7 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream};
 const PROXY: &str = "nginx-api.service";
 const CHECKS: &str = "backend-checks-api.service";
 const FILE: &str = "/etc/balancer-api/nginx.conf";
-/// Where it tells how it is.
+/// Where it reports how it is.
 pub(super) const SOCKET: &str = "/run/haproxy-api/alive.sock";
 
 /// Its process, that of the checks, and the file as it is now. None: it does not run.

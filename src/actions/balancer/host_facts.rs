@@ -133,7 +133,7 @@ impl HostFacts<'_> {
         units.take(own).find(|it| is_new && self.has(it))
     }
 
-    /// Nginx of others may have the stream module in itself, which only its check of a configuration tells.
+    /// Nginx of others may have the stream module in itself, which only its check of a configuration reports.
     pub(super) fn has_programs(&self, desired: &Desired) -> bool {
         let has_module = desired.engine == Engine::Haproxy
             || desired.install == Install::Never

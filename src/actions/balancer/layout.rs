@@ -37,7 +37,7 @@ pub(super) struct Wanted {
     pub(super) proxy: Proxy,
     /// Where a process has to listen from its start, for it gets the socket then. None: it binds itself.
     pub(super) listens: Option<Vec<SocketAddr>>,
-    /// Whom checks believe.
+    /// The CAs that checks trust.
     pub(super) authority: Option<File>,
     /// The file of the proxy.
     pub(super) config: File,

@@ -92,14 +92,14 @@ impl Balancer<'_> {
         let own: BTreeSet<&String> = self.observations.values().flat_map(|it| &it.links).collect();
         let owners = heard.iter().flat_map(|it| &it.owners).filter(|it| !own.contains(it));
         let has_unobserved = self.layouts.keys().any(|it| !self.observations.contains_key(it));
-        let places: BTreeSet<IpAddr> =
+        let locations: BTreeSet<IpAddr> =
             self.layouts.values().map(|it| it.placement.address).collect();
         let id = u32::from(virtual_ip.router_id.get());
         let routers = heard.iter().flat_map(|it| &it.routers).filter(|it| it.id == id);
         let routers = routers.filter_map(|it| it.address.parse().ok());
         Ok(NetworkConflicts {
             owners: if has_unobserved { BTreeSet::new() } else { owners.cloned().collect() },
-            routers: routers.filter(|it| !places.contains(it)).collect(),
+            routers: routers.filter(|it| !locations.contains(it)).collect(),
         })
     }
 }

@@ -30,7 +30,7 @@ pub struct HostObservation {
     pub(super) has_nginx: bool,
     /// Whether there is a unit that follows the virtual IP.
     pub(super) has_hook: bool,
-    /// As the process tells it.
+    /// As the process reports it.
     pub(super) status: Option<Status>,
     /// Whether the host has the virtual IP.
     holds: bool,
@@ -111,7 +111,7 @@ impl HostObservation {
     }
 }
 
-/// Looks at one host.
+/// Checks one host.
 ///
 /// # Errors
 /// It did not answer, or not completely: it is unobserved then.
@@ -159,7 +159,7 @@ pub(super) async fn observe(
     };
     let mut edited = edited(&wanted, &host_facts.files);
     if let Process::Running(running) = &mut proxy {
-        running.is_cramped |= room(host, layout).await? < desired.open_files();
+        running.is_cramped |= recorded_open_files(host, layout).await? < desired.open_files();
         let idle = host_facts.idle();
         running.matches_spec &= idle.is_none();
         edited.extend(idle.map(|it| format!("{it} does not run")));
@@ -231,7 +231,7 @@ pub(super) async fn ask(
 }
 
 /// The open files that the process may have, as it was noted when it was started.
-async fn room(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
+async fn recorded_open_files(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
     let note = host.read(&stamp_path(&layout.proxy_unit()), 64).await?;
     Ok(std::str::from_utf8(&note.content).ok().and_then(|it| it.parse().ok()).unwrap_or_default())
 }

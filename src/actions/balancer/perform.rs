@@ -257,7 +257,7 @@ async fn write(it: &At) -> Result<(), HostError> {
     }
     if wanted.needs_probe {
         // keepalived 2.2.8 and newer refuse a file that names a script which is not there.
-        host.place_agent(&wanted.probe).await?;
+        host.install_agent(&wanted.probe).await?;
     }
     if let Some(config) = &wanted.vrrp {
         check(it, config, &it.layout.reported().vrrp(), Program::Keepalived, &["-t", "-f"]).await?;

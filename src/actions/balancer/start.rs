@@ -47,7 +47,7 @@ pub(super) async fn act(it: &At, engine: Engine, action: Action) -> Result<(), H
         && action != Action::Reload
         && it.observation.facts.on_disk == FileState::Desired
     {
-        note_room(it).await?;
+        record_open_files(it).await?;
     }
     let until = Instant::now() + COMES_UP;
     while Instant::now() < until {
@@ -75,7 +75,7 @@ async fn is_new(it: &At) -> bool {
 }
 
 /// Last: a crash before it costs one more restart, never one too few.
-async fn note_room(it: &At) -> Result<(), HostError> {
+async fn record_open_files(it: &At) -> Result<(), HostError> {
     let path = stamp_path(&it.layout.proxy_unit());
     if let Some((directory, _)) = path.rsplit_once('/') {
         it.host.make_directory(directory, 0o755, ("", ""), true).await?;

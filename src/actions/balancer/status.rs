@@ -39,7 +39,7 @@ pub struct NodeReport {
     pub trouble: Option<String>,
 }
 
-/// What one host tells.
+/// What one host reports.
 struct Reported {
     holds: bool,
     status: Option<Status>,

@@ -44,7 +44,7 @@ impl RecordReconciler<'_> {
     /// that does not answer is not waited for.
     ///
     /// # Errors
-    /// No server tells which name servers the zone has.
+    /// No server reports which name servers the zone has.
     pub async fn propagation(
         &mut self,
         records: &Records,
@@ -63,8 +63,8 @@ impl RecordReconciler<'_> {
         }
         let all = waits.into_iter().map(async |(name, server)| {
             let Some(server) = server else {
-                let fault = DnsError::Unresolved(std::io::Error::other("it has no address"));
-                return NameserverStatus { server: name, shown: Shown::Nothing(fault) };
+                let error = DnsError::Unresolved(std::io::Error::other("it has no address"));
+                return NameserverStatus { server: name, shown: Shown::Nothing(error) };
             };
             let shown = wait(&server, settings, &question, &wanted, limits).await;
             NameserverStatus { server: format!("{name} ({server})"), shown }
@@ -86,10 +86,10 @@ impl RecordReconciler<'_> {
     async fn addresses(&mut self, name: &Name, by: Instant) -> BTreeSet<Server> {
         let mut addresses = BTreeSet::new();
         for ty in [Type::A, Type::Aaaa] {
-            let Ok(looked) = self.client().observe(&question(name, ty), by).await else {
+            let Ok(lookup) = self.client().observe(&question(name, ty), by).await else {
                 continue;
             };
-            addresses.extend(super::data(&looked.answer).filter_map(|it| match it {
+            addresses.extend(super::data(&lookup.answer).filter_map(|it| match it {
                 Data::A(address) => Some(address.to_string()),
                 Data::Aaaa(address) => Some(address.to_string()),
                 Data::Cname(_) | Data::Txt(_) => None,
@@ -119,7 +119,7 @@ async fn wait(
     loop {
         let seen = match ask(server, settings, question, limits.by).await {
             Ok(answer) => observed(&answer),
-            Err(fault) => return Shown::Nothing(fault),
+            Err(error) => return Shown::Nothing(error),
         };
         if seen == *wanted {
             return Shown::All;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clients::dns::{
-    Change, Client, Failed, Looked, Prerequisite, RData, Server, Settings, Update, Updated,
+    Change, Client, Failed, Lookup, Prerequisite, RData, Server, Settings, Update, Updated,
 };
 use planner::dns::{Desired, Key, Observed, Records, Refusal, Step, Type, next};
 use tokio::select;
@@ -106,13 +106,13 @@ impl<'a> RecordReconciler<'a> {
         Self { client: Client::new(settings), key }
     }
 
-    /// Looks once, and says whom it saw. Only the first server is believed that something is absent or has changed: another
+    /// Observes once, and names the server that answered. Only the first server is trusted that something is absent or has changed: another
     /// one may lag behind.
     ///
     /// # Errors
     /// No server answered.
     pub async fn observe(&mut self, by: Instant) -> Result<(Observed, Server, bool), Failed> {
-        let Looked { server, is_first, answer } =
+        let Lookup { server, is_first, answer } =
             self.client.observe(&question(&self.key.name, self.key.ty), by).await?;
         Ok((observed(&answer), server, is_first))
     }
@@ -209,7 +209,7 @@ impl<'a> RecordReconciler<'a> {
         let question = question(&self.key.name, self.key.ty);
         loop {
             match self.client.observe(&question, run.limits.by).await {
-                Ok(Looked { answer, .. }) => {
+                Ok(Lookup { answer, .. }) => {
                     return Ok(Sight { observed: observed(&answer), data: answer.data });
                 }
                 Err(failed) => run.fail_to_observe(failed).await?,
@@ -224,7 +224,7 @@ impl<'a> RecordReconciler<'a> {
         loop {
             match self.client.update(&update, run.limits.by).await {
                 Ok(updated) => return Ok(updated == Updated::Done),
-                // To look changes nothing, so whether it ran does not matter.
+                // An observation changes nothing, so whether it ran does not matter.
                 Err(failed) => run.fail_to_observe(failed).await?,
             }
         }

@@ -16,7 +16,7 @@ use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
 
-/// Authority, copies, keys, leaves, and what is lost in between. More is a planner that is never content.
+/// CA, copies, keys, leaves, and what is lost in between. More is a planner that is never content.
 const MOST_STEPS: usize = 12;
 
 /// What all wanted hosts are to have.

@@ -45,7 +45,7 @@ pub(in crate::actions) fn authority(cluster: &str) -> String {
 
 /// What a client on a host of a cluster asks its member with, as paths of the host.
 pub(in crate::actions) struct ClientFiles {
-    /// Whom to believe.
+    /// The CAs to trust.
     pub(in crate::actions) authority: String,
     /// What the member itself shows.
     pub(in crate::actions) certificate: String,

@@ -248,7 +248,7 @@ impl Round {
     }
 }
 
-/// What a quorum tells, without what each member says of itself.
+/// What a quorum reports, without what each member says of itself.
 pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
     let members = list.members.iter().map(|it| Member {
         id: MemberId(it.id),

@@ -220,7 +220,7 @@ impl World for EtcdCluster<'_> {
     }
 }
 
-/// Looks at every host without a lock, for a read. What did not answer, and why, comes second.
+/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
@@ -239,7 +239,7 @@ pub async fn observe_all(
     (observations, unreachable)
 }
 
-/// What is seen of a host without the disk of its member tells nothing of that.
+/// What is seen of a host without the disk of its member reports nothing of that.
 fn take_missing_disks(
     observations: &mut BTreeMap<String, HostObservation>,
 ) -> BTreeMap<String, Disk> {

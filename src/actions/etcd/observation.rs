@@ -204,7 +204,7 @@ pub(super) fn now() -> OffsetDateTime {
     SystemTime::now().into()
 }
 
-/// Looks at one host.
+/// Checks one host.
 ///
 /// # Errors
 /// It did not answer, or not completely: it is unobserved then.

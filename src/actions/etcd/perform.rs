@@ -273,7 +273,7 @@ impl EtcdCluster<'_> {
     }
 
     async fn bootstrap(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        self.prove_first_ways().await?;
+        self.check_first_routes().await?;
         let (token, name) = (self.token(), &self.run_config.desired.name);
         let (cluster, members) = first_ids(&format!("{name}-{}", token.0), &self.seeds());
         let voters: BTreeSet<u64> = members.values().map(|it| it.0).collect();
@@ -309,7 +309,7 @@ impl EtcdCluster<'_> {
     }
 
     async fn add_learner(&mut self, name: &Name, peer_url: &PeerUrl) -> Result<(), HostError> {
-        self.prove_ways_of(name).await?;
+        self.check_routes_of(name).await?;
         let address = self.layouts[name.as_str()].placement.address;
         self.note(&BTreeSet::from([name.to_string()]), |_, it| it.reported = Some(address)).await?;
         let (api, host) = self.voter(MemberId(0))?;

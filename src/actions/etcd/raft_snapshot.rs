@@ -18,12 +18,12 @@ const ENTRIES: usize = 1_000;
 /// On their way together: a member writes many of them with one sync.
 const AT_ONCE: usize = 128;
 /// Beyond 100,000, which 3.5 had as its default and an administrator may have kept.
-const MOST_LOOKS: usize = 120;
+const MOST_POLLS: usize = 120;
 
 impl EtcdCluster<'_> {
     pub(super) async fn cut_logs(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let before = self.saved(keys).await?;
-        for _ in 0..MOST_LOOKS {
+        for _ in 0..MOST_POLLS {
             let (api, host) = self.voter(MemberId(0))?;
             let entries = stream::iter(0..ENTRIES).map(|_| api.pass());
             let passed = entries.buffer_unordered(AT_ONCE).try_collect::<()>().await;
@@ -33,7 +33,7 @@ impl EtcdCluster<'_> {
                 return Ok(());
             }
         }
-        let entries = ENTRIES * MOST_LOOKS;
+        let entries = ENTRIES * MOST_POLLS;
         Err(HostError::Failed {
             host: self.run_config.called.clone(),
             call: "make its members write down where they are".to_owned(),

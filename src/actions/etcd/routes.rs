@@ -33,18 +33,18 @@ const SOURCES: &str = "etcd takes no member that comes from an address which its
     `certificates.extra_sans`, or let the hosts use the address of the member on the way to the others";
 
 /// By the keys of the hosts that are to reach something.
-pub(super) type Ways = BTreeMap<String, Vec<PeerRoute>>;
+pub(super) type Routes = BTreeMap<String, Vec<PeerRoute>>;
 
 impl EtcdCluster<'_> {
     /// Of a new member and all members, in both directions.
-    pub(super) async fn prove_ways_of(&mut self, new_member: &Name) -> Result<(), HostError> {
+    pub(super) async fn check_routes_of(&mut self, new_member: &Name) -> Result<(), HostError> {
         let there = self.members();
         let there = there.map(|(it, at)| PeerRoute { to: it.label(), at, is_served: true });
         let port = self.run_config.desired.ports.peer;
         let at = SocketAddr::new(self.layouts[new_member.as_str()].placement.address, port);
         let back = PeerRoute { to: new_member.to_string(), at, is_served: false };
         let others = self.layouts.keys().filter(|it| self.round.has(it));
-        let mut routes: Ways = others.map(|it| (it.clone(), vec![back.clone()])).collect();
+        let mut routes: Routes = others.map(|it| (it.clone(), vec![back.clone()])).collect();
         routes.insert(new_member.to_string(), there.collect());
         self.prove(&routes).await?;
         self.dial_from(new_member).await
@@ -79,7 +79,7 @@ impl EtcdCluster<'_> {
     }
 
     /// Of all first members to each other.
-    pub(super) async fn prove_first_ways(&mut self) -> Result<(), HostError> {
+    pub(super) async fn check_first_routes(&mut self) -> Result<(), HostError> {
         let port = self.run_config.desired.ports.peer;
         let wanted = || self.layouts.iter().filter(|(key, _)| !is_former(key));
         let from = |(key, _): (&String, _)| {
@@ -91,11 +91,11 @@ impl EtcdCluster<'_> {
             });
             (key.clone(), routes.collect())
         };
-        let routes: Ways = wanted().map(from).collect();
+        let routes: Routes = wanted().map(from).collect();
         self.prove(&routes).await
     }
 
-    async fn prove(&mut self, routes: &Ways) -> Result<(), HostError> {
+    async fn prove(&mut self, routes: &Routes) -> Result<(), HostError> {
         let called = &self.run_config.called;
         let leaves = desired(&self.run_config, &self.layouts, &self.observations);
         let leaves = leaves.map_err(|reason| failed(called, reason))?;
@@ -115,7 +115,7 @@ fn is_accepted(leaf: &Profile, source: IpAddr) -> bool {
 async fn prove(
     fleet: &mut Fleet,
     called: &HostName,
-    routes: &Ways,
+    routes: &Routes,
     leaves: &BTreeMap<String, Profile>,
 ) -> Result<(), HostError> {
     let keys: BTreeSet<String> = routes.keys().cloned().collect();
@@ -214,7 +214,7 @@ mod tests {
         let route = |to: &str, at: &str| {
             vec![PeerRoute { to: to.to_owned(), at: at.parse().unwrap(), is_served: false }]
         };
-        let routes = Ways::from([
+        let routes = Routes::from([
             ("a".to_owned(), route("b", "192.0.2.2:2380")),
             ("b".to_owned(), route("a", "192.0.2.1:2380")),
         ]);

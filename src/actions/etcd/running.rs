@@ -15,7 +15,7 @@ use crate::engine::{Answers, most_severe};
 /// A member asks each of the others for what their data adds up to, and waits 7 s for one that does not say (`ReqTimeout` of
 /// etcd with our election timeout of 1 s).
 const COMPARES: Duration = Duration::from_secs(30);
-const LOOKS_AGAIN: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(50);
 
 impl EtcdCluster<'_> {
     /// Notes the start once it was made: a crash in between costs one more restart, never one too few.
@@ -111,7 +111,7 @@ async fn until_it_answers(host: &Host, metrics: &str) {
             {
                 return;
             }
-            sleep(LOOKS_AGAIN).await;
+            sleep(POLL).await;
         }
     };
     let _ = timeout(COMPARES, answered).await;

@@ -18,7 +18,7 @@ use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
 
-/// Authority, copies, keys, leaves, and what is lost in between. More is a planner that is never content.
+/// CA, copies, keys, leaves, and what is lost in between. More is a planner that is never content.
 const MOST_STEPS: usize = 12;
 
 /// Who holds the CA of etcd: all of its hosts, which have keys of fleets of their own.

@@ -103,7 +103,7 @@ async fn attempt(
     }
 }
 
-/// One that no process listens at. Hosts of one machine begin to look at different ones.
+/// One that no process listens at. Hosts of one machine begin their search at different ones.
 async fn free_port(host: &Locked, layout: &HostLayout) -> Result<u16, HostError> {
     let request = FactsRequest { listeners: true, ..FactsRequest::default() };
     let facts = host.facts(request).await?;

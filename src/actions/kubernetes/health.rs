@@ -234,7 +234,7 @@ pub(super) async fn hangs(host: &Host, server: Server, credentials: &Credentials
         match lease {
             Err(CallError::Status { status, .. }) => status.is_server_error(),
             Err(CallError::Late(_)) => true,
-            // One that no client believes may still serve those who are connected.
+            // One that no client trusts may still serve those who are connected.
             Ok(_) | Err(CallError::Open(_) | CallError::Broken(..)) => false,
         }
     };

@@ -165,7 +165,7 @@ impl ControlPlane<'_> {
         most_severe(put.await).map(|_| secret)
     }
 
-    /// The host that is believed of those that have something, by its key.
+    /// The host that is trusted of those that have something, by its key.
     fn source(&self, has: impl Fn(&HostObservation) -> bool) -> Option<String> {
         let ours = self.observations.iter().filter(|(_, it)| it.is_ours() && has(it));
         ours.min_by_key(|(_, it)| !it.facts.is_begun).map(|(key, _)| key.clone())

@@ -180,7 +180,7 @@ impl World for ControlPlane<'_> {
     }
 }
 
-/// Looks at every host without a lock, for a read. What did not answer, and why, comes second.
+/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,

@@ -11,4 +11,4 @@ mod routes;
 pub use self::differences::Difference;
 pub use self::hosts::{Access, Needs, PreflightError};
 pub use self::network::{NetworkFaults, NetworkNeeds, Port};
-pub use self::routes::ClosedWays;
+pub use self::routes::BlockedRoutes;

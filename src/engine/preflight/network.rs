@@ -7,7 +7,7 @@ use host::messages::{CheckNetworkRequest, FactsRequest};
 use host::{Host, HostError, Locked};
 
 use super::differences::{Difference, differences};
-use super::routes::{ClosedWays, Firewall, closed};
+use super::routes::{BlockedRoutes, Firewall, closed};
 use crate::engine::{Answers, Fleet, chain};
 
 /// Milliseconds. The kernel repeats a first packet after 1 s and after 3 s, so two lost ones are no silence.
@@ -46,7 +46,7 @@ pub struct Port {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkFaults {
     /// Between hosts.
-    pub closed: Option<ClosedWays>,
+    pub closed: Option<BlockedRoutes>,
     /// Among hosts.
     pub differences: Vec<Difference>,
 }
@@ -117,7 +117,7 @@ impl NetworkNeeds {
     }
 }
 
-/// What is not known is no fault.
+/// What is not known is no error.
 fn answered<T>(answers: Answers<T>) -> BTreeMap<String, T> {
     let one = |(key, answer): (String, Result<T, HostError>)| match answer {
         Ok(answer) => Some((key, answer)),

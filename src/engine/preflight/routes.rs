@@ -31,7 +31,7 @@ enum Need {
 
 /// Ways between hosts that are closed, and what opens them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClosedWays {
+pub struct BlockedRoutes {
     /// Whether nothing works before they are open.
     pub is_vital: bool,
     rows: Vec<Row>,
@@ -124,7 +124,7 @@ pub(super) fn closed(
     routes: &BTreeMap<String, Vec<Route>>,
     seen: &BTreeMap<String, CheckNetworkReply>,
     dialled: &BTreeMap<String, Vec<Dialled>>,
-) -> Option<ClosedWays> {
+) -> Option<BlockedRoutes> {
     let (opened, strays) = (needs.opened(seen), needs.strays(seen));
     let mut is_vital = !strays.is_empty();
     let mut rows: BTreeMap<(&str, SocketAddr, String), Vec<String>> = BTreeMap::new();
@@ -153,7 +153,7 @@ pub(super) fn closed(
     let row = |((to, at, seen), from): ((&str, _, _), _)| Row { from, to: to.to_owned(), at, seen };
     let rows: Vec<_> = rows.into_iter().map(row).collect();
     let is_fine = rows.is_empty() && strays.is_empty();
-    (!is_fine).then(|| ClosedWays { is_vital, rows, strays, firewalls: BTreeMap::new() })
+    (!is_fine).then(|| BlockedRoutes { is_vital, rows, strays, firewalls: BTreeMap::new() })
 }
 
 /// A machine refuses where no process listens. Where a process does, something before it has refused.
@@ -168,7 +168,7 @@ fn fault(found: &Dialled, is_open: bool) -> Option<String> {
     }
 }
 
-impl ClosedWays {
+impl BlockedRoutes {
     /// What is not reached.
     pub(super) fn targets(&self) -> BTreeSet<String> {
         self.rows.iter().map(|it| it.to.clone()).collect()
@@ -236,7 +236,7 @@ impl fmt::Display for Stray {
     }
 }
 
-impl fmt::Display for ClosedWays {
+impl fmt::Display for BlockedRoutes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts: Vec<_> = self.strays.iter().map(ToString::to_string).collect();
         if !self.rows.is_empty() {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     /// What hosts find that have opened their ports: "a 10.0.0.2:2380 refused" is a fault, and all others are reached.
-    fn find(new: &[&str], stray: &str, faults: &[&str]) -> Option<ClosedWays> {
+    fn find(new: &[&str], stray: &str, faults: &[&str]) -> Option<BlockedRoutes> {
         let new: BTreeSet<String> = new.iter().map(|it| (*it).to_owned()).collect();
         let needs = needs();
         let opened = |key: &String| {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn tries_ways_of_new_hosts() {
+    fn tries_routes_of_new_hosts() {
         let count = |new: &[&str]| {
             let new = new.iter().map(|it| (*it).to_owned()).collect();
             let routes = needs().routes(&new);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn judges_closed_ways() {
+    fn judges_blocked_routes() {
         let is_vital = |new: &[&str], faults: &[&str]| find(new, "", faults).map(|it| it.is_vital);
         assert_eq!(is_vital(&NEW, &[]), None);
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2380 timed out"]), Some(true));

@@ -139,38 +139,38 @@ fn filled_texts() -> Check {
 }
 
 /// What is written of issuers, all of which is known.
-pub(super) fn issuers(model: &Value<AuthenticationModel>, faults: &mut Diagnostics) -> Vec<Jwt> {
+pub(super) fn issuers(model: &Value<AuthenticationModel>, errors: &mut Diagnostics) -> Vec<Jwt> {
     let written = model.known().and_then(|it| it.jwt.known());
     let mut found: Vec<Jwt> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
-        let at = place(index);
+        let at = issuer_path(index);
         // Otherwise something is reported already.
-        let Some(jwt) = issuer(it, &at, faults) else { continue };
+        let Some(jwt) = issuer(it, &at, errors) else { continue };
         if found.iter().any(|other| other.issuer == jwt.issuer) {
             let why = format!(
                 "{} is the issuer of an earlier element too: put what both have into one element.",
                 jwt.issuer
             );
-            faults.push(refused(WHAT, Some(at.attribute("issuer").attribute("url")), why));
+            errors.push(refused(WHAT, Some(at.attribute("issuer").attribute("url")), why));
         }
         found.push(jwt);
     }
     found
 }
 
-fn place(index: usize) -> Path {
+fn issuer_path(index: usize) -> Path {
     Path::root("authentication").attribute("jwt").index(index)
 }
 
-fn issuer(model: &JwtModel, at: &Path, faults: &mut Diagnostics) -> Option<Jwt> {
+fn issuer(model: &JwtModel, at: &Path, errors: &mut Diagnostics) -> Option<Jwt> {
     let (issuer, mappings) = (model.issuer.known()?, model.claim_mappings.known()?);
     let maps = at.attribute("claim_mappings");
-    let username = mapping(mappings.username.known()?, maps.attribute("username"), faults);
-    let groups = mappings.groups.known().map(|it| mapping(it, maps.attribute("groups"), faults));
-    let uid = mappings.uid.known().map(|it| uid(it, maps.attribute("uid"), faults));
+    let username = mapping(mappings.username.known()?, maps.attribute("username"), errors);
+    let groups = mappings.groups.known().map(|it| mapping(it, maps.attribute("groups"), errors));
+    let uid = mappings.uid.known().map(|it| uid(it, maps.attribute("uid"), errors));
     let rules = model.claim_validation_rules.known().into_iter().flatten().enumerate();
     let rules = rules.map(|(index, it)| {
-        claim_rule(it, at.attribute("claim_validation_rules").index(index), faults)
+        claim_rule(it, at.attribute("claim_validation_rules").index(index), errors)
     });
     let claim_rules: Vec<_> = rules.collect();
     let extra = mappings.extra.known().into_iter().flatten();
@@ -202,7 +202,7 @@ fn rule(expression: &Value<String>, message: &Value<String>) -> Rule {
     Rule { expression: expression.or_default(), message: message.known().cloned() }
 }
 
-fn mapping(model: &MappingModel, at: Path, faults: &mut Diagnostics) -> Option<Mapping> {
+fn mapping(model: &MappingModel, at: Path, errors: &mut Diagnostics) -> Option<Mapping> {
     let MappingModel { claim, prefix, expression } = model;
     let why = match (claim.known(), prefix.known(), expression.known()) {
         (Some(claim), Some(prefix), None) => {
@@ -219,23 +219,23 @@ fn mapping(model: &MappingModel, at: Path, faults: &mut Diagnostics) -> Option<M
             "It has an `expression`: remove `claim` and `prefix`, or the expression."
         }
     };
-    faults.push(refused(WHAT, Some(at), why));
+    errors.push(refused(WHAT, Some(at), why));
     None
 }
 
-fn uid(model: &UidModel, at: Path, faults: &mut Diagnostics) -> Option<Mapping> {
+fn uid(model: &UidModel, at: Path, errors: &mut Diagnostics) -> Option<Mapping> {
     match (model.claim.known(), model.expression.known()) {
         (Some(claim), None) => Some(Mapping::Claim { claim: claim.clone(), prefix: None }),
         (None, Some(expression)) => Some(Mapping::Expression(expression.clone())),
         _ => {
             let why = "It needs either `claim` or `expression`: set one of them.";
-            faults.push(refused(WHAT, Some(at), why));
+            errors.push(refused(WHAT, Some(at), why));
             None
         }
     }
 }
 
-fn claim_rule(model: &ClaimRuleModel, at: Path, faults: &mut Diagnostics) -> Option<ClaimRule> {
+fn claim_rule(model: &ClaimRuleModel, at: Path, errors: &mut Diagnostics) -> Option<ClaimRule> {
     let ClaimRuleModel { claim, required_value, expression, message } = model;
     match (claim.known(), expression.known()) {
         (Some(claim), None) if message.is_null() => {
@@ -246,7 +246,7 @@ fn claim_rule(model: &ClaimRuleModel, at: Path, faults: &mut Diagnostics) -> Opt
         }
         _ => {
             let why = "A rule has either `claim` and `required_value`, or `expression` and `message`: make two rules of it.";
-            faults.push(refused(WHAT, Some(at), why));
+            errors.push(refused(WHAT, Some(at), why));
             None
         }
     }
@@ -255,7 +255,7 @@ fn claim_rule(model: &ClaimRuleModel, at: Path, faults: &mut Diagnostics) -> Opt
 /// Refuses the issuer at this place of the list, if there is one: its CAs have expired since then.
 pub(super) fn check_expiry(expired: Option<(usize, OffsetDateTime)>) -> Result<(), Unresolved> {
     let Some((index, since)) = expired else { return Ok(()) };
-    let at = place(index).attribute("issuer").attribute("certificate_authority");
+    let at = issuer_path(index).attribute("issuer").attribute("certificate_authority");
     let why = format!(
         "Its certificates have expired, the last one on {}: no API server would trust the issuer. Nothing was changed. Set it to the present CA of the issuer.",
         since.date()

@@ -169,7 +169,7 @@ scenarios! {
             scenario(&[plain("a1 b2")], spec("a1 b2", &json!({"rotations": {"encryption_key": 2}})));
     }
     repairs_nodes {
-        // No client believes any API server any more, and no API server is believed by etcd.
+        // No client trusts any API server any more, and no API server is trusted by etcd.
         renews_expired_certificates = {
             let expire = |it: &Machines| {
                 for address in HOSTS.iter().take(3) {
@@ -288,7 +288,7 @@ async fn ignores_own_interrupted_writes() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
     engine.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();
     let last = spec("a1 b2 c3", &json!({"shutdown_delay": "7s"}));
-    let other = machines.moments().remove(0).resume();
+    let other = machines.checkpoints().remove(0).resume();
     engine.clone().apply(&other, Some(&last)).await.unwrap();
     let is_it = |it: &String| it.starts_with("192.0.2.3: put /etc/systemd/system/kube-apiserver-");
     let change = other.changes().iter().position(is_it).unwrap();

@@ -127,17 +127,17 @@ impl HostResource for ControlPlane {
                 found.extend(early.iter().map(spec::explain));
                 return found;
             }
-            Some(Err(faults)) => {
-                found.extend(faults);
+            Some(Err(errors)) => {
+                found.extend(errors);
                 return found;
             }
             Some(Ok(desired)) => desired,
         };
         if (prior.is_none() || is_lost)
-            && let Err(Unresolved::Invalid(fault)) =
+            && let Err(Unresolved::Invalid(error)) =
                 recovery::keys(client, planned, prior, &desired)
         {
-            found.push(fault);
+            found.push(error);
         }
         let (unmanaged, begun) = (&change.private.unmanaged, change.private.begun.parts());
         let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, unmanaged, &begun);
@@ -159,7 +159,7 @@ impl HostResource for ControlPlane {
         state: &mut ControlPlaneModel,
         private: &mut PrivateState,
     ) -> Diagnostics {
-        let Ready { run_config, mut layouts, places, .. } = ready;
+        let Ready { run_config, mut layouts, locations, .. } = ready;
         let access = Access {
             name: run_config.desired.name.clone(),
             authority: state.ca_certificate.or_default(),
@@ -177,7 +177,7 @@ impl HostResource for ControlPlane {
         layouts.retain(|key, _| !is_former(key));
         unreachable.retain(|key, _| !is_former(key));
         private.unreachable.extend(unreachable.keys().cloned());
-        remember(private, &observations, &places);
+        remember(private, &observations, &locations);
         let found = left.into_iter().chain(drift(&run_config, &layouts, &observations));
         state.drift = Value::Known(found.chain(binding_drift(&health)).collect());
         recovery::read_bundle(state, &observations, unreachable.is_empty());
@@ -200,7 +200,7 @@ impl HostResource for ControlPlane {
         let (access, etcd) = etcd_access::open(&wanted.etcd, &Path::root("etcd"), client)?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<NodeModel>();
-        let HostSet { layouts, targets, places } = HostSet::out(
+        let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.host_key_pins,
             &Path::root("nodes"),
@@ -249,15 +249,15 @@ impl HostResource for ControlPlane {
         };
         for (key, layout) in &layouts {
             run_config.check_certificates(layout.placement).map_err(|err| {
-                let fault = Diagnostic::error(format!("{key} cannot have certificates"), &err);
-                Unresolved::Invalid(fault.at(Path::root("certificates")))
+                let error = Diagnostic::error(format!("{key} cannot have certificates"), &err);
+                Unresolved::Invalid(error.at(Path::root("certificates")))
             })?;
         }
         // What was valid when it was applied stands in the way of no repair.
         if is_new || prior.is_some_and(|it| it.authentication != wanted.authentication) {
             authentication::check_expiry(run_config.expired_issuer())?;
         }
-        Ok(Ready { run_config, layouts, targets, places, more: etcd })
+        Ok(Ready { run_config, layouts, targets, locations, more: etcd })
     }
 
     fn own(run_config: &RunConfig) -> &OwnedResource {
@@ -273,15 +273,15 @@ impl HostResource for ControlPlane {
     }
 
     async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, more: mut etcd, leaves, patient, run, .. } = job;
+        let Job { run_config, layouts, more: mut etcd, leaves, awaited, run, .. } = job;
         let (leaves, desired) = (leaves.is_some(), run_config.desired.clone());
         let mut network = None;
         if !leaves {
             let offered = async |key: String, _| Ok(needs(&layouts[&key]));
-            fleet.preflight(patient, offered).await?;
+            fleet.preflight(awaited, offered).await?;
             let needs = network_needs(&run_config);
             let of = (&run_config.own, &layouts);
-            network = check_network(fleet, &needs, of, patient).await?;
+            network = check_network(fleet, &needs, of, awaited).await?;
         }
         let mut world = World::new(fleet, &mut etcd, run_config, layouts, leaves);
         let converged = converge_with_rotation(&mut world, run).await;
@@ -312,12 +312,12 @@ impl HostResource for ControlPlane {
         mut private: PrivateState,
         states: &[&ControlPlaneModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.places, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.places);
+        private.host_key_pins.take(&run_result.locations, &run_result.shown);
+        remember(&mut private, &run_result.observations, &run_result.locations);
         let parts = states.iter().map(|it| applied(*it).remove("nodes").unwrap_or_default());
         private.begun.after(
             &parts.collect::<Vec<_>>(),
-            &run_result.places,
+            &run_result.locations,
             &run_result.observations,
         );
         let all = || states.iter().flat_map(|it| nodes(it));

@@ -15,11 +15,11 @@ const SUMMARY: &str = "A component would not start";
 /// Flags, feature gates, admission plugins and the audit policy.
 pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
     let version = model.version.known().and_then(|it| it.parse::<Version>().ok());
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     let mut judge = |kind, name: &str, at: Path| {
-        let fault = check_option(kind, name, version).err();
-        let fault = fault.map(|it| Diagnostic::error(SUMMARY, &it).at(at));
-        faults.extend(fault);
+        let error = check_option(kind, name, version).err();
+        let error = error.map(|it| Diagnostic::error(SUMMARY, &it).at(at));
+        errors.extend(error);
     };
     for component in Component::ALL {
         let it = match component {
@@ -53,15 +53,15 @@ pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
         judge(OptionKind::AdmissionPlugin, plugin, at);
     }
     for (gate, value) in model.feature_gates.known().into_iter().flatten() {
-        let fault = version.and_then(|it| check_gate_value(gate, *value, it).err());
+        let error = version.and_then(|it| check_gate_value(gate, *value, it).err());
         let at = Path::root("feature_gates").key(gate);
-        faults.extend(fault.map(|it| Diagnostic::error(SUMMARY, &it).at(at)));
+        errors.extend(error.map(|it| Diagnostic::error(SUMMARY, &it).at(at)));
     }
     let policy = model.audit.known().and_then(|it| it.policy.known());
     let policy = policy.filter(|_| model.audit_log.known() != Some(&false));
-    if let Some(Err(fault)) = policy.map(|it| check_audit_policy(it)) {
+    if let Some(Err(error)) = policy.map(|it| check_audit_policy(it)) {
         let at = Path::root("audit").attribute("policy");
-        faults.push(Diagnostic::error("The audit policy is not valid", &fault).at(at));
+        errors.push(Diagnostic::error("The audit policy is not valid", &error).at(at));
     }
-    faults
+    errors
 }

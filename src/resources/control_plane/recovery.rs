@@ -94,7 +94,7 @@ pub(super) fn keys(
     desired: &Desired,
 ) -> Result<Option<Recovery>, Unresolved> {
     let at = Path::root("recover_from");
-    let fault = |why: String, hint: &str| {
+    let error = |why: String, hint: &str| {
         Unresolved::Invalid(Diagnostic::error(SUMMARY, why).at(at.clone()).hint(hint))
     };
     if planned.recover_from.is_null() {
@@ -104,7 +104,7 @@ pub(super) fn keys(
         return Err(Unresolved::Unknown(crate::resources::provider::Unknown::Attribute(at)));
     };
     let identity = client.recovery_identity().map_err(|unresolved| match unresolved {
-        Unresolved::Invalid(fault) => Unresolved::Invalid(fault.at(at.clone())),
+        Unresolved::Invalid(error) => Unresolved::Invalid(error.at(at.clone())),
         unknown @ Unresolved::Unknown(_) => unknown,
     })?;
     let opened = identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
@@ -114,7 +114,7 @@ pub(super) fn keys(
             OpenError::OtherRecipients => "Set `recovery_identity` of the provider to the private key of one of `recovery_recipients`.",
             OpenError::Malformed | OpenError::Damaged | OpenError::OtherContent => "Use the whole text of `recovery_bundle` as it was, from another copy if there is one.",
         };
-        fault(why.to_string(), hint)
+        error(why.to_string(), hint)
     })?;
     let recovery = Recovery::new(bundle, desired).map_err(|why| match why {
         RecoveryError::WithSecrets | RecoveryError::WithoutSecrets => {
@@ -123,12 +123,12 @@ pub(super) fn keys(
                 Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest")),
             )
         }
-        why => fault(why.to_string(), "Use the bundle of this control plane."),
+        why => error(why.to_string(), "Use the bundle of this control plane."),
     })?;
     let before = prior.and_then(|it| it.ca_certificate.known());
     if before.is_some_and(|it| it.trim() != recovery.authority().trim()) {
         let why = "its CA is another one than the `ca_certificate` of this control plane";
-        return Err(fault(why.to_owned(), "Use the bundle of this control plane."));
+        return Err(error(why.to_owned(), "Use the bundle of this control plane."));
     }
     Ok(Some(recovery))
 }
@@ -173,7 +173,7 @@ mod tests {
         seal(&plain, &[1; 16], &[2; 16], &shares).unwrap()
     }
 
-    /// What comes of a bundle: the path of the fault and its words, or nothing.
+    /// What comes of a bundle: the path of the error and its words, or nothing.
     fn opened(text: &str, secret: Option<&str>, more: &Json, before: Option<&str>) -> String {
         let config = secret.map_or(json!({}), |it| json!({"recovery_identity": it}));
         let more = edited(more.clone(), &json!({"recover_from": text}));
@@ -185,7 +185,7 @@ mod tests {
             Ok(Some(found)) => format!("{} bytes", found.authority().len()),
             Ok(None) => "none".to_owned(),
             Err(Unresolved::Unknown(unknown)) => unknown.to_string(),
-            Err(Unresolved::Invalid(fault)) => format!("{}: {}", fault.path(), fault.detail()),
+            Err(Unresolved::Invalid(error)) => format!("{}: {}", error.path(), error.detail()),
         }
     }
 

@@ -32,26 +32,26 @@ const SUMMARY: &str = "The keys of the control plane need attention";
 pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let (with_placeholders, is_whole) = with_placeholders(model);
     let mut read = read(&with_placeholders)?;
-    let faults = certificates::faults(&model.certificates);
-    if !faults.is_empty() {
+    let errors = certificates::errors(&model.certificates);
+    if !errors.is_empty() {
         let mut all = read.err().unwrap_or_default();
-        all.extend(faults);
+        all.extend(errors);
         read = Err(all);
     }
     (is_whole || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema tells.
+/// None: a text is malformed, which the schema reports.
 fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
-    let mut faults = Diagnostics::new();
-    let mut places = BTreeMap::new();
+    let mut errors = Diagnostics::new();
+    let mut locations = BTreeMap::new();
     for (key, node) in nodes(model) {
         match placement(key, node.host.known()?, &node.address) {
             Ok(placement) => match name(key) {
-                Some(name) => drop(places.insert(name, placement)),
-                None => faults.push(no_name(key)),
+                Some(name) => drop(locations.insert(name, placement)),
+                None => errors.push(no_name(key)),
             },
-            Err(Unresolved::Invalid(fault)) => faults.push(fault),
+            Err(Unresolved::Invalid(error)) => errors.push(error),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }
@@ -61,36 +61,36 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let at = |name: &'static str| move |index: usize| Path::root(name).index(index);
     let all = |name: &'static str| move |_: usize| Path::root(name);
     let etcd_at = |index: usize| Path::root("etcd").attribute("endpoints").index(index);
-    let endpoints = each(endpoints.iter(), etcd_at, &mut faults);
-    let service_cidrs = each(model.service_cidrs.known()?, at("service_cidrs"), &mut faults);
-    let pod_cidrs = each(model.pod_cidrs.known()?, at("pod_cidrs"), &mut faults);
+    let endpoints = each(endpoints.iter(), etcd_at, &mut errors);
+    let service_cidrs = each(model.service_cidrs.known()?, at("service_cidrs"), &mut errors);
+    let pod_cidrs = each(model.pod_cidrs.known()?, at("pod_cidrs"), &mut errors);
     let suites = model.tls_cipher_suites.known();
-    let suites = suites.map(|it| each(it, at("tls_cipher_suites"), &mut faults));
-    let mut words = |names, attribute| each::<Word>(names, all(attribute), &mut faults);
+    let suites = suites.map(|it| each(it, at("tls_cipher_suites"), &mut errors));
+    let mut words = |names, attribute| each::<Word>(names, all(attribute), &mut errors);
     let enabled = words(model.enable_admission_plugins.known()?.iter(), "enable_admission_plugins");
     let disabled =
         words(model.disable_admission_plugins.known()?.iter(), "disable_admission_plugins");
     let anonymous_paths =
-        each(model.anonymous_paths.known()?.iter(), all("anonymous_paths"), &mut faults);
-    let jwt = authentication::issuers(&model.authentication, &mut faults);
-    let serving_certificates = serving::certificates(model, &mut faults);
-    let authorizers = webhooks::authorizers(&model.authorization, &mut faults);
-    let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut faults);
+        each(model.anonymous_paths.known()?.iter(), all("anonymous_paths"), &mut errors);
+    let jwt = authentication::issuers(&model.authentication, &mut errors);
+    let serving_certificates = serving::certificates(model, &mut errors);
+    let authorizers = webhooks::authorizers(&model.authorization, &mut errors);
+    let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut errors);
     let recipients = model.recovery_recipients.known()?;
-    let recipients = each(recipients, at("recovery_recipients"), &mut faults);
+    let recipients = each(recipients, at("recovery_recipients"), &mut errors);
     let mut feature_gates = BTreeMap::new();
     for (gate, is_on) in model.feature_gates.known()? {
         match gate.parse() {
             Ok(gate) => drop(feature_gates.insert(gate, *is_on)),
-            Err(fault) => faults.push(wrong(&fault, Path::root("feature_gates").key(gate))),
+            Err(error) => errors.push(wrong(&error, Path::root("feature_gates").key(gate))),
         }
     }
-    let api_server = extras(Component::ApiServer, &model.api_server, &mut faults)?;
+    let api_server = extras(Component::ApiServer, &model.api_server, &mut errors)?;
     let controller_manager =
-        extras(Component::ControllerManager, &model.controller_manager, &mut faults)?;
-    let scheduler = extras(Component::Scheduler, &model.scheduler, &mut faults)?;
-    if faults.has_errors() {
-        return Some(Err(faults));
+        extras(Component::ControllerManager, &model.controller_manager, &mut errors)?;
+    let scheduler = extras(Component::Scheduler, &model.scheduler, &mut errors)?;
+    if errors.has_errors() {
+        return Some(Err(errors));
     }
     let spec = Spec {
         // All of these have passed their checks.
@@ -99,7 +99,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         endpoint: model.endpoint.known()?.parse().ok()?,
         etcd: Etcd { endpoints, generation: u64::try_from(*etcd.generation.known()?).ok()? },
         etcd_prefix: model.etcd_prefix.known()?.parse().ok()?,
-        nodes: places,
+        nodes: locations,
         port: *model.port.known()?,
         service_cidrs,
         pod_cidrs,
@@ -150,7 +150,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
 fn each<'a, T>(
     texts: impl IntoIterator<Item = &'a String>,
     at: impl Fn(usize) -> Path,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Vec<T>
 where
     T: FromStr<Err: Display>,
@@ -159,20 +159,20 @@ where
     for (index, text) in texts.into_iter().enumerate() {
         match text.parse() {
             Ok(it) => found.push(it),
-            Err(fault) => faults.push(wrong(&format!("{text:?}: {fault}"), at(index))),
+            Err(error) => errors.push(wrong(&format!("{text:?}: {error}"), at(index))),
         }
     }
     found
 }
 
-fn wrong(fault: &dyn Display, at: Path) -> Diagnostic {
-    refused(WHAT, Some(at), format!("{fault}."))
+fn wrong(error: &dyn Display, at: Path) -> Diagnostic {
+    refused(WHAT, Some(at), format!("{error}."))
 }
 
 fn extras(
     component: Component,
     model: &Value<ComponentModel>,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Option<Extras> {
     let ComponentModel { extra_args, environment, environment_wo, environment_wo_version } =
         model.known()?;
@@ -181,26 +181,26 @@ fn extras(
         version: environment_wo_version,
         plain: environment.known()?,
     };
-    let mut refused = |subject, fault| {
-        faults.push(explain(&Refusal::Argument { subject, fault }));
+    let mut refused = |subject, error| {
+        errors.push(explain(&Refusal::Argument { subject, error }));
     };
     let arguments = Arguments::new(component, extra_args.known()?.clone());
     let arguments = arguments.unwrap_or_else(|found| {
-        for (at, fault) in found {
-            refused(Subject::ExtraArgs(component, at), fault);
+        for (at, error) in found {
+            refused(Subject::ExtraArgs(component, at), error);
         }
         Arguments::default()
     });
     let environment = Environment::new(environment.known()?.clone());
     let environment = environment.unwrap_or_else(|found| {
-        for (key, fault) in found {
-            refused(Subject::Environment(component, key), fault);
+        for (key, error) in found {
+            refused(Subject::Environment(component, key), error);
         }
         Environment::default()
     });
     let at = |it: &str| Path::root(component.attribute()).attribute(it);
     let check = |it| Environment::new(it).err().unwrap_or_default();
-    let secrets = secrets(&write_only, at, check, faults);
+    let secrets = secrets(&write_only, at, check, errors);
     Some(Extras { arguments, environment, secrets })
 }
 

@@ -120,7 +120,7 @@ fn webhooks() -> Path {
 /// What is written of webhooks that decide, all of which is known.
 pub(super) fn authorizers(
     model: &Value<AuthorizationModel>,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Vec<Authorizer> {
     let written = model.known().and_then(|it| it.webhooks.known());
     let mut found: Vec<Authorizer> = Vec::new();
@@ -134,7 +134,7 @@ pub(super) fn authorizers(
                 "{} is the name of an earlier authorizer: choose another.",
                 authorizer.name
             );
-            faults.push(refused(WHAT, Some(at.attribute("name")), why));
+            errors.push(refused(WHAT, Some(at.attribute("name")), why));
         }
         for (name, time, most) in [
             ("timeout", authorizer.timeout, MOST),
@@ -143,7 +143,7 @@ pub(super) fn authorizers(
         ] {
             if time.as_millis() == 0 || most < time {
                 let why = "It has to be 1 ms or more, and a `timeout` no more than 30 s.";
-                faults.push(refused(WHAT, Some(at.attribute(name)), why));
+                errors.push(refused(WHAT, Some(at.attribute(name)), why));
             }
         }
         found.push(authorizer);
@@ -169,7 +169,7 @@ fn authorizer(model: &AuthorizerModel) -> Option<Authorizer> {
 pub(super) fn admission(
     model: &Value<AdmissionModel>,
     (enabled, disabled): (Vec<Word>, Vec<Word>),
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Admission {
     let (enabled, disabled) = (enabled.into_iter().collect(), disabled.into_iter().collect());
     let usual = Admission { enabled, disabled, ..Admission::default() };
@@ -177,10 +177,10 @@ pub(super) fn admission(
     let kubeconfig = secret(&model.kubeconfig_wo, &model.kubeconfig_wo_version);
     let mut plugins = BTreeMap::new();
     for (name, written) in model.plugins.known().into_iter().flatten() {
-        let fault = match (name.parse::<Word>(), yaml::parse(written)) {
-            (Err(fault), _) => format!("{fault}."),
-            (_, Err(fault @ (yaml::YamlError::Tab(_) | yaml::YamlError::Syntax { .. }))) => {
-                format!("It is not valid YAML: {fault}.")
+        let error = match (name.parse::<Word>(), yaml::parse(written)) {
+            (Err(error), _) => format!("{error}."),
+            (_, Err(error @ (yaml::YamlError::Tab(_) | yaml::YamlError::Syntax { .. }))) => {
+                format!("It is not valid YAML: {error}.")
             }
             (Ok(word), _) if word.as_str() == POD_SECURITY => {
                 "Write it as `admission.pod_security`.".to_owned()
@@ -198,7 +198,7 @@ pub(super) fn admission(
             }
         };
         let at = Path::root("admission").attribute("plugins").key(name);
-        faults.push(refused(WHAT, Some(at), fault));
+        errors.push(refused(WHAT, Some(at), error));
     }
     Admission { plugins, kubeconfig, pod_security: pod_security(&model.pod_security), ..usual }
 }
@@ -218,7 +218,7 @@ fn pod_security(model: &Value<PodSecurityModel>) -> Option<PodSecurity> {
 
 /// Credentials without a version, and the other way round. Only a configuration has both.
 pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     let mut judge = |at: Path, content: &Value<String>, version: &Value<i64>| {
         // What is not known yet may turn out to be null.
         let (missing, why) = match (content, version) {
@@ -231,7 +231,7 @@ pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
             }
             _ => return,
         };
-        faults.push(refused(WHAT, Some(at.attribute(missing)), why));
+        errors.push(refused(WHAT, Some(at.attribute(missing)), why));
     };
     let written = config.authorization.known().and_then(|it| it.webhooks.known());
     for (index, it) in written.into_iter().flatten().enumerate() {
@@ -245,10 +245,10 @@ pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
         judge(at.clone(), &it.kubeconfig_wo, &it.kubeconfig_wo_version);
         if config.audit_log.known() == Some(&false) {
             let why = "It gets what is logged, and `audit_log` is false: remove one of them.";
-            faults.push(refused(WHAT, Some(at), why));
+            errors.push(refused(WHAT, Some(at), why));
         }
     }
-    faults
+    errors
 }
 
 /// A plan with what only the configuration has.

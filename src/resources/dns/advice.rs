@@ -11,7 +11,7 @@ const STATE_STAYS: &str = "The state keeps what it had.";
 
 /// Why the servers did not, with the way out of the first thing that has one.
 pub(in crate::resources) fn explain(diagnostic: Diagnostic, failed: &Failed) -> Diagnostic {
-    let fixes = failed.faults.iter().map(|(_, fault)| fix_for(fault));
+    let fixes = failed.errors.iter().map(|(_, error)| fix_for(error));
     let mut reported = Vec::new();
     fixes.fold(diagnostic, |diagnostic, fix| {
         if reported.contains(&fix) {
@@ -66,8 +66,8 @@ fn alternative(refusal: &Refusal, key: &Key) -> String {
 }
 
 /// What to do about it, as full sentences.
-pub(in crate::resources) fn fix_for(fault: &DnsError) -> &'static str {
-    match fault {
+pub(in crate::resources) fn fix_for(error: &DnsError) -> &'static str {
+    match error {
         DnsError::Unresolved(_) => {
             "Check `dns.rfc2136.servers` of the provider, or write IP addresses there."
         }
@@ -127,10 +127,10 @@ mod tests {
 
     use super::*;
 
-    fn failed(faults: Vec<DnsError>) -> Failed {
+    fn failed(errors: Vec<DnsError>) -> Failed {
         let server = |port| Server { address: "10.0.0.53".to_owned(), port };
-        let faults = faults.into_iter().enumerate();
-        Failed { faults: faults.map(|(at, it)| (server(u16::try_from(at).unwrap()), it)).collect() }
+        let errors = errors.into_iter().enumerate();
+        Failed { errors: errors.map(|(at, it)| (server(u16::try_from(at).unwrap()), it)).collect() }
     }
 
     #[test]
@@ -153,12 +153,12 @@ mod tests {
     #[test]
     fn names_server_code_and_next_action() {
         let key: Key = "example.test/api/a".parse().unwrap();
-        let faults = vec![
+        let errors = vec![
             DnsError::NoAnswer(Duration::from_secs(3)),
             DnsError::Answered(Code::BadKey),
             DnsError::Answered(Code::BadKey),
         ];
-        let why = Stopped::Failed { source: failed(faults), may_have_run: true };
+        let why = Stopped::Failed { source: failed(errors), may_have_run: true };
         let detail = stopped("It is not created", &key, &why, true).detail().to_owned();
         for part in [
             "example.test/api/a: no server takes the update: 10.0.0.53:0: it did not answer within 3s; 10.0.0.53:1: it answered BADKEY",

@@ -16,15 +16,15 @@ use super::provider::{Rfc2136, Unresolved};
 pub(super) fn settings(dns: &Rfc2136) -> Result<Settings, Unresolved> {
     let key = dns.key.as_ref().map(|it| {
         let at = Path::root("dns").attribute("rfc2136");
-        let fault = |attribute: &str, detail: String| {
+        let error = |attribute: &str, detail: String| {
             let path = at.attribute(attribute);
             let detail = format!("`{path}` of the provider block: {detail}");
             Unresolved::Invalid(Diagnostic::error("The key for updates cannot be used", detail))
         };
         let algorithm = Algorithm::named(&it.algorithm)
-            .ok_or_else(|| fault("key_algorithm", format!("{} is not known.", it.algorithm)))?;
+            .ok_or_else(|| error("key_algorithm", format!("{} is not known.", it.algorithm)))?;
         Key::new(&it.name, algorithm, it.secret.expose().clone())
-            .map_err(|err| fault("key_name", format!("{err}.")))
+            .map_err(|err| error("key_name", format!("{err}.")))
     });
     Ok(Settings {
         servers: dns.servers.clone(),

@@ -71,13 +71,13 @@ fn placement(model: &DnsRecordModel) -> Option<Result<Key, KeyError>> {
 }
 
 /// Zone, name and type together.
-pub(super) fn check_place(model: &DnsRecordModel) -> Diagnostics {
-    let fault = |err: &KeyError| {
+pub(super) fn check_record_key(model: &DnsRecordModel) -> Diagnostics {
+    let error = |err: &KeyError| {
         let attribute = if matches!(err, KeyError::AliasOfZone) { "type" } else { "name" };
         Diagnostic::error("Invalid DNS record", err).at(Path::root(attribute))
     };
     match placement(model) {
-        Some(Err(err)) => fault(&err).into(),
+        Some(Err(err)) => error(&err).into(),
         Some(Ok(key)) => whole_name(&key).into_iter().collect(),
         None => Diagnostics::new(),
     }

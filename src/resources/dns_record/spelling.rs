@@ -15,7 +15,7 @@ const MOST_BYTES: usize = 60_000;
 /// Every record that is none of its type, or is there twice.
 pub(super) fn check(config: &DnsRecordModel) -> Diagnostics {
     let mut reported = Diagnostics::new();
-    let mut fault = |summary: &str, detail: String| {
+    let mut error = |summary: &str, detail: String| {
         reported.push(Diagnostic::error(summary, detail).at(Path::root("records")));
     };
     let ty = config.r#type.known().and_then(|it| it.parse::<Type>().ok());
@@ -28,24 +28,24 @@ pub(super) fn check(config: &DnsRecordModel) -> Diagnostics {
                 if let Some(source) = std::error::Error::source(&err) {
                     detail = format!("{detail}: {source}");
                 }
-                fault(&format!("Invalid record of type {ty}"), format!("{detail}."));
+                error(&format!("Invalid record of type {ty}"), format!("{detail}."));
             }
             Ok(data) => {
                 if let Some(other) = seen.insert(data, text) {
                     let detail = format!("{other:?} and {text:?} are the same record.");
-                    fault("Duplicate DNS record", format!("{detail} Leave one of them out."));
+                    error("Duplicate DNS record", format!("{detail} Leave one of them out."));
                 }
             }
         }
     }
     if ty == Type::Cname && 1 < texts.len() {
         let detail = format!("A CNAME is one other name, and there are {}.", texts.len());
-        fault("A CNAME has several targets", detail);
+        error("A CNAME has several targets", detail);
     }
     let bytes: usize = texts.iter().map(String::len).sum();
     if MOST_BYTES < bytes {
         let detail = format!("Together they have {bytes} bytes, and may have {MOST_BYTES}.");
-        fault("The records do not fit into one message", detail);
+        error("The records do not fit into one message", detail);
     }
     reported
 }

@@ -25,7 +25,7 @@ use crate::resources::etcd_access;
 use crate::resources::etcd_snapshots::dark;
 use crate::resources::fleet::{HostSet, Ready, unobserved};
 use crate::resources::host::HostModel;
-use crate::resources::host_key_pins::Places;
+use crate::resources::host_key_pins::Locations;
 use crate::resources::host_resource::{
     End, HostResource, Job, OnHosts, Work, all_may_go, left_behind, too_short,
 };
@@ -96,8 +96,8 @@ impl HostResource for EtcdBackup {
         found.extend(mortal(prior, planned));
         let store = planned.store.known();
         let store = store.map(|it| client.object_store(it, &Path::root("store")));
-        if let Some(Err(Unresolved::Invalid(fault))) = store {
-            found.push(fault);
+        if let Some(Err(Unresolved::Invalid(error))) = store {
+            found.push(error);
             return found;
         }
         if let Some(Ok(store)) = &store {
@@ -123,7 +123,7 @@ impl HostResource for EtcdBackup {
         state: &mut EtcdBackupModel,
         private: &mut PrivateState,
     ) -> Diagnostics {
-        let Ready { run_config, layouts, places, .. } = ready;
+        let Ready { run_config, layouts, locations, .. } = ready;
         let ((observations, unreachable), stored) =
             tokio::join!(observe_all(fleet, &layouts, &run_config), there_is(fleet, &run_config));
         let seen =
@@ -132,7 +132,7 @@ impl HostResource for EtcdBackup {
             seen.flat_map(|(layout, observation)| observation.drift(layout, &run_config)).collect();
         found.extend(drift::drift(state, &stored, now()));
         state.drift = Value::Known(found);
-        remember(private, &observations, &places);
+        remember(private, &observations, &locations);
         let mut diags: Diagnostics = unobserved(&unreachable).collect();
         if let Where::Store(store) = &run_config.into {
             diags.extend(stored.unreachable.get(&store.name).map(|why| dark(&store.name, why)));
@@ -154,7 +154,7 @@ impl HostResource for EtcdBackup {
             spec::run_config(wanted, client, id, (is_new, needs_snapshot(before, wanted)))?;
         let map = Path::root("cluster").attribute("hosts");
         let wanted_keys: BTreeSet<_> = hosts(wanted).map(|(key, _)| key.as_str()).collect();
-        let HostSet { layouts, targets, places } = HostSet::out(
+        let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.host_key_pins,
             &map,
@@ -163,9 +163,9 @@ impl HostResource for EtcdBackup {
             |resolved, (rank, address, endpoint)| {
                 let port = endpoint.and_then(etcd_access::port).ok_or_else(|| {
                     let detail = "There must be one for each host, with its port.";
-                    let fault =
+                    let error =
                         Diagnostic::error("This is not the `access` of an etcd cluster", detail);
-                    Unresolved::Invalid(fault.at(Path::root("cluster").attribute("endpoints")))
+                    Unresolved::Invalid(error.at(Path::root("cluster").attribute("endpoints")))
                 })?;
                 let address = cluster_address(resolved.host, address, &resolved.at)?;
                 Ok(HostLayout {
@@ -178,7 +178,7 @@ impl HostResource for EtcdBackup {
                 })
             },
         )?;
-        Ok(Ready { run_config, layouts, targets, places, more: () })
+        Ok(Ready { run_config, layouts, targets, locations, more: () })
     }
 
     fn own(run_config: &RunConfig) -> &OwnedResource {
@@ -211,8 +211,8 @@ impl HostResource for EtcdBackup {
         mut private: PrivateState,
         states: &[&EtcdBackupModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.places, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.places);
+        private.host_key_pins.take(&run_result.locations, &run_result.shown);
+        remember(&mut private, &run_result.observations, &run_result.locations);
         let all = states.iter().flat_map(|it| hosts(it)).filter_map(|(_, it)| it.host.known());
         private.host_key_pins.retain(all);
         private
@@ -268,10 +268,10 @@ type Member<'a> = (&'a String, &'a Value<HostModel>, (usize, &'a Value<String>, 
 pub(super) fn remember(
     private: &mut PrivateState,
     observations: &BTreeMap<String, HostObservation>,
-    places: &Places,
+    locations: &Locations,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
     }
 }
 

@@ -28,22 +28,22 @@ pub(super) fn schedule(model: &EtcdBackupModel) -> Result<Schedule, ScheduleErro
 /// Everything that is wrong on its own, as far as it is known.
 pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
     let mut found = Diagnostics::new();
-    if let Err(fault) = schedule(model) {
-        let name = if matches!(fault, ScheduleError::Zone(_)) { "time_zone" } else { "schedule" };
+    if let Err(error) = schedule(model) {
+        let name = if matches!(error, ScheduleError::Zone(_)) { "time_zone" } else { "schedule" };
         let summary = format!("Invalid `{name}`");
-        found.push(Diagnostic::error(summary, &fault).at(Path::root(name)));
+        found.push(Diagnostic::error(summary, &error).at(Path::root(name)));
     }
     match (&model.store, &model.directory) {
         (Value::Null, Value::Null) => {
             let detail = "Neither `store` nor `directory` is set.";
-            let fault = Diagnostic::error("No destination for snapshots", detail);
-            found.push(fault.hint("Set one of them."));
+            let error = Diagnostic::error("No destination for snapshots", detail);
+            found.push(error.hint("Set one of them."));
         }
         (Value::Known(_), Value::Known(_)) => {
             let detail = "`store` and `directory` are both set.";
-            let fault = Diagnostic::error("Two destinations for snapshots", detail);
+            let error = Diagnostic::error("Two destinations for snapshots", detail);
             let hint = "Set one of them, and make another backup for the other.";
-            found.push(fault.at(Path::root("directory")).hint(hint));
+            found.push(error.at(Path::root("directory")).hint(hint));
         }
         _ => {}
     }
@@ -52,9 +52,9 @@ pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
         let is_open = all.iter().any(|it| it.is_unknown());
         if !is_open && retention(it).is_empty() {
             let detail = "Each of its numbers is left out or 0.";
-            let fault = Diagnostic::error("No snapshot would be kept", detail);
+            let error = Diagnostic::error("No snapshot would be kept", detail);
             let hint = "Set at least one, such as `retention = { last = 7 }`.";
-            found.push(fault.at(Path::root("retention")).hint(hint));
+            found.push(error.at(Path::root("retention")).hint(hint));
         }
     }
     found
@@ -77,8 +77,8 @@ pub(super) fn run_config(
 ) -> Result<RunConfig, Unresolved> {
     let missing = |name: &str| {
         let detail = "It is not there, or cannot be used.";
-        let fault = Diagnostic::error("The backup cannot be changed", detail);
-        Unresolved::Invalid(fault.at(Path::root(name)))
+        let error = Diagnostic::error("The backup cannot be changed", detail);
+        Unresolved::Invalid(error.at(Path::root(name)))
     };
     let text = |value: &Value<String>, name: &str| {
         known(value, &Path::default(), name)?.cloned().ok_or_else(|| missing(name))

@@ -74,8 +74,8 @@ mod tests {
     #[test]
     fn refuses_incomplete_record() {
         let refused = |applied: &Json| {
-            let faults = restored(applied).unwrap_err();
-            faults.iter().next().map(Diagnostic::detail).unwrap_or_default().to_owned()
+            let errors = restored(applied).unwrap_err();
+            errors.iter().next().map(Diagnostic::detail).unwrap_or_default().to_owned()
         };
         assert!(refused(&json!({})).contains("it has no members"));
         assert!(refused(&json!({"members": "x"})).contains("\"prod\": "));

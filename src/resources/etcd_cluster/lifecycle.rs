@@ -129,18 +129,18 @@ impl HostResource for EtcdCluster {
                 found.extend(step_plan::early(before, planned).iter().map(spec::explain));
                 return found;
             }
-            Some(Err(faults)) => {
-                found.extend(faults);
+            Some(Err(errors)) => {
+                found.extend(errors);
                 return found;
             }
             Some(Ok(desired)) => desired,
         };
         let prior = change.prior.as_ref().map(|it| &it.state);
         found.extend(restore::shrinks(prior, planned));
-        if let Some((steps, faults)) =
+        if let Some((steps, errors)) =
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
-            found.extend(faults);
+            found.extend(errors);
             change.steps = steps;
             return found;
         }
@@ -164,14 +164,14 @@ impl HostResource for EtcdCluster {
         state: &mut EtcdClusterModel,
         private: &mut PrivateState,
     ) -> Diagnostics {
-        let Ready { run_config, mut layouts, places, .. } = ready;
+        let Ready { run_config, mut layouts, locations, .. } = ready;
         let access = access(state, private, &run_config, &layouts);
         let ((mut observations, mut unreachable), mut health, cluster) = tokio::join!(
             observe_all(fleet, &layouts, &run_config),
             ask_health(fleet, &layouts, &run_config),
             ask_cluster(fleet, &access)
         );
-        remember(private, state, (&observations, &places), cluster.as_ref());
+        remember(private, state, (&observations, &locations), cluster.as_ref());
         let left = private.begun.drift(&mut observations);
         layouts.retain(|key, _| !is_former(key));
         unreachable.retain(|key, _| !is_former(key));
@@ -216,7 +216,7 @@ impl HostResource for EtcdCluster {
         let desired = known::<Self, _>(spec::desired(wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<EtcdMemberModel>();
-        let HostSet { layouts, targets, places } = HostSet::out(
+        let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.host_key_pins,
             &Path::root("members"),
@@ -257,8 +257,8 @@ impl HostResource for EtcdCluster {
         };
         for (key, layout) in &layouts {
             run_config.leaves(layout, None).map_err(|err| {
-                let fault = Diagnostic::error(format!("{key} cannot have certificates"), &err);
-                Unresolved::Invalid(fault.at(Path::root("certificates")))
+                let error = Diagnostic::error(format!("{key} cannot have certificates"), &err);
+                Unresolved::Invalid(error.at(Path::root("certificates")))
             })?;
         }
         // An observation restores nothing, and needs no store.
@@ -266,7 +266,7 @@ impl HostResource for EtcdCluster {
         let restores =
             is_change.then(|| restore::request(prior, wanted, prior.map(|_| id), client));
         let more = restores.transpose()?.flatten();
-        Ok(Ready { run_config, layouts, targets, places, more })
+        Ok(Ready { run_config, layouts, targets, locations, more })
     }
 
     fn own(run_config: &RunConfig) -> &OwnedResource {
@@ -290,14 +290,14 @@ impl HostResource for EtcdCluster {
     }
 
     async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { client, run_config, layouts, more: restores, leaves, patient, run } = job;
+        let Job { client, run_config, layouts, more: restores, leaves, awaited, run } = job;
         let (leaves, mut network) = (leaves.is_some(), None);
         // Nothing new is put on hosts that are to be left.
         if !leaves {
             preflight(fleet, &layouts, &run_config).await?;
             let needs = network_needs(&run_config.desired);
             let of = (&run_config.own, &layouts);
-            network = check_network(fleet, &needs, of, patient).await?;
+            network = check_network(fleet, &needs, of, awaited).await?;
         }
         let desired = run_config.desired.clone();
         let mut world = World::new(fleet, run_config, layouts, leaves);
@@ -340,16 +340,16 @@ impl HostResource for EtcdCluster {
         mut private: PrivateState,
         states: &[&EtcdClusterModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.places, &run_result.shown);
+        private.host_key_pins.take(&run_result.locations, &run_result.shown);
         let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
         if let Some(state) = states.first() {
-            remember(&mut private, state, (&run_result.observations, &run_result.places), cluster);
+            remember(&mut private, state, (&run_result.observations, &run_result.locations), cluster);
         }
         private.is_full &= cluster.is_none_or(|it| it.has_alarm(Alarm::NoSpace));
         let parts = states.iter().map(|it| applied(*it).remove("members").unwrap_or_default());
         private.begun.after(
             &parts.collect::<Vec<_>>(),
-            &run_result.places,
+            &run_result.locations,
             &run_result.observations,
         );
         let all = || states.iter().flat_map(|it| members(it));

@@ -13,7 +13,7 @@ use crate::resources::placeholders::Placeholders;
 const VERSIONS: [(u16, &str); 3] = [(6, "3.6.16"), (7, "3.7.3"), (5, "3.5.35")];
 
 /// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
-/// tells whether all is known.
+/// reports whether all is known.
 pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, bool) {
     let mut it = model.clone();
     let mut placeholders = Placeholders(true);

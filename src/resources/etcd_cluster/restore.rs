@@ -57,7 +57,7 @@ fn at(name: &'static str) -> Path {
 /// What is wrong on its own, as far as it is known.
 pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
     let Value::Known(restore) = &model.restore else { return Diagnostics::new() };
-    let fault = |name, detail: &str| {
+    let error = |name, detail: &str| {
         Diagnostics::from(Diagnostic::error("Invalid `restore`", detail).at(at(name)))
     };
     let sources =
@@ -75,18 +75,18 @@ pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
     match (from, given[..].as_ref()) {
         (Some("survivor"), []) => Diagnostics::new(),
         (Some("survivor"), [one, ..]) => {
-            fault(one, "With `from = \"survivor\"` the data comes from a member that is left.")
+            error(one, "With `from = \"survivor\"` the data comes from a member that is left.")
         }
         (_, []) if is_open => Diagnostics::new(),
-        (_, []) => fault("directory", "None of `file`, `directory` and `store` is set."),
+        (_, []) => error("directory", "None of `file`, `directory` and `store` is set."),
         (_, ["file"]) if !is_latest => {
             let detail =
                 "`file` names the snapshot already; `snapshot` is for `store` and `directory`.";
-            fault("snapshot", detail)
+            error("snapshot", detail)
         }
         (_, [_]) => Diagnostics::new(),
         (_, [_, second, ..]) => {
-            fault(second, "More than one of `file`, `directory` and `store` is set.")
+            error(second, "More than one of `file`, `directory` and `store` is set.")
         }
     }
 }
@@ -138,9 +138,9 @@ pub(super) fn shrinks(
         let detail = format!(
             "Generation {last_generation} was restored already, and {generation} is lower."
         );
-        let fault =
+        let error =
             Diagnostic::error("`generation` cannot be lowered", detail).at(at("generation"));
-        fault.hint(&format!("To restore once more, set it to {}.", last_generation + 1))
+        error.hint(&format!("To restore once more, set it to {}.", last_generation + 1))
     })
 }
 
@@ -239,7 +239,7 @@ impl fmt::Display for Written<'_> {
 fn missing_store(planned: &EtcdClusterModel, client: &Client) -> Option<Diagnostic> {
     let written = Written::of(planned.restore.known()?)?;
     match written.source(client) {
-        Err(Unresolved::Invalid(fault)) => Some(fault),
+        Err(Unresolved::Invalid(error)) => Some(error),
         Err(Unresolved::Unknown(_)) | Ok(_) => None,
     }
 }
@@ -258,8 +258,8 @@ pub(super) fn plan(
     let has_quorum = private.has_quorum && !is_begun;
     let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
     private.approved = approved;
-    let faults = missing_store(planned, client).into_iter().chain(refusal.as_ref().map(explain));
-    Some((steps.iter().map(ToString::to_string).collect(), faults.collect()))
+    let errors = missing_store(planned, client).into_iter().chain(refusal.as_ref().map(explain));
+    Some((steps.iter().map(ToString::to_string).collect(), errors.collect()))
 }
 
 /// The steps of a restore, what of them is announced, and why there are none.

@@ -24,46 +24,46 @@ use crate::resources::secrets::{WriteOnly, secrets};
 pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
     let (with_placeholders, is_whole) = with_placeholders(model);
     let mut read = read(&with_placeholders)?;
-    let faults = certificates::faults(&model.certificates);
-    if !faults.is_empty() {
+    let errors = certificates::errors(&model.certificates);
+    if !errors.is_empty() {
         let mut all = read.err().unwrap_or_default();
-        all.extend(faults);
+        all.extend(errors);
         read = Err(all);
     }
     (is_whole || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema tells.
+/// None: a text is malformed, which the schema reports.
 fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
-    let mut faults = Diagnostics::new();
-    let mut places = BTreeMap::new();
+    let mut errors = Diagnostics::new();
+    let mut locations = BTreeMap::new();
     for (key, member) in members(model) {
         match placement(key, member.host.known()?, &member.address) {
             Ok(placement) => match name(key) {
-                Some(name) => drop(places.insert(name, placement)),
-                None => faults.push(no_name(key)),
+                Some(name) => drop(locations.insert(name, placement)),
+                None => errors.push(no_name(key)),
             },
-            Err(Unresolved::Invalid(fault)) => faults.push(fault),
+            Err(Unresolved::Invalid(error)) => errors.push(error),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }
-    let mut refused = |refusal: Refusal| faults.push(explain(&refusal));
+    let mut refused = |refusal: Refusal| errors.push(explain(&refusal));
     let timing = Timing::new(*model.heartbeat_interval.known()?, *model.election_timeout.known()?);
-    let timing = timing.unwrap_or_else(|fault| {
-        refused(Refusal::Timing(fault));
+    let timing = timing.unwrap_or_else(|error| {
+        refused(Refusal::Timing(error));
         Timing::default()
     });
     let arguments = Arguments::new(model.extra_args.known()?.clone());
     let arguments = arguments.unwrap_or_else(|found| {
-        for (at, fault) in found {
-            refused(Refusal::Argument { subject: Subject::ExtraArgs(at), fault });
+        for (at, error) in found {
+            refused(Refusal::Argument { subject: Subject::ExtraArgs(at), error });
         }
         Arguments::default()
     });
     let environment = Environment::new(model.environment.known()?.clone());
     let environment = environment.unwrap_or_else(|found| {
-        for (key, fault) in found {
-            refused(Refusal::Argument { subject: Subject::Environment(key), fault });
+        for (key, error) in found {
+            refused(Refusal::Argument { subject: Subject::Environment(key), error });
         }
         Environment::default()
     });
@@ -73,7 +73,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         plain: model.environment.known()?,
     };
     let check = |it| Environment::new(it).err().unwrap_or_default();
-    let secrets = secrets(&write_only, Path::root, check, &mut faults);
+    let secrets = secrets(&write_only, Path::root, check, &mut errors);
     let data_dir = match &model.data_dir {
         Value::Unknown => return None,
         Value::Known(text) => text.clone(),
@@ -87,7 +87,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         // All of these have passed their checks.
         name: model.name.known()?.parse().ok()?,
         version: model.version.known()?.parse().ok()?,
-        members: places,
+        members: locations,
         ports: Ports {
             client: *model.client_port.known()?,
             peer: *model.peer_port.known()?,
@@ -110,11 +110,11 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         },
     };
     Some(match Desired::new(spec) {
-        Ok(desired) if faults.is_empty() => Ok(desired),
-        Ok(_) => Err(faults),
+        Ok(desired) if errors.is_empty() => Ok(desired),
+        Ok(_) => Err(errors),
         Err(refusals) => {
-            faults.extend(refusals.iter().map(explain));
-            Err(faults)
+            errors.extend(refusals.iter().map(explain));
+            Err(errors)
         }
     })
 }

@@ -28,14 +28,14 @@ pub(super) fn step_plan(
     let begun = private.begun.parts();
     let observed = as_left(observed(prior, planned, desired), desired, private, &begun);
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
-    let foretell = |it: Observed| steps_of(it, |it| next(desired, it), apply);
-    let mut found = foretell(observed.clone());
+    let predict_steps = |it: Observed| steps_of(it, |it| next(desired, it), apply);
+    let mut found = predict_steps(observed.clone());
     let mut others = may_be_others::<EtcdCluster>(prior, planned);
     if !degraded.is_empty()
         && degraded::are_repairable(degraded, prior.map_or(0, |it| members(it).count()))
     {
         let (worse, keys) = with_degraded(observed.clone(), degraded);
-        let worse = foretell(worse);
+        let worse = predict_steps(worse);
         // What would stop it is reported by the apply, which sees whether they are ill still.
         if !matches!(worse.end, End::Refused(_)) {
             found = worse;
@@ -102,14 +102,14 @@ pub(super) fn early(
     planned: &EtcdClusterModel,
 ) -> Option<Refusal> {
     let version = |it: &EtcdClusterModel| it.version.known()?.parse::<Version>().ok();
-    let fault = match (prior.map(version), version(planned)) {
+    let error = match (prior.map(version), version(planned)) {
         (None, Some(version)) => version.check_new().err(),
         (Some(Some(from)), Some(to)) => from.check_upgrade(to).err(),
         _ => None,
     };
     let size = planned.members.known().map(BTreeMap::len).filter(|it| it.is_multiple_of(2));
     let even = size.filter(|_| prior.is_none()).map(Refusal::EvenStart);
-    fault.map(Refusal::Version).or(even)
+    error.map(Refusal::Version).or(even)
 }
 
 /// The same with members whose data is gone or differs, and their keys.

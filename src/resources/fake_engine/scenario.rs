@@ -119,7 +119,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
             terraform = (self.fixture.engine)();
             terraform.import(&machines, self.fixture.id).await.unwrap();
         }
-        (machines.moments().remove(0), terraform)
+        (machines.checkpoints().remove(0), terraform)
     }
 
     async fn fulfil_before(&self) -> (Checkpoint<P>, Terraform) {
@@ -129,25 +129,25 @@ impl<P: SimulatedPrograms> Scenario<P> {
             done.unwrap_or_else(|why| panic!("before: {why}\n{}", history(&machines)));
         }
         assert_eq!(machines.violations(), [""; 0]);
-        (machines.moments().remove(0), terraform)
+        (machines.checkpoints().remove(0), terraform)
     }
 
     async fn inject_faults(self, turn: usize, beginnings: &mut Beginnings<P>) {
         let (start, terraform) = self.begin(beginnings).await;
         let (machines, mut engine) = (start.resume(), terraform.clone());
-        machines.keep_moments();
+        machines.keep_checkpoints();
         let done = engine.apply(&machines, self.last.as_ref()).await;
         done.unwrap_or_else(|why| panic!("undisturbed: {why}\n{}", history(&machines)));
-        let mut moments = machines.moments();
+        let mut checkpoints = machines.checkpoints();
         let expected = self.end("undisturbed", &machines, &mut engine).await;
         let mut seen = BTreeSet::new();
 
         let mut before = None;
-        moments.retain(|it| {
+        checkpoints.retain(|it| {
             let picture = it.picture();
             before.replace(picture) != Some(picture)
         });
-        for (number, moment) in (turn..).zip(some(&moments, KILLS)) {
+        for (number, moment) in (turn..).zip(some(&checkpoints, KILLS)) {
             let mut reported = format!("killed before {:?}", moment.next);
             let (machines, mut engine) = (moment.resume(), terraform.clone());
             if let Some(failure) = failure(number) {

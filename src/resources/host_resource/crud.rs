@@ -51,7 +51,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
                 R::observe(&fleet, ready, &mut state, &mut private).await
             }
             Err(Unresolved::Unknown(unknown)) => unknown.warning().into(),
-            Err(Unresolved::Invalid(fault)) => return Read::Failed(fault.into()),
+            Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
         };
         Read::Present(Applied { state, private, diags })
     }
@@ -106,8 +106,8 @@ impl<R: HostResource> Resource for OnHosts<R> {
             record::<R>(client, &state, &private, &id).await;
             return Applied { state, private, diags: Diagnostics::new() };
         }
-        if let Some(fault) = R::refusal(&before, &wanted.planned) {
-            return Applied { state: before, private, diags: fault.into() };
+        if let Some(error) = R::refusal(&before, &wanted.planned) {
+            return Applied { state: before, private, diags: error.into() };
         }
         let run_result = match reach(client, Some(&before), &wanted, &id, context).await {
             Ok(run_result) => run_result,
@@ -210,9 +210,9 @@ async fn reach<R: HostResource>(
     let Wanted { planned, private, config } = wanted;
     let ready = R::ready(client, &R::with_secrets(planned, config), prior, private, id)?;
     let keys = |it| R::hosts(it).map(|it| it.key);
-    let patient = new_members(prior.into_iter().flat_map(keys), keys(planned));
+    let awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
     let run = run(context, R::approved(private, prior, planned));
-    Ok(go::<R>(client, ready, None, &patient, &run).await)
+    Ok(go::<R>(client, ready, None, &awaited, &run).await)
 }
 
 /// One run, over hosts that are locked as long as it takes.
@@ -220,21 +220,21 @@ async fn go<R: HostResource>(
     client: &Client,
     ready: Work<R>,
     leaves: Option<&R::Model>,
-    patient: &BTreeSet<String>,
+    awaited: &BTreeSet<String>,
     run: &Run,
 ) -> End<R> {
-    let Ready { run_config, layouts, targets, places, more } = ready;
+    let Ready { run_config, layouts, targets, locations, more } = ready;
     let id = R::own(&run_config).id.clone();
-    let mut fleet = match locked(client, targets, R::own(&run_config), patient, run).await {
+    let mut fleet = match locked(client, targets, R::own(&run_config), awaited, run).await {
         Ok(fleet) => fleet,
         Err(stopped) => return End::<R>::nothing(id, stopped),
     };
-    let job = Job { client, run_config, layouts, more, leaves, patient, run };
+    let job = Job { client, run_config, layouts, more, leaves, awaited, run };
     let done = R::work(&mut fleet, job).await;
     let shown = fleet.host_keys();
     fleet.release().await;
     match done {
-        Ok(run_result) => RunResult { places, shown, ..run_result },
+        Ok(run_result) => RunResult { locations, shown, ..run_result },
         Err(stopped) => End::<R>::nothing(id, stopped),
     }
 }

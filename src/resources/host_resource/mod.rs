@@ -242,7 +242,7 @@ pub(super) struct Job<'a, R: HostResource> {
     /// What is to be left, so that nothing of it is there in the end. None: all that is specified is to be.
     pub(super) leaves: Option<&'a R::Model>,
     /// The hosts that are waited for while they start.
-    pub(super) patient: &'a BTreeSet<String>,
+    pub(super) awaited: &'a BTreeSet<String>,
     pub(super) run: &'a Run,
 }
 
@@ -289,14 +289,14 @@ pub(super) fn known<R: HostResource, D>(
 ) -> Result<D, Unresolved> {
     let desired = desired.ok_or_else(unknown::<R>)?;
     desired
-        .map_err(|faults| faults.into_iter().next().map_or_else(unknown::<R>, Unresolved::Invalid))
+        .map_err(|errors| errors.into_iter().next().map_or_else(unknown::<R>, Unresolved::Invalid))
 }
 
 /// Something that a run needs is not known.
 pub(super) fn unknown<R: HostResource>() -> Unresolved {
     let detail = format!("A value of the {} is known only after apply.", R::WHAT);
-    let fault = Diagnostic::error(format!("The {} cannot be changed yet", R::WHAT), detail);
-    Unresolved::Invalid(fault.hint("Apply what it depends on first, with `-target`."))
+    let error = Diagnostic::error(format!("The {} cannot be changed yet", R::WHAT), detail);
+    Unresolved::Invalid(error.hint("Apply what it depends on first, with `-target`."))
 }
 
 /// What a destroy could not clean, since its host is lost.
@@ -320,9 +320,9 @@ pub(super) fn too_short<R: HostResource>(
         return None;
     }
     let detail = format!("It is {create:?}, and no {} is created within a second.", R::WHAT);
-    let fault = Diagnostic::error("The time limit of the create is too short", detail);
+    let error = Diagnostic::error("The time limit of the create is too short", detail);
     let path = Path::root("timeouts").attribute("create");
-    Some(fault.at(path).hint("Write minutes as `30m`; `ms` are milliseconds."))
+    Some(error.at(path).hint("Write minutes as `30m`; `ms` are milliseconds."))
 }
 
 /// Whether it was stopped for want of hosts, and none of those that answer has shown to be another machine than before.

@@ -9,7 +9,7 @@ use crate::resources::host::HostModel;
 const LOCAL: &str = "local:";
 
 /// What a host is called in an id.
-pub(super) fn place_of(text: &str) -> Result<HostModel, KeyError> {
+pub(super) fn location_of(text: &str) -> Result<HostModel, KeyError> {
     let is_port = |it: &str| it.bytes().all(|it| it.is_ascii_digit());
     if let Some(root) = text.strip_prefix(LOCAL).filter(|it| !is_port(it) || it.is_empty()) {
         let (transport, root) = ("local".into(), root.into());

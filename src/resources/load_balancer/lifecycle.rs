@@ -19,7 +19,7 @@ use crate::actions::{OwnedResource, is_former};
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::resources::fleet::{HostSet, Ready, unobserved};
-use crate::resources::host_key_pins::Places;
+use crate::resources::host_key_pins::Locations;
 use crate::resources::host_resource::{
     End, HostResource, Job, OnHosts, Work, all_may_go, join, known, too_short,
 };
@@ -79,8 +79,8 @@ impl HostResource for LoadBalancer {
                 change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
                 return found;
             }
-            Some(Err(faults)) => {
-                found.extend(faults);
+            Some(Err(errors)) => {
+                found.extend(errors);
                 return found;
             }
             Some(Ok(desired)) => desired,
@@ -99,7 +99,7 @@ impl HostResource for LoadBalancer {
         state: &mut LoadBalancerModel,
         private: &mut PrivateState,
     ) -> Diagnostics {
-        let Ready { run_config, layouts, places, .. } = ready;
+        let Ready { run_config, layouts, locations, .. } = ready;
         let (mut observations, mut unreachable) = observe_all(fleet, &layouts, &run_config).await;
         let left = private.begun.drift(&mut observations);
         unreachable.retain(|key, _| !is_former(key));
@@ -107,7 +107,7 @@ impl HostResource for LoadBalancer {
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let drift = seen.flat_map(|(layout, observation)| observation.drift(layout));
         state.drift = Value::Known(left.into_iter().chain(drift).collect());
-        remember(private, &observations, &places);
+        remember(private, &observations, &locations);
         unobserved(&unreachable).chain(shared(&observations)).collect()
     }
 
@@ -121,7 +121,7 @@ impl HostResource for LoadBalancer {
         let desired = known::<Self, _>(spec::desired(wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<BalancerNodeModel>();
-        let HostSet { layouts, targets, places } = HostSet::out(
+        let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.host_key_pins,
             &Path::root("nodes"),
@@ -152,7 +152,7 @@ impl HostResource for LoadBalancer {
             last: last.collect(),
             desired,
         };
-        Ok(Ready { run_config, layouts, targets, places, more: () })
+        Ok(Ready { run_config, layouts, targets, locations, more: () })
     }
 
     fn own(run_config: &RunConfig) -> &OwnedResource {
@@ -168,15 +168,15 @@ impl HostResource for LoadBalancer {
     }
 
     async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, leaves, patient, run, .. } = job;
+        let Job { run_config, layouts, leaves, awaited, run, .. } = job;
         let (leaves, mut network) = (leaves.is_some(), None);
         // What others have there does not matter where a node has been before.
         if !leaves {
             let needed = async |key: String, host| needs(&host, &layouts[&key], &run_config).await;
-            fleet.preflight(patient, needed).await?;
+            fleet.preflight(awaited, needed).await?;
             let needs = network_needs(&run_config.desired);
             let of = (&run_config.own, &layouts);
-            network = check_network(fleet, &needs, of, patient).await?;
+            network = check_network(fleet, &needs, of, awaited).await?;
         }
         let mut world = Balancer::new(fleet, run_config, layouts, leaves);
         let converged = converge(&mut world, run).await;
@@ -198,10 +198,10 @@ impl HostResource for LoadBalancer {
         mut private: PrivateState,
         states: &[&LoadBalancerModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.places, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.places);
+        private.host_key_pins.take(&run_result.locations, &run_result.shown);
+        remember(&mut private, &run_result.observations, &run_result.locations);
         let parts: Vec<_> = states.iter().map(|it| spec::applied_nodes(it)).collect();
-        private.begun.after(&parts, &run_result.places, &run_result.observations);
+        private.begun.after(&parts, &run_result.locations, &run_result.observations);
         let all = || states.iter().flat_map(|it| nodes(it));
         let begun = private.begun.parts::<BalancerNodeModel>();
         private.host_key_pins.retain(all().chain(&begun).filter_map(|(_, it)| it.host.known()));
@@ -242,10 +242,10 @@ impl HostResource for LoadBalancer {
 pub(super) fn remember(
     private: &mut PrivateState,
     observations: &BTreeMap<String, HostObservation>,
-    places: &Places,
+    locations: &Locations,
 ) {
     for (key, observation) in observations {
-        private.host_key_pins.trust_on_first_use(places, key, observation.host_key());
+        private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         private.last.insert(key.clone(), observation.is_current());
     }
 }

@@ -38,7 +38,7 @@ const V6: Free = Free {
 };
 
 /// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
-/// tells whether all is known.
+/// reports whether all is known.
 pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
     let mut it = model.clone();
     let free = if is_v6(model) { V6 } else { V4 };

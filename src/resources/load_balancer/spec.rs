@@ -36,15 +36,15 @@ pub(super) fn desired(model: &LoadBalancerModel) -> Option<Result<Desired, Diagn
     (is_whole || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema tells.
+/// None: a text is malformed, which the schema reports.
 fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     model.nodes.known()?;
-    let mut places = BTreeMap::new();
+    let mut locations = BTreeMap::new();
     for (key, node) in nodes(model) {
         match placement(key, node.host.known()?, node) {
-            Ok(placement) => drop(places.insert(key.parse().ok()?, placement)),
-            Err(Unresolved::Invalid(fault)) => faults.push(fault),
+            Ok(placement) => drop(locations.insert(key.parse().ok()?, placement)),
+            Err(Unresolved::Invalid(error)) => errors.push(error),
             Err(Unresolved::Unknown(_)) => return None,
         }
     }
@@ -53,32 +53,32 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
         let at = || Path::root("backends").key(key);
         match (key.parse::<Name>(), text.parse::<SocketAddr>()) {
             (Ok(key), Ok(endpoint)) => drop(backends.insert(key, endpoint)),
-            (Err(fault), _) => faults.push(Diagnostic::error(SUMMARY, &fault).at(at())),
-            (_, Err(_)) => faults.push(wrong(TextError::Endpoint, at())),
+            (Err(error), _) => errors.push(Diagnostic::error(SUMMARY, &error).at(at())),
+            (_, Err(_)) => errors.push(wrong(TextError::Endpoint, at())),
         }
     }
     let bind_address = model.bind_address.known().and_then(|text| {
         let found = ip(text);
         if found.is_none() {
             let detail = format!("{text:?} is not an IP address.");
-            faults.push(Diagnostic::error(SUMMARY, detail).at(Path::root("bind_address")));
+            errors.push(Diagnostic::error(SUMMARY, detail).at(Path::root("bind_address")));
         }
         found
     });
-    let check = check(model.health_check.known()?, &mut faults)?;
-    let timeouts = timeouts(model.proxy_timeouts.known()?, &mut faults)?;
+    let check = check(model.health_check.known()?, &mut errors)?;
+    let timeouts = timeouts(model.proxy_timeouts.known()?, &mut errors)?;
     let virtual_ip = match model.virtual_ip.known() {
-        Some(it) => Some(virtual_ip(it, model, &mut faults)?),
+        Some(it) => Some(virtual_ip(it, model, &mut errors)?),
         None => None,
     };
     if virtual_ip.is_none() && model.additional_virtual_ips.is_known() {
         let detail = "They are where the virtual IP is, and there is none.";
-        let fault = Diagnostic::error("`additional_virtual_ips` needs `virtual_ip`", detail);
+        let error = Diagnostic::error("`additional_virtual_ips` needs `virtual_ip`", detail);
         let hint = "Set `virtual_ip` to one of them, or remove them.";
-        faults.push(fault.at(Path::root("additional_virtual_ips")).hint(hint));
+        errors.push(error.at(Path::root("additional_virtual_ips")).hint(hint));
     }
-    if faults.has_errors() {
-        return Some(Err(faults));
+    if errors.has_errors() {
+        return Some(Err(errors));
     }
     let spec = Spec {
         // All of these have passed their checks.
@@ -87,7 +87,7 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
             "nginx" => Engine::Nginx,
             _ => Engine::Haproxy,
         },
-        nodes: places,
+        nodes: locations,
         port: *model.port.known()?,
         bind_address,
         backends,
@@ -129,19 +129,19 @@ pub(super) fn placement(
 }
 
 /// What is wrong is reported, and something stands in for it.
-fn check(model: &HealthCheckModel, faults: &mut Diagnostics) -> Option<Check> {
+fn check(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Check> {
     let at = |name: &str| Path::root("health_check").attribute(name);
-    let mut time = |name: &str, value: &Value<Duration>| time(value, at(name), faults);
+    let mut time = |name: &str, value: &Value<Duration>| time(value, at(name), errors);
     let interval = time("interval", &model.interval)?;
     let fast_interval = time("fast_interval", &model.fast_interval)?;
     let timeout = time("timeout", &model.timeout)?;
     let count = |it: &Value<i64>| u8::try_from(*it.known()?).ok()?.try_into().ok();
     let (fall, rise) = (count(&model.fall)?, count(&model.rise)?);
-    let protocol = protocol(model, faults)?;
+    let protocol = protocol(model, errors)?;
     Some(Check { protocol, interval, fast_interval, timeout, fall, rise })
 }
 
-fn protocol(model: &HealthCheckModel, faults: &mut Diagnostics) -> Option<Protocol> {
+fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protocol> {
     if model.protocol.known()? == "tcp" {
         return Some(Protocol::Tcp);
     }
@@ -149,9 +149,9 @@ fn protocol(model: &HealthCheckModel, faults: &mut Diagnostics) -> Option<Protoc
     let authority = match model.ca_certificate.known() {
         None => {
             let detail = "With `https` the certificate of a backend is verified.";
-            let fault = Diagnostic::error("`health_check` has no `ca_certificate`", detail);
+            let error = Diagnostic::error("`health_check` has no `ca_certificate`", detail);
             let hint = "Set it to `ca_certificate` of the control plane, or `protocol` to \"tcp\".";
-            faults.push(fault.at(at()).hint(hint));
+            errors.push(error.at(at()).hint(hint));
             return Some(Protocol::Tcp);
         }
         Some(pem) => Authority::new(pem),
@@ -160,17 +160,17 @@ fn protocol(model: &HealthCheckModel, faults: &mut Diagnostics) -> Option<Protoc
     let (server_name, path) = (server_name.parse().ok()?, path.parse().ok()?);
     Some(match authority {
         Ok(authority) => Protocol::Https { authority, server_name, path },
-        Err(fault) => {
-            let fault = Diagnostic::error("Invalid `ca_certificate` of `health_check`", &fault);
-            faults.push(fault.at(at()));
+        Err(error) => {
+            let error = Diagnostic::error("Invalid `ca_certificate` of `health_check`", &error);
+            errors.push(error.at(at()));
             Protocol::Tcp
         }
     })
 }
 
-fn timeouts(model: &ProxyTimeoutsModel, faults: &mut Diagnostics) -> Option<Timeouts> {
+fn timeouts(model: &ProxyTimeoutsModel, errors: &mut Diagnostics) -> Option<Timeouts> {
     let mut time = |name: &str, value: &Value<Duration>| {
-        time(value, Path::root("proxy_timeouts").attribute(name), faults)
+        time(value, Path::root("proxy_timeouts").attribute(name), errors)
     };
     Some(Timeouts {
         connect: time("connect", &model.connect)?,
@@ -183,19 +183,19 @@ fn timeouts(model: &ProxyTimeoutsModel, faults: &mut Diagnostics) -> Option<Time
 fn virtual_ip(
     model: &VirtualIpModel,
     whole: &LoadBalancerModel,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Option<VirtualIp> {
     let interface = model.interface.known().and_then(|it| it.parse().ok());
     let advertisement = Advertisement::new(*model.advertise_interval.known()?);
-    let advertisement = advertisement.unwrap_or_else(|fault| {
+    let advertisement = advertisement.unwrap_or_else(|error| {
         let at = Path::root("virtual_ip").attribute("advertise_interval");
-        faults.push(wrong(fault, at));
+        errors.push(wrong(error, at));
         Advertisement::default()
     });
     let on_change = match model.on_change.known() {
-        Some(it) => Command::new(it.command.known()?).map_err(|fault| {
+        Some(it) => Command::new(it.command.known()?).map_err(|error| {
             let at = Path::root("virtual_ip").attribute("on_change").attribute("command");
-            faults.push(wrong(fault, at));
+            errors.push(wrong(error, at));
         }),
         None => Err(()),
     };
@@ -208,7 +208,7 @@ fn virtual_ip(
                 let interface = it.interface.known().and_then(|it| it.parse().ok());
                 additional.insert(name, AdditionalIp { address, interface });
             }
-            Err(fault) => faults.push(Diagnostic::error(SUMMARY, &fault).at(at)),
+            Err(error) => errors.push(Diagnostic::error(SUMMARY, &error).at(at)),
         }
     }
     Some(VirtualIp {
@@ -222,15 +222,15 @@ fn virtual_ip(
     })
 }
 
-fn time(value: &Value<Duration>, at: Path, faults: &mut Diagnostics) -> Option<Time> {
-    Some(Time::new(*value.known()?).unwrap_or_else(|fault| {
-        faults.push(wrong(fault, at));
+fn time(value: &Value<Duration>, at: Path, errors: &mut Diagnostics) -> Option<Time> {
+    Some(Time::new(*value.known()?).unwrap_or_else(|error| {
+        errors.push(wrong(error, at));
         Time::default()
     }))
 }
 
-fn wrong(fault: TextError, at: Path) -> Diagnostic {
-    refused(WHAT, Some(at), &fault)
+fn wrong(error: TextError, at: Path) -> Diagnostic {
+    refused(WHAT, Some(at), &error)
 }
 
 /// A refusal as an error at what is at fault.

@@ -94,7 +94,7 @@ fn observed(
         is_early: false,
         before: None,
         after: None,
-        faults: BTreeMap::new(),
+        errors: BTreeMap::new(),
     }
 }
 

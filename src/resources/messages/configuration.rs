@@ -68,7 +68,7 @@ pub(super) fn of_provider() -> Vec<String> {
 
 /// What the provider block lacks shows when a resource asks for it.
 fn asked_for() -> Vec<Diagnostic> {
-    fn fault<T>(found: Result<T, Unresolved>) -> Diagnostic {
+    fn error<T>(found: Result<T, Unresolved>) -> Diagnostic {
         found.err().unwrap().into_error()
     }
     let host = Path::root("members").key("etcd-1").attribute("host");
@@ -87,15 +87,15 @@ fn asked_for() -> Vec<Diagnostic> {
     }});
     vec![
         forgeable(&client(open, USUAL), Project::Etcd, None, &"3.6.16".into()).unwrap(),
-        fault(bare.connection(None, &at)),
-        fault(bare.connection(Some("dmz"), &at)),
-        fault(bare.object_store("backups", &Path::root("store"))),
-        fault(bare.dns()),
-        fault(bare.recovery_identity()),
-        fault(client(wrong_key, USUAL).dns().and_then(dns::settings)),
-        fault(programs(&client(wrong_url, USUAL), Project::Etcd)),
-        fault(host::target(&unnamed, "etcd 1", &host, &bare, None)),
-        fault(host::target(&unnamed, "etcd-1", &host, &no_file, None)),
+        error(bare.connection(None, &at)),
+        error(bare.connection(Some("dmz"), &at)),
+        error(bare.object_store("backups", &Path::root("store"))),
+        error(bare.dns()),
+        error(bare.recovery_identity()),
+        error(client(wrong_key, USUAL).dns().and_then(dns::settings)),
+        error(programs(&client(wrong_url, USUAL), Project::Etcd)),
+        error(host::target(&unnamed, "etcd 1", &host, &bare, None)),
+        error(host::target(&unnamed, "etcd-1", &host, &no_file, None)),
         unknown[0].error(),
         unknown[1].error(),
         unknown[0].warning(),

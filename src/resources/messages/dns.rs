@@ -42,7 +42,7 @@ pub(super) fn answers() -> Vec<String> {
         Code::BadTime { ahead: None },
         Code::Other(23),
     ];
-    let faults = [
+    let errors = [
         DnsError::Unresolved(broken()),
         DnsError::Unreachable(broken()),
         DnsError::NoAnswer(Duration::from_secs(3)),
@@ -56,7 +56,7 @@ pub(super) fn answers() -> Vec<String> {
     ];
     let server = || Server { address: s("10.0.0.53"), port: Server::PORT };
     let failed = |it| Stopped::Failed {
-        source: Failed { faults: vec![(server(), it)] },
+        source: Failed { errors: vec![(server(), it)] },
         may_have_run: false,
     };
     let data = [Data::parse(Type::A, "10.0.0.9").unwrap()].into();
@@ -72,7 +72,7 @@ pub(super) fn answers() -> Vec<String> {
         Stopped::Cancelled { may_have_run: true },
         Stopped::Cancelled { may_have_run: false },
     ];
-    let all = codes.map(DnsError::Answered).into_iter().chain(faults).map(failed);
+    let all = codes.map(DnsError::Answered).into_iter().chain(errors).map(failed);
     let all = all.chain(refusals.map(Stopped::Refused)).chain(ends);
     let mut found: Vec<_> = all.map(|it| stopped("…", &key(), &it, false)).collect();
     found.push(stopped("…", &key(), &Stopped::Cancelled { may_have_run: true }, true));

@@ -27,8 +27,8 @@ pub(super) fn of_etcd() -> Vec<String> {
     let (a, b) = (|| n("etcd-1"), || n("etcd-2"));
     let v = |it: &str| -> etcd::Version { it.parse().unwrap() };
     let ms = Duration::from_millis;
-    let argument = |fault| R::Argument { subject: Subject::ExtraArgs(0), fault };
-    let variable = |fault| R::Argument { subject: Subject::Environment(s("ETCD_NAME")), fault };
+    let argument = |error| R::Argument { subject: Subject::ExtraArgs(0), error };
+    let variable = |error| R::Argument { subject: Subject::Environment(s("ETCD_NAME")), error };
     let disk = etcd::Disk { mount: s("/var/lib/etcd"), device: s("/dev/vdb") };
     let all = [
         R::NoMembers,
@@ -125,10 +125,10 @@ pub(super) fn of_control_planes() -> Vec<String> {
     let range = |it: &str| -> kubernetes::Cidr { it.parse().unwrap() };
     let word = |it: &str| -> kubernetes::Word { it.parse().unwrap() };
     let subject = || Subject::ExtraArgs(Component::ApiServer, 0);
-    let argument = |fault| R::Argument { subject: subject(), fault };
-    let variable = |fault| {
+    let argument = |error| R::Argument { subject: subject(), error };
+    let variable = |error| {
         let subject = Subject::Environment(Component::Scheduler, s("HA_X"));
-        R::Argument { subject, fault }
+        R::Argument { subject, error }
     };
     let path = || s("/etc/kubernetes-prod/encryption.yaml");
     let all = [
@@ -241,7 +241,7 @@ pub(super) fn of_load_balancers() -> Vec<String> {
         R::NoNetwork(a()),
         R::NoHolder {
             name: "api".parse().unwrap(),
-            faults: BTreeMap::from([(a(), s("Netlink reports eth0 down"))]),
+            errors: BTreeMap::from([(a(), s("Netlink reports eth0 down"))]),
         },
         R::NoPrograms { engine: Engine::Haproxy, hosts: vec![a()] },
         R::OldProxy {

@@ -79,13 +79,13 @@ pub(super) fn missing<'a>(shown: impl Iterator<Item = &'a str>) -> Vec<String> {
 /// The messages of a file: the line, and the text between the places that are filled in.
 fn templates(file: &str) -> Vec<(usize, Vec<String>)> {
     let code = file.split("\nmod tests {").next().unwrap_or_default();
-    let places = BEFORE.iter().flat_map(|it| code.match_indices(it));
+    let locations = BEFORE.iter().flat_map(|it| code.match_indices(it));
     let one = |(at, before): (usize, &str)| {
         let template = template(&code[at + before.len()..])?;
         let has_words = template.iter().any(|it| it.contains(char::is_alphabetic));
         has_words.then(|| (code[..at].lines().count(), template))
     };
-    places.filter_map(one).collect()
+    locations.filter_map(one).collect()
 }
 
 /// Of the literal that stands here, perhaps as the format of a text.

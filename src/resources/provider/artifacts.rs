@@ -109,14 +109,14 @@ fn checksums_url(
         let at = reading.at().attribute("checksums_url").key(project);
         if !PROJECTS.contains(&project.as_str()) {
             let detail = "There are `etcd` and `kubernetes`.";
-            reading.fault_at(
+            reading.error_at(
                 at,
                 Diagnostic::error(format!("{project:?} is not a known project"), detail),
             );
         } else if !checks::url().accepts(&url.as_str().into()) {
             let detail = format!("`{at}` must be {}.", checks::url().wanted());
             let summary = format!("`{at}` has a wrong value");
-            reading.fault_at(at, Diagnostic::error(summary, detail));
+            reading.error_at(at, Diagnostic::error(summary, detail));
         }
     }
     urls
@@ -129,7 +129,7 @@ fn checksums(settings: &ArtifactsSettings, reading: &mut Reading<'_>) -> BTreeMa
         if digest.len() != 64 || !digest.bytes().all(|it| it.is_ascii_hexdigit()) {
             let detail = format!("A SHA-256 has 64 hexadecimal digits, and this is {digest:?}.");
             let summary = format!("`{at}` is not a SHA-256");
-            reading.fault_at(at, Diagnostic::error(summary, detail));
+            reading.error_at(at, Diagnostic::error(summary, detail));
         }
     }
     checksums.into_iter().map(|(file, it)| (file, it.to_ascii_lowercase())).collect()

@@ -109,8 +109,8 @@ impl Client {
     pub fn dns(&self) -> Result<&Rfc2136, Unresolved> {
         self.dns.as_ref().map_err(Clone::clone)?.as_ref().ok_or_else(|| {
             let detail = "The provider block has no `dns`.";
-            let fault = Diagnostic::error("No DNS server is known that takes updates", detail);
-            Unresolved::Invalid(fault.hint("Add `dns = { rfc2136 = … }` to it."))
+            let error = Diagnostic::error("No DNS server is known that takes updates", detail);
+            Unresolved::Invalid(error.hint("Add `dns = { rfc2136 = … }` to it."))
         })
     }
 
@@ -121,8 +121,8 @@ impl Client {
     pub fn recovery_identity(&self) -> Result<&Secret<String>, Unresolved> {
         self.recovery_identity.as_ref().map_err(Clone::clone)?.as_ref().ok_or_else(|| {
             let detail = "Neither `recovery_identity` of the provider block nor HA_RECOVERY_IDENTITY is set.";
-            let fault = Diagnostic::error("The recovery bundle cannot be opened", detail);
-            Unresolved::Invalid(fault.hint("Set one of them while `recover_from` is used."))
+            let error = Diagnostic::error("The recovery bundle cannot be opened", detail);
+            Unresolved::Invalid(error.hint("Set one of them while `recover_from` is used."))
         })
     }
 }

@@ -69,8 +69,8 @@ impl Located {
             return Ok(Target { host_key, ..known.clone() });
         }
         let found = ssh::locate(host, settled).map_err(|error| {
-            let fault = Diagnostic::error(summary, &error).hint(error.hint());
-            Unresolved::Invalid(fault.at(asked.clone()))
+            let error = Diagnostic::error(summary, &error).hint(error.hint());
+            Unresolved::Invalid(error.at(asked.clone()))
         })?;
         located.insert(key, found.clone());
         Ok(found)

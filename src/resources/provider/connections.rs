@@ -74,7 +74,7 @@ impl Connections {
         };
         found.map_err(|unresolved| match unresolved {
             // Where it was found is in another block.
-            Unresolved::Invalid(fault) => Unresolved::Invalid(fault.at(asked.clone())),
+            Unresolved::Invalid(error) => Unresolved::Invalid(error.at(asked.clone())),
             unknown @ Unresolved::Unknown(_) => unknown,
         })
     }
@@ -223,9 +223,9 @@ impl Readings<'_> {
         if let Some(first) = self.under_way.iter().position(|it| it == name) {
             let circle = [&self.under_way[first..], &[name.to_owned()]].concat().join(" → ");
             let detail = format!("It can only be reached through itself: {circle}.");
-            let fault = Diagnostic::error("Bastions form a loop", detail)
+            let error = Diagnostic::error("Bastions form a loop", detail)
                 .hint("Give this bastion a connection without bastions.");
-            return Err(reading.fault("connection", fault));
+            return Err(reading.error("connection", error));
         }
         self.entry(name);
         if let Some(read) = self.done.get(name) {
@@ -235,11 +235,11 @@ impl Readings<'_> {
             return Err(Unresolved::Unknown(Unknown::Provider(Path::root(CONNECTIONS))));
         }
         let missing = Path::root(CONNECTIONS).key(name);
-        let fault = Diagnostic::error(
+        let error = Diagnostic::error(
             "A bastion names a connection that is not there",
             format!("The provider block has no `{missing}`."),
         );
-        Err(reading.fault("connection", fault.hint("Add it, or name another.")))
+        Err(reading.error("connection", error.hint("Add it, or name another.")))
     }
 }
 
@@ -267,18 +267,18 @@ fn key(
     let chosen = written.next();
     if let (Some(first), Some(second)) = (chosen, written.next()) {
         let detail = format!("`{first}` and `{second}` are both set.");
-        let fault = Diagnostic::error("One connection has two keys", detail);
-        return Err(reading.fault(second, fault.hint("Remove one of them.")));
+        let error = Diagnostic::error("One connection has two keys", detail);
+        return Err(reading.error(second, error.hint("Remove one of them.")));
     }
     if agent_key.is_some() && (agent == Some(false) || chosen.is_some_and(|it| it != "agent")) {
         let detail = "`agent_key` chooses among the keys of an agent, and none is used.";
-        let fault = Diagnostic::error("A key of an agent is chosen without an agent", detail);
-        return Err(reading.fault("agent_key", fault.hint("Remove it, or set `agent = true`.")));
+        let error = Diagnostic::error("A key of an agent is chosen without an agent", detail);
+        return Err(reading.error("agent_key", error.hint("Remove it, or set `agent = true`.")));
     }
     if settings.passphrase.is_known() && agent == Some(true) {
         let detail = "An agent holds keys that are open already.";
-        let fault = Diagnostic::error("A passphrase is given for an agent", detail);
-        return Err(reading.fault("passphrase", fault.hint("Remove it.")));
+        let error = Diagnostic::error("A passphrase is given for an agent", detail);
+        return Err(reading.error("passphrase", error.hint("Remove it.")));
     }
     if let Some(unresolved) = reading.unresolved() {
         return Err(unresolved);
@@ -299,18 +299,18 @@ fn key(
         }
         _ if is_agent_wanted => {
             let detail = "SSH_AUTH_SOCK is not set, so no agent is found.";
-            let fault = Diagnostic::error("There is no SSH agent", detail)
+            let error = Diagnostic::error("There is no SSH agent", detail)
                 .hint("Start one, or set `private_key_file`.");
-            Err(reading.fault("agent", fault))
+            Err(reading.error("agent", error))
         }
         _ => {
             let at = reading.at().clone();
-            let fault = Diagnostic::error(
+            let error = Diagnostic::error(
                 format!("`{at}` of the provider block has no key to log in with"),
                 "No key is chosen there, and the environment has neither HA_SSH_PRIVATE_KEY nor SSH_AUTH_SOCK.",
             )
             .hint("Set `private_key_file`, `private_key` or `agent`, or one of these variables.");
-            Err(reading.fault_at(at, fault))
+            Err(reading.error_at(at, error))
         }
     }
 }

@@ -92,11 +92,11 @@ impl Rfc2136 {
             Value::Known(settings) => settings,
             Value::Unknown => return unknown(inside),
             Value::Null => {
-                let fault = Diagnostic::error("`dns` has no backend", "Exactly one is needed.")
+                let error = Diagnostic::error("`dns` has no backend", "Exactly one is needed.")
                     .hint("Set `rfc2136`, or leave `dns` out.")
                     .at(at);
-                reported.push(fault.clone());
-                return Err(Unresolved::Invalid(fault));
+                reported.push(error.clone());
+                return Err(Unresolved::Invalid(error));
             }
         };
         let mut reading = Reading::new(inside, environment);
@@ -121,7 +121,7 @@ fn servers(settings: &Rfc2136Settings, reading: &mut Reading<'_>) -> Vec<Server>
             let detail = format!(
                 "{text:?} is neither a name nor an IP address, with or without a port like `10.0.0.53:53` or `[2001:db8::53]:53`."
             );
-            reading.fault_at(at, Diagnostic::error("A name server cannot be asked", detail));
+            reading.error_at(at, Diagnostic::error("A name server cannot be asked", detail));
         }
         server
     };
@@ -147,20 +147,20 @@ fn key(settings: &Rfc2136Settings, reading: &mut Reading<'_>) -> Option<Tsig> {
     let algorithm = reading.known("key_algorithm", &settings.key_algorithm);
     if settings.key_name.is_null() && settings.key_secret.is_known() {
         let detail = "Servers find a key by its name, and `key_name` is not set.";
-        let fault = Diagnostic::error("The key for updates has no name", detail);
-        reading.fault("key_secret", fault.hint("Set `key_name`, or remove `key_secret`."));
+        let error = Diagnostic::error("The key for updates has no name", detail);
+        reading.error("key_secret", error.hint("Set `key_name`, or remove `key_secret`."));
     }
     let name = name?;
     let secret = reading.secret("key_secret", &settings.key_secret, "HA_TSIG_SECRET");
     if secret.is_none() && settings.key_secret.is_null() {
         let detail = "`key_name` is set, and neither `key_secret` nor HA_TSIG_SECRET is.";
-        let fault = Diagnostic::error("The key for updates is missing", detail);
-        reading.fault("key_secret", fault.hint("Set one of them, or remove `key_name`."));
+        let error = Diagnostic::error("The key for updates is missing", detail);
+        reading.error("key_secret", error.hint("Set one of them, or remove `key_name`."));
     }
     let Ok(secret) = BASE64_STANDARD.decode(secret?.expose().trim()) else {
         let detail = "It must be base64, as `tsig-keygen` prints it.";
         reading
-            .fault("key_secret", Diagnostic::error("The key for updates cannot be read", detail));
+            .error("key_secret", Diagnostic::error("The key for updates cannot be read", detail));
         return None;
     };
     Some(Tsig {

@@ -95,10 +95,10 @@ fn s3(
         Value::Unknown => return Err(Unresolved::Unknown(Unknown::Provider(inside))),
         Value::Null => {
             let summary = format!("`{at}` has no kind");
-            let fault =
+            let error =
                 Diagnostic::error(summary, "Exactly one is needed.").hint("Set `s3`.").at(at);
-            reported.push(fault.clone());
-            return Err(Unresolved::Invalid(fault));
+            reported.push(error.clone());
+            return Err(Unresolved::Invalid(error));
         }
     };
     let mut reading = Reading::new(inside, environment);
@@ -136,8 +136,8 @@ fn keys(settings: &S3Settings, reading: &mut Reading<'_>) -> Result<Option<Keys>
             return Ok(None);
         };
         let detail = format!("`instance_role` and `{name}` are both set.");
-        let fault = Diagnostic::error("An object store has two kinds of credentials", detail);
-        return Err(reading.fault(name, fault.hint("Remove one of them.")));
+        let error = Diagnostic::error("An object store has two kinds of credentials", detail);
+        return Err(reading.error(name, error.hint("Remove one of them.")));
     }
     let access_key = reading.secret("access_key", &settings.access_key, "AWS_ACCESS_KEY_ID");
     let secret_key = reading.secret("secret_key", &settings.secret_key, "AWS_SECRET_ACCESS_KEY");
@@ -165,10 +165,10 @@ fn keys(settings: &S3Settings, reading: &mut Reading<'_>) -> Result<Option<Keys>
     };
     let (name, variable) = missing;
     let detail = format!("Neither `{name}` nor {variable} is set.");
-    let fault = Diagnostic::error("An object store has no credentials", detail).hint(
+    let error = Diagnostic::error("An object store has no credentials", detail).hint(
         "Set one of them, or `instance_role = true` where the machines of the hosts have a role.",
     );
-    Err(reading.fault(name, fault))
+    Err(reading.error(name, error))
 }
 
 /// A `/` at the end is no part of its own.

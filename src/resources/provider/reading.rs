@@ -12,7 +12,7 @@ use crate::resources::checks::is_label;
 /// Looks up a variable; an empty one is an absent one.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The environment of this process. Nothing else in the provider looks at it for values of the provider block.
+/// The environment of this process. Nothing else in the provider checks it for values of the provider block.
 pub(super) fn environment(variable: &str) -> Option<String> {
     std::env::var(variable).ok().filter(|it| !it.is_empty())
 }
@@ -32,13 +32,13 @@ pub(super) fn check_name(what: &str, name: &str, at: &Path, reported: &mut Diagn
 pub(super) struct Reading<'a> {
     at: Path,
     environment: Environment<'a>,
-    faults: Diagnostics,
+    errors: Diagnostics,
     unresolved: Option<Unresolved>,
 }
 
 impl<'a> Reading<'a> {
     pub(super) fn new(at: Path, environment: Environment<'a>) -> Self {
-        Self { at, environment, faults: Diagnostics::new(), unresolved: None }
+        Self { at, environment, errors: Diagnostics::new(), unresolved: None }
     }
 
     /// Where the object is.
@@ -86,27 +86,27 @@ impl<'a> Reading<'a> {
         let summary = format!("`{path}` cannot be found");
         if !rest.is_empty() && !rest.starts_with('/') {
             let detail = "Only `~` alone stands for a home, that of the user who runs Terraform.";
-            self.fault(name, Diagnostic::error(summary, detail).hint("Write the path without it."));
+            self.error(name, Diagnostic::error(summary, detail).hint("Write the path without it."));
             return None;
         }
         let Some(home) = self.variable("HOME") else {
             let detail = format!("{text:?} begins with `~`, and HOME is not set.");
             let hint = "Set HOME, or write an absolute path.";
-            self.fault(name, Diagnostic::error(summary, detail).hint(hint));
+            self.error(name, Diagnostic::error(summary, detail).hint(hint));
             return None;
         };
         Some(PathBuf::from(home).join(rest.trim_start_matches('/')))
     }
 
     /// Something is wrong with an attribute.
-    pub(super) fn fault(&mut self, name: &str, diagnostic: Diagnostic) -> Unresolved {
-        self.fault_at(self.at.attribute(name), diagnostic)
+    pub(super) fn error(&mut self, name: &str, diagnostic: Diagnostic) -> Unresolved {
+        self.error_at(self.at.attribute(name), diagnostic)
     }
 
     /// Something is wrong with the object.
-    pub(super) fn fault_at(&mut self, path: Path, diagnostic: Diagnostic) -> Unresolved {
+    pub(super) fn error_at(&mut self, path: Path, diagnostic: Diagnostic) -> Unresolved {
         let diagnostic = diagnostic.at(path);
-        self.faults.push(diagnostic.clone());
+        self.errors.push(diagnostic.clone());
         Unresolved::Invalid(diagnostic)
     }
 
@@ -115,7 +115,7 @@ impl<'a> Reading<'a> {
         self.unresolved.clone()
     }
 
-    /// What the object cannot do without, and was read elsewhere, where its faults were reported.
+    /// What the object cannot do without, and was read elsewhere, where its errors were reported.
     pub(super) fn needs<T>(&mut self, read: Result<T, Unresolved>) -> Option<T> {
         match read {
             Ok(value) => Some(value),
@@ -131,8 +131,8 @@ impl<'a> Reading<'a> {
     /// # Errors
     /// Something is wrong, which is reported now, or not known yet.
     pub(super) fn end(self, reported: &mut Diagnostics) -> Result<(), Unresolved> {
-        let first = self.faults.iter().next().cloned().map(Unresolved::Invalid);
-        reported.extend(self.faults);
+        let first = self.errors.iter().next().cloned().map(Unresolved::Invalid);
+        reported.extend(self.errors);
         first.or(self.unresolved).map_or(Ok(()), Err)
     }
 }

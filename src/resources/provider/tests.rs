@@ -32,9 +32,9 @@ pub(in crate::resources) fn configure(
 ) -> Result<Client, Diagnostics> {
     let schema = Settings::schema(0);
     let config = datum(config, schema.ty());
-    let faults = plan::check(&schema.attributes, &config);
-    if faults.has_errors() {
-        return Err(faults);
+    let errors = plan::check(&schema.attributes, &config);
+    if errors.has_errors() {
+        return Err(errors);
     }
     let found = |name: &str| {
         let found = environment.iter().find(|(it, _)| *it == name);
@@ -44,11 +44,11 @@ pub(in crate::resources) fn configure(
 }
 
 fn reported(result: Result<Client, Diagnostics>) -> Vec<String> {
-    let faults = result.err().unwrap_or_default();
-    faults.iter().map(|it| format!("{}: {}", it.path(), it.summary())).collect()
+    let errors = result.err().unwrap_or_default();
+    errors.iter().map(|it| format!("{}: {}", it.path(), it.summary())).collect()
 }
 
-/// The faults of a configuration, by path and summary.
+/// The errors of a configuration, by path and summary.
 #[track_caller]
 pub(super) fn check(config: Json, environment: &[(&str, &str)], expected: &[&str]) {
     assert_eq!(reported(configure(&config, environment)), expected, "{config}");
@@ -212,8 +212,8 @@ fn refuses_bastion_loop() {
     check(json!({"connections": {"a": by("a")}}), USUAL, &[&circle("a")]);
     let ring = json!({"connections": {"a": by("b"), "b": by("c"), "c": by("a")}});
     check(ring.clone(), USUAL, &[&circle("c")]);
-    let faults = configure(&ring, USUAL).unwrap_err();
-    assert!(faults.iter().next().unwrap().detail().contains("a → b → c → a"));
+    let errors = configure(&ring, USUAL).unwrap_err();
+    assert!(errors.iter().next().unwrap().detail().contains("a → b → c → a"));
     let gone = "ssh.bastions[1].connection: A bastion names a connection that is not there";
     check(json!({"ssh": by("x")}), USUAL, &[gone]);
     check(json!({"ssh": by("x"), "connections": {"x": null}}), USUAL, &[gone]);
@@ -228,11 +228,11 @@ fn refuses_bastion_loop() {
 fn requires_referenced_settings() {
     let asked = Path::root("members").key("a").attribute("host").attribute("connection");
     let check = |config: Json, name: Option<&str>, summary: &str, detail: &str| {
-        let Err(Unresolved::Invalid(fault)) = client(config, &[]).connection(name, &asked) else {
+        let Err(Unresolved::Invalid(error)) = client(config, &[]).connection(name, &asked) else {
             panic!("there is a connection")
         };
-        assert_eq!((fault.summary(), fault.path()), (summary, &asked));
-        assert!(fault.detail().contains(detail), "{}", fault.detail());
+        assert_eq!((error.summary(), error.path()), (summary, &asked));
+        assert!(error.detail().contains(detail), "{}", error.detail());
     };
     let summary = format!("`{asked}` names what the provider does not have");
     check(
@@ -346,8 +346,8 @@ fn reads_install_directory() {
 fn validates_without_environment() {
     let validated = |config: Json| {
         let schema = Settings::schema(0);
-        let faults = Ha.validate(&decode(&datum(&config, schema.ty())).unwrap());
-        faults.iter().map(|it| it.path().to_string()).collect::<Vec<_>>()
+        let errors = Ha.validate(&decode(&datum(&config, schema.ty())).unwrap());
+        errors.iter().map(|it| it.path().to_string()).collect::<Vec<_>>()
     };
     let none: [&str; 0] = [];
     let config = json!({

@@ -30,7 +30,7 @@ impl Unresolved {
     pub fn into_error(self) -> Diagnostic {
         match self {
             Self::Unknown(unknown) => unknown.error(),
-            Self::Invalid(fault) => fault,
+            Self::Invalid(error) => error,
         }
     }
 }

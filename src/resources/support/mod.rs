@@ -67,7 +67,7 @@ async fn collect(
         async move {
             let files = match client {
                 Ok(client) => report(it, &client).await,
-                Err(faults) => BTreeMap::from([("status.txt".to_owned(), explained(&faults))]),
+                Err(errors) => BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
             };
             let directory = format!("{}-{}", it.resource, it.name());
             files.into_iter().map(move |(name, text)| (format!("{directory}/{name}"), text))

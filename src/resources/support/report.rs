@@ -29,7 +29,7 @@ const LINES: u32 = 1000;
 pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, String> {
     let (status, fleet) = match status(known, client).await {
         Ok(found) => found,
-        Err(faults) => return BTreeMap::from([("status.txt".to_owned(), explained(&faults))]),
+        Err(errors) => return BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
     };
     let (units, projects) = services(&known.resource, known.name());
     let asked = fleet.observe(async |_, host| {
@@ -47,12 +47,12 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
 }
 
 /// Why something is missing, one line each.
-pub(super) fn explained(faults: &Diagnostics) -> String {
-    let lines = faults.iter().map(|it| format!("{}: {}\n", it.summary(), it.detail()));
+pub(super) fn explained(errors: &Diagnostics) -> String {
+    let lines = errors.iter().map(|it| format!("{}: {}\n", it.summary(), it.detail()));
     lines.collect::<Vec<_>>().concat()
 }
 
-/// As the data source for its type tells it.
+/// As the data source for its type reports it.
 async fn status(known: &Known, client: &Client) -> Result<(String, Fleet), Diagnostics> {
     let (at, by) = (Path::root("access"), Instant::now() + LIMIT);
     let wrong = |unresolved: Unresolved| Diagnostics::from(unresolved.into_error());

@@ -39,15 +39,15 @@ fn verifies_bastions_and_detects_stalls() {
     let (of_0, of_1) = (lab.address(0), lab.address(1));
     let swapped = lines.replace(of_0, "@").replace(of_1, of_0).replace('@', of_1);
     fs::write(&wrong, swapped).unwrap();
-    let distrusts = || Connection { known_hosts_files: vec![wrong.clone()], ..ops() };
+    let refuses_host_key = || Connection { known_hosts_files: vec![wrong.clone()], ..ops() };
     let printed = fails(
-        &transport(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, distrusts())]),
+        &transport(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, refuses_host_key())]),
         false,
         "the host key has changed",
     );
     assert!(printed.starts_with(&format!("bastion ops@{of_1}: ")), "{printed}");
     let printed =
-        fails(&transport(vec![bastion(&lab, 0, distrusts())]), false, "the host key has changed");
+        fails(&transport(vec![bastion(&lab, 0, refuses_host_key())]), false, "the host key has changed");
     assert!(printed.starts_with(&format!("bastion ops@{of_0}: ")), "{printed}");
 
     configure(&lab, 1, "AllowTcpForwarding no");

@@ -309,7 +309,7 @@ fn complete(mut planned: ThingModel, serial: i64) -> ThingModel {
     planned
 }
 
-/// What an observation at the file tells. Configured values are never changed by an observation: what an apply
+/// What a read of the file reports. Configured values are never changed by an observation: what an apply
 /// would repair is drift.
 fn see(state: &mut ThingModel, record: &Record) {
     let size = record.size;

@@ -24,7 +24,7 @@ pub struct Client<'a> {
 
 /// An answer, and whose.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Looked {
+pub struct Lookup {
     /// Who answered.
     pub server: Server,
     /// Whether it is the first of the settings. Another one may lag behind.
@@ -62,7 +62,7 @@ impl<'a> Client<'a> {
     ///
     /// # Errors
     /// None did, or not until `by`.
-    pub async fn observe(&mut self, question: &Question, by: Instant) -> Result<Looked, Failed> {
+    pub async fn observe(&mut self, question: &Question, by: Instant) -> Result<Lookup, Failed> {
         let mut failed = Failed::default();
         for round in 0..=self.settings.retries {
             if 0 < round {
@@ -74,8 +74,8 @@ impl<'a> Client<'a> {
             for index in self.order.clone() {
                 let server = &self.settings.servers[index];
                 let has_refused =
-                    |(it, fault): &(Server, DnsError)| it == server && fault.is_refusal();
-                if failed.faults.iter().any(has_refused) {
+                    |(it, error): &(Server, DnsError)| it == server && error.is_refusal();
+                if failed.errors.iter().any(has_refused) {
                     continue;
                 }
                 let Some(route) = self.route(by) else { return Err(failed) };
@@ -85,10 +85,10 @@ impl<'a> Client<'a> {
                         self.order.retain(|it| *it != index);
                         self.order.insert(0, index);
                         let server = server.clone();
-                        return Ok(Looked { server, is_first: index == 0, answer });
+                        return Ok(Lookup { server, is_first: index == 0, answer });
                     }
                     Ok(_) => failed.note(server, DnsError::NotAuthoritative),
-                    Err(fault) => failed.note(server, fault),
+                    Err(error) => failed.note(server, error),
                 }
             }
             if !failed.is_transient() {
@@ -113,10 +113,10 @@ impl<'a> Client<'a> {
                     self.order.insert(0, index);
                     return Ok(updated(answer.response_code));
                 }
-                Err(fault) => {
-                    warn!(%server, error = %fault, "has not answered an update");
-                    let may_have_run = fault.may_have_run();
-                    failed.note(server, fault);
+                Err(error) => {
+                    warn!(%server, %error, "has not answered an update");
+                    let may_have_run = error.may_have_run();
+                    failed.note(server, error);
                     self.order.retain(|it| *it != index);
                     self.order.push(index);
                     if may_have_run {
@@ -160,7 +160,7 @@ pub async fn ask(
     by: Instant,
 ) -> Result<Answer, DnsError> {
     let key = settings.key.as_ref().filter(|_| settings.servers.contains(server));
-    let mut fault = DnsError::NoAnswer(Duration::ZERO);
+    let mut error = DnsError::NoAnswer(Duration::ZERO);
     for _ in 0..=settings.retries {
         let left = by.saturating_duration_since(Instant::now());
         if left.is_zero() {
@@ -172,8 +172,8 @@ pub async fn ask(
         {
             Ok(answer) => return Ok(Answer::read(&answer, question)),
             Err(refusal) if refusal.is_refusal() => return Err(refusal),
-            Err(other) => fault = other,
+            Err(other) => error = other,
         }
     }
-    Err(fault)
+    Err(error)
 }

@@ -99,23 +99,23 @@ impl DnsError {
 #[derive(Debug, Default)]
 pub struct Failed {
     /// What each of them failed of when it was asked last.
-    pub faults: Vec<(Server, DnsError)>,
+    pub errors: Vec<(Server, DnsError)>,
 }
 
 impl Failed {
-    pub(super) fn note(&mut self, server: &Server, fault: DnsError) {
-        self.faults.retain(|(it, _)| it != server);
-        self.faults.push((server.clone(), fault));
+    pub(super) fn note(&mut self, server: &Server, error: DnsError) {
+        self.errors.retain(|(it, _)| it != server);
+        self.errors.push((server.clone(), error));
     }
 
     /// Whether trying again may help, having looked again where it may have happened.
     pub fn is_transient(&self) -> bool {
-        self.faults.iter().any(|(_, fault)| !fault.is_refusal())
+        self.errors.iter().any(|(_, error)| !error.is_refusal())
     }
 
     /// Whether it may have happened.
     pub fn may_have_run(&self) -> bool {
-        self.faults.iter().any(|(_, fault)| fault.may_have_run())
+        self.errors.iter().any(|(_, error)| error.may_have_run())
     }
 }
 
@@ -124,13 +124,13 @@ impl std::error::Error for Failed {}
 /// Each server with its whole chain of sources.
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.faults.is_empty() {
+        if self.errors.is_empty() {
             return f.write_str("no server was asked in time");
         }
-        for (at, (server, fault)) in self.faults.iter().enumerate() {
+        for (at, (server, error)) in self.errors.iter().enumerate() {
             let separator = if at == 0 { "" } else { "; " };
-            write!(f, "{separator}{server}: {fault}")?;
-            let mut source = std::error::Error::source(fault);
+            write!(f, "{separator}{server}: {error}")?;
+            let mut source = std::error::Error::source(error);
             while let Some(cause) = source {
                 write!(f, ": {cause}")?;
                 source = cause.source();

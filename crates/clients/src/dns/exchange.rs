@@ -70,10 +70,10 @@ impl Limit {
     async fn within<T>(
         self,
         work: impl Future<Output = io::Result<T>>,
-        fault: fn(io::Error) -> DnsError,
+        error: fn(io::Error) -> DnsError,
     ) -> Result<T, DnsError> {
         match timeout_at(self.until, work).await {
-            Ok(done) => done.map_err(fault),
+            Ok(done) => done.map_err(error),
             Err(_) => Err(DnsError::NoAnswer(self.of)),
         }
     }
@@ -107,8 +107,8 @@ async fn by_udp(
             Ok(answer) if answer.truncation && answer.op_code == OpCode::Query => {
                 return by_tcp(at, bytes, asked, limit).await;
             }
-            Err(Judged::Wrong(fault)) => wrong = Some(fault),
-            Err(Judged::Final(fault)) => return Err(fault),
+            Err(Judged::Wrong(error)) => wrong = Some(error),
+            Err(Judged::Final(error)) => return Err(error),
             Ok(answer) => return Ok(answer),
         }
     }
@@ -134,7 +134,7 @@ async fn by_tcp(
         Ok(buffer)
     };
     let answer = limit.within(both, DnsError::Broken).await?;
-    asked.judge(&answer).map_err(|(Judged::Wrong(fault) | Judged::Final(fault))| fault)
+    asked.judge(&answer).map_err(|(Judged::Wrong(error) | Judged::Final(error))| error)
 }
 
 /// What was sent.

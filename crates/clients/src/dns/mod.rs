@@ -18,7 +18,7 @@ use std::time::Duration;
 
 pub use hickory_proto::rr::{Name, RData, RecordType, rdata};
 
-pub use self::client::{Client, Looked, Updated, ask};
+pub use self::client::{Client, Lookup, Updated, ask};
 pub use self::error::{Code, DnsError, Failed};
 pub use self::key::{Algorithm, Key};
 pub use self::message::{Answer, Change, Prerequisite, Question, Update};

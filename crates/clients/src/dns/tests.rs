@@ -17,11 +17,11 @@ fn soon() -> Instant {
     Instant::now() + Duration::from_secs(5)
 }
 
-fn reported(looked: Result<Looked, Failed>) -> String {
-    match looked {
-        Ok(looked) => {
-            let data: Vec<_> = looked.answer.data.iter().map(ToString::to_string).collect();
-            format!("{} by {}", data.join(" "), if looked.is_first { "first" } else { "other" })
+fn reported(lookup: Result<Lookup, Failed>) -> String {
+    match lookup {
+        Ok(lookup) => {
+            let data: Vec<_> = lookup.answer.data.iter().map(ToString::to_string).collect();
+            format!("{} by {}", data.join(" "), if lookup.is_first { "first" } else { "other" })
         }
         Err(failed) => failed.to_string(),
     }

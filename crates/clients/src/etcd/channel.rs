@@ -24,7 +24,7 @@ use tower::util::BoxCloneSyncService;
 
 use crate::tls::backend;
 
-/// Who asks, and whom to believe.
+/// The client's certificate, and the CAs to trust.
 #[derive(Clone)]
 pub struct Credentials(Arc<ClientConfig>);
 
@@ -69,7 +69,7 @@ impl Credentials {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shows nothing, and believes the server that answers: for questions whose answers do no harm, to programs that make
+    /// Shows nothing, and trusts the server that answers: for questions whose answers do no harm, to programs that make
     /// themselves a certificate when they start.
     ///
     /// # Errors
@@ -88,7 +88,7 @@ impl Credentials {
     }
 }
 
-/// Believes everybody who has the key of the certificate that they show.
+/// Trusts everybody who has the key of the certificate that they show.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

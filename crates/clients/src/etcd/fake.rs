@@ -86,7 +86,7 @@ pub trait Player: Clone + Send + Sync + 'static {
     async fn answer(&self, question: Question) -> Result<Answer, Status>;
 }
 
-/// What a member shows, and whom it believes, all in PEM. None: they are no pair, or cannot be read.
+/// What a member shows, and whom it trusts, all in PEM. None: they are no pair, or cannot be read.
 ///
 /// The same texts are read once: an observation at a fleet opens a connection to each of its processes.
 pub fn identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
@@ -121,7 +121,7 @@ fn read_identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<Serve
     Some(Arc::new(config))
 }
 
-/// Serves one connection until its client goes, or is not believed.
+/// Serves one connection until its client goes, or is not trusted.
 pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, player: impl Player) {
     let Ok(stream) = TlsAcceptor::from(identity).accept(stream).await else { return };
     let calls = Calls { player, reads: Arc::default() };

@@ -46,7 +46,7 @@ pub fn lease(holder: &str) -> String {
 /// Status and text for a path.
 pub type Answer = Box<dyn Fn(&str) -> (u16, String) + Send + Sync>;
 
-/// Serves one connection until its client goes, or is not believed.
+/// Serves one connection until its client goes, or is not trusted.
 pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, answer: Answer) {
     let Ok(stream) = TlsAcceptor::from(identity).accept(stream).await else { return };
     let service = service_fn(move |request: http::Request<Incoming>| {

@@ -69,7 +69,7 @@ fn micro_time(text: &str) -> Option<OffsetDateTime> {
     let year: i32 = parts.next()?.parse().ok()?;
     let month: u8 = parts.next()?.parse().ok()?;
     let day: u8 = parts.next()?.parse().ok()?;
-    moment((year, Month::try_from(month).ok()?, day), time)
+    utc((year, Month::try_from(month).ok()?, day), time)
 }
 
 /// `Sun, 29 Nov 2026 14:58:02 GMT`: the one form that a server may send (RFC 9110, 5.6.7).
@@ -81,10 +81,10 @@ fn http_date(text: &str) -> Option<OffsetDateTime> {
     let names =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let month = names.iter().zip(1..).find(|(it, _)| **it == name)?.1;
-    moment((year, Month::try_from(month).ok()?, day), parts.next()?)
+    utc((year, Month::try_from(month).ok()?, day), parts.next()?)
 }
 
-fn moment((year, month, day): (i32, Month, u8), time: &str) -> Option<OffsetDateTime> {
+fn utc((year, month, day): (i32, Month, u8), time: &str) -> Option<OffsetDateTime> {
     let mut parts = time.split(':').map(|it| it.parse::<u8>().ok());
     let (hour, minute, second) = (parts.next()??, parts.next()??, parts.next()??);
     let date = Date::from_calendar_date(year, month, day).ok()?;
@@ -98,10 +98,10 @@ mod tests {
 
     #[test]
     fn reads_both_time_formats() {
-        let moment = http_date("Sun, 29 Nov 2026 14:58:02 GMT");
-        assert!(moment.is_some());
-        assert_eq!(micro_time("2026-11-29T14:58:02.123456Z"), moment);
-        assert_eq!(micro_time("2026-11-29T14:58:02Z"), moment);
+        let utc = http_date("Sun, 29 Nov 2026 14:58:02 GMT");
+        assert!(utc.is_some());
+        assert_eq!(micro_time("2026-11-29T14:58:02.123456Z"), utc);
+        assert_eq!(micro_time("2026-11-29T14:58:02Z"), utc);
         for text in ["", "2026-11-29", "2026-13-29T14:58:02Z", "2026-11-29T25:58:02Z"] {
             assert_eq!(micro_time(text), None, "{text}");
         }
@@ -120,7 +120,7 @@ mod tests {
             let answer = Answer { status: StatusCode::OK, date, text: text.into_bytes() };
             let found = match read(&answer) {
                 Ok(lease) => lease.map_or("nobody".to_owned(), |it| it.holder),
-                Err(fault) => fault.to_owned(),
+                Err(error) => error.to_owned(),
             };
             assert_eq!(found, expected, "{renewed}");
         };

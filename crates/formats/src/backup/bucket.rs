@@ -19,7 +19,7 @@ pub struct Bucket {
     pub path_style: bool,
     /// What the names of all objects begin with.
     pub prefix: String,
-    /// PEM of who is believed in addition to those of the system.
+    /// PEM of the CAs that are trusted in addition to those of the system.
     pub ca_certificate: Option<String>,
     /// URL of the proxy in front of the service, which may hold a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -65,7 +65,7 @@ pub fn object(manifest: &Manifest) -> String {
 }
 
 impl Found {
-    /// By the text of its manifest, if it has one; `data` tells what its data is called.
+    /// By the text of its manifest, if it has one; `data` reports what its data is called.
     pub fn of(
         name: String,
         files: BTreeMap<String, u64>,
@@ -74,7 +74,7 @@ impl Found {
     ) -> Self {
         let parse = |text| {
             Manifest::parse(text, &name)
-                .map_err(|fault| format!("its manifest cannot be used: {fault}"))
+                .map_err(|error| format!("its manifest cannot be used: {error}"))
         };
         let manifest = text.ok_or_else(|| "it has no manifest".to_owned()).and_then(parse);
         let resource = manifest.as_ref().ok().map(|it| it.cluster_resource.clone());
@@ -122,14 +122,14 @@ pub fn surplus<'a>(
     let kept = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
         // When it was taken follows from what is next to it alone; its name says so, too.
-        Err(_) => StoredSnapshot { at: moment(&it.name), is_verified: false },
+        Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
     };
     let kept: Vec<_> = all.iter().map(kept).collect();
     forget(retention, schedule, &kept).into_iter().map(|it| &all[it])
 }
 
 /// From the end of a name. One that says none is as old as can be.
-fn moment(name: &str) -> UnixSeconds {
+fn time_in(name: &str) -> UnixSeconds {
     unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
 }
 
@@ -206,8 +206,8 @@ mod tests {
 
     #[test]
     fn reads_time_from_name() {
-        assert_eq!(moment("prod.nightly.19700101T000102Z"), 62);
-        assert_eq!(moment(&format!("p.n.{}", stamp(1_796_004_000))), 1_796_004_000);
-        assert_eq!(moment("p.n.else"), 0);
+        assert_eq!(time_in("prod.nightly.19700101T000102Z"), 62);
+        assert_eq!(time_in(&format!("p.n.{}", stamp(1_796_004_000))), 1_796_004_000);
+        assert_eq!(time_in("p.n.else"), 0);
     }
 }

@@ -135,8 +135,8 @@ impl Manifest {
     /// snapshot of the same moment: a name ends with a moment, and these continue by seconds.
     pub fn names(&self) -> impl Iterator<Item = Self> {
         let later = move |by| {
-            let (begin, moment) = self.name.rsplit_once('.')?;
-            let name = format!("{begin}.{}", stamp(unstamp(moment)? + by));
+            let (begin, time) = self.name.rsplit_once('.')?;
+            let name = format!("{begin}.{}", stamp(unstamp(time)? + by));
             Some(Self { name, ..self.clone() })
         };
         std::iter::once(self.clone()).chain((1..MOST_NAMES).filter_map(later))

@@ -1,7 +1,7 @@
 //! Backups of etcd: when one is taken and by whom, what is kept, what stands next to a snapshot, and whether its pages hold
 //! together. Pure.
 //!
-//! The agent takes snapshots on its own, whether anybody runs Terraform or not: [`Settings`] is the file that tells it how.
+//! The agent takes snapshots on its own, whether anybody runs Terraform or not: [`Settings`] is the file with its configuration.
 
 mod bucket;
 mod disk;

@@ -230,17 +230,17 @@ pub fn unstamp(text: &str) -> Option<UnixSeconds> {
 mod tests {
     use super::*;
 
-    fn moment(text: &str) -> UnixSeconds {
+    fn parse_time(text: &str) -> UnixSeconds {
         text.parse::<Timestamp>().unwrap().as_second()
     }
 
     /// The slots after a moment, both found from before and from behind.
     fn check(cron: &str, zone: &str, after: &str, expected: &[&str]) {
         let schedule = Schedule::new(cron, zone).unwrap();
-        let mut at = moment(after);
+        let mut at = parse_time(after);
         for slot in expected {
             let next = schedule.next(at).unwrap();
-            assert_eq!(next, moment(slot), "{cron} {zone} after {at}: {}", stamp(next));
+            assert_eq!(next, parse_time(slot), "{cron} {zone} after {at}: {}", stamp(next));
             assert_eq!(schedule.last(next), Some(next), "{cron}");
             assert!(schedule.last(next - 1).is_none_or(|it| it <= at), "{cron}");
             at = next;
@@ -335,8 +335,8 @@ mod tests {
 
     #[test]
     fn formats_time_without_spaces() {
-        assert_eq!(stamp(moment("2026-11-29T02:03:04Z")), "20261129T020304Z");
-        assert_eq!(unstamp("20261129T020304Z"), Some(moment("2026-11-29T02:03:04Z")));
+        assert_eq!(stamp(parse_time("2026-11-29T02:03:04Z")), "20261129T020304Z");
+        assert_eq!(unstamp("20261129T020304Z"), Some(parse_time("2026-11-29T02:03:04Z")));
         assert_eq!(unstamp("20261329T020304Z"), None);
     }
 }

@@ -57,7 +57,7 @@ pub struct Member {
     pub rank: u32,
     /// IP and port for clients.
     pub endpoint: String,
-    /// Whom to believe.
+    /// The CAs to trust.
     pub authority: String,
     /// What to ask with.
     pub certificate: String,
@@ -75,7 +75,7 @@ pub struct Store {
     pub keys: Option<String>,
 }
 
-/// Why a file tells nothing.
+/// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// Not in this form.

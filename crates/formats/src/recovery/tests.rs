@@ -88,12 +88,12 @@ fn opens_for_recipients_only() {
 
 #[test]
 fn refuses_empty_or_oversized_bundle() {
-    let fault = |size: usize, shares: &[Share]| {
+    let error = |size: usize, shares: &[Share]| {
         seal(&vec![0; size], &[1; 16], &[2; 16], shares).unwrap_err().to_string()
     };
-    assert_eq!(fault(1, &[]), "there is no recipient");
+    assert_eq!(error(1, &[]), "there is no recipient");
     let share = Share::new(other().recipient(), [3; 32], &[4; 32]);
-    assert_eq!(fault((64 << 10) + 1, &[share]), "65537 bytes are more than fit into a bundle");
+    assert_eq!(error((64 << 10) + 1, &[share]), "65537 bytes are more than fit into a bundle");
 }
 
 /// Each byte of it counts.

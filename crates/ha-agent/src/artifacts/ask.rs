@@ -81,7 +81,7 @@ fn ask(file: &File, name: &str, argument: &str) -> Answer {
         return Err(format!("{name} is built for {other}, and this host is {own}"));
     }
     let unclear =
-        |fault: AgentError| format!("{name} does not report its version: {}", chain(&fault));
+        |error: AgentError| format!("{name} does not report its version: {}", chain(&error));
     let file = file.try_clone().map_err(|it| format!("cannot inspect {name}: {it}"))?;
     let nobody = Owner { user: Uid::from_raw(NOBODY), group: Gid::from_raw(NOBODY) };
     let user = rustix::process::geteuid().is_root().then_some(nobody);

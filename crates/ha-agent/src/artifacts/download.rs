@@ -36,7 +36,7 @@ impl Source {
         let proxy = if proxy.is_empty() { Proxy::Direct } else { Proxy::At(proxy) };
         let authorities = (!authorities.is_empty()).then(|| authorities.to_owned());
         let client = http::client(ring::default_provider(), &Route { proxy, authorities }, stall)
-            .map_err(|fault| AgentError::Invalid(fault.to_string()))?;
+            .map_err(|error| AgentError::Invalid(error.to_string()))?;
         Ok(Self { url, client })
     }
 
@@ -48,7 +48,7 @@ impl Source {
         answers: &Answers,
     ) -> Result<(), AgentError> {
         let shown = http::shown(&self.url);
-        let failed = |error| AgentError::failed(format!("fetch {shown}"))(http::fault(error));
+        let failed = |error| AgentError::failed(format!("fetch {shown}"))(http::failure(error));
         let mut response = self.client.get(self.url.clone()).send().await.map_err(failed)?;
         if response.status() != StatusCode::OK {
             let status = response.status();
@@ -107,8 +107,8 @@ mod tests {
             let (size, _approved) = Size::channel();
             let (chunks, mut received) = mpsc::channel(8);
             let (answers, _reported) = mpsc::channel(8);
-            let fault = source.download(chunks, size, &answers).await.unwrap_err();
-            let text = tonic::Status::from(fault).message().to_owned();
+            let error = source.download(chunks, size, &answers).await.unwrap_err();
+            let text = tonic::Status::from(error).message().to_owned();
             assert!(text.starts_with(&format!("cannot fetch http://{address}/x: ")), "{text}");
             assert!(text.contains("timed out") && !text.contains("secret"), "{text}");
             assert_eq!(received.recv().await.is_some(), !head.is_empty());
@@ -124,10 +124,10 @@ mod tests {
             ("http://a/x", "secret", ""),
             ("http://a/x", "", "secret"),
         ] {
-            let fault = Source::parse(url, proxy.to_owned(), authorities, PROGRESS).unwrap_err();
+            let error = Source::parse(url, proxy.to_owned(), authorities, PROGRESS).unwrap_err();
             assert!(
-                matches!(&fault, AgentError::Invalid(text) if !text.contains("secret")),
-                "{fault}"
+                matches!(&error, AgentError::Invalid(text) if !text.contains("secret")),
+                "{error}"
             );
         }
     }

@@ -65,7 +65,7 @@ pub(super) fn install(root: &Root, wanted: &Wanted, filled: Downloaded) -> Resul
         finish(&project, staging.as_fd(), &rows, wanted)?;
         swap(&project, &wanted.version, is_new)
     });
-    // What stays after a fault is swept with the next locking.
+    // What stays after an error is swept with the next locking.
     let swept = project.remove_leftovers(STAGING);
     filled_in.and(swept)
 }

@@ -158,7 +158,7 @@ where
     };
     let filling = host.blocking(move |_| part.fill(approved, chunks));
     let (sent, filled) = tokio::join!(sending, filling);
-    // A source stops without a fault of its own when its chunks are not taken.
+    // A source stops without an error of its own when its chunks are not taken.
     let filled = filled?;
     sent?;
     host.blocking(move |it| install::install(&it.root, &wanted, filled)).await?;
@@ -183,7 +183,7 @@ impl Size {
     /// More than any artifact has.
     fn announce(self, size: u64) -> Result<(), AgentError> {
         part::check_size(size)?;
-        // The part may have come to its end already; its own fault is the one to tell.
+        // The part may have come to its end already; its own error is the one to report.
         let _ = self.0.send(size);
         Ok(())
     }

@@ -10,12 +10,12 @@ use super::version::Noted;
 use crate::error::AgentError;
 use crate::path_handle::Root;
 
-/// Everything about a project. A fault becomes an error in the answer, which is not "there is none".
+/// Everything about a project. A failure becomes an error in the answer, which is not "there is none".
 pub(crate) fn observe(root: &Root, project: &str) -> Seen {
     let name = project.to_owned();
-    see(root, project).unwrap_or_else(|fault| Seen {
+    see(root, project).unwrap_or_else(|error| Seen {
         name,
-        error: reported(fault),
+        error: reported(error),
         ..Seen::default()
     })
 }
@@ -34,7 +34,7 @@ fn see(root: &Root, name: &str) -> Result<Seen, AgentError> {
 fn version(project: &Project, name: String) -> InstalledVersion {
     match files(project, &name) {
         Ok(files) => InstalledVersion { name, files, error: String::new() },
-        Err(fault) => InstalledVersion { name, files: Vec::new(), error: reported(fault) },
+        Err(error) => InstalledVersion { name, files: Vec::new(), error: reported(error) },
     }
 }
 
@@ -54,6 +54,6 @@ fn files(project: &Project, version: &str) -> Result<Vec<InstalledFile>, AgentEr
     Ok(files)
 }
 
-fn reported(fault: AgentError) -> String {
-    tonic::Status::from(fault).message().to_owned()
+fn reported(error: AgentError) -> String {
+    tonic::Status::from(error).message().to_owned()
 }

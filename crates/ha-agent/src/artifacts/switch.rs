@@ -36,7 +36,7 @@ pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, 
     let failed = || project.failed("switch the version in");
     symlinkat(version, project.fd(), NEW_LINK).map_err(failed())?;
     if let Err(error) = renameat(project.fd(), NEW_LINK, project.fd(), CURRENT) {
-        // It would be swept; the fault is the one to tell.
+        // It would be swept; the error is the one to report.
         let _ = unlinkat(project.fd(), NEW_LINK, AtFlags::empty());
         return Err(failed()(error));
     }

@@ -103,7 +103,7 @@ fn evil(what: &str) -> AgentError {
     AgentError::Refused(format!("the archive {what}; nothing was installed"))
 }
 
-/// Ends with a fault where others end with the data: some bytes can unpack to any number.
+/// Ends with an error where others end with the data: some bytes can unpack to any number.
 struct Limited<R> {
     inner: R,
     left: u64,
@@ -120,7 +120,7 @@ impl<R: Read> Read for Limited<R> {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::io::{Seek as _, Write as _};
@@ -191,8 +191,8 @@ mod tests {
         let check = |entry: (&str, EntryType, &[u8]), text: &str| {
             let archive = packed(&[("etcd", FILE, b"x"), entry]);
             let (done, dir) = unpacked(&archive, &["etcd"]);
-            let fault = done.unwrap_err().to_string();
-            assert!(fault.contains(text), "{fault}");
+            let error = done.unwrap_err().to_string();
+            assert!(error.contains(text), "{error}");
             let outside = dir.path().parent().unwrap().join("outside");
             assert!(!outside.exists());
         };
@@ -215,8 +215,8 @@ mod tests {
     #[test]
     fn reports_missing_member() {
         let archive = packed(&[("v1/etcd", FILE, b"x")]);
-        let fault = unpacked(&archive, &["v1/etcd", "v1/etcdctl"]).0.unwrap_err();
-        assert_eq!(fault.to_string(), "the archive has no \"v1/etcdctl\"; nothing was installed");
+        let error = unpacked(&archive, &["v1/etcd", "v1/etcdctl"]).0.unwrap_err();
+        assert_eq!(error.to_string(), "the archive has no \"v1/etcdctl\"; nothing was installed");
     }
 
     #[test]
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn refuses_zip_bomb() {
         let mut limited = Limited { inner: io::repeat(0), left: 1000 };
-        let fault = io::copy(&mut limited, &mut io::sink()).unwrap_err();
-        assert!(fault.to_string().starts_with("the archive unpacks to more than"));
+        let error = io::copy(&mut limited, &mut io::sink()).unwrap_err();
+        assert!(error.to_string().starts_with("the archive unpacks to more than"));
     }
 }

@@ -32,7 +32,7 @@ impl Noted {
         Self(text.lines().filter_map(line::parse).collect())
     }
 
-    /// The version of a binary that is open. None: it is none that tells it.
+    /// The version of a binary that is open. None: it is none that reports it.
     pub(super) fn version(&self, file: &File, row: &Row) -> Option<Answer> {
         let digest = hex(&row.digest);
         let noted = self.0.iter().find(|it| it[0] == row.name && it[1] == digest);

@@ -43,7 +43,7 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
     let root = Root::open(args.root.as_deref()).map_err(io::Error::other)?;
     let text = std::fs::read(&args.settings)?;
     let (settings, schedule) = Settings::parse(&text)
-        .map_err(|fault| io::Error::other(format!("the settings: {}", chain(&fault))))?;
+        .map_err(|error| io::Error::other(format!("the settings: {}", chain(&error))))?;
     let root = Arc::new(root);
     let backup_loop = BackupLoop {
         root: &root,
@@ -61,8 +61,8 @@ async fn live(mut backup_loop: BackupLoop<'_>) {
     loop {
         let pause = match backup_loop.step().await {
             Ok(pause) => pause,
-            Err(fault) => {
-                backup_loop.complain(&fault);
+            Err(error) => {
+                backup_loop.complain(&error);
                 PAUSE
             }
         };
@@ -101,8 +101,8 @@ impl BackupLoop<'_> {
                 self.again = None;
                 Ok(())
             }
-            Err(fault) => {
-                self.complain(&fault);
+            Err(error) => {
+                self.complain(&error);
                 let pause = self.again.map_or(PAUSE, |it| it.1);
                 let seconds = i64::try_from(pause.as_secs()).unwrap_or(UnixSeconds::MAX);
                 let at = clock::seconds().saturating_add(seconds);
@@ -154,8 +154,8 @@ impl BackupLoop<'_> {
         .await
     }
 
-    fn complain(&mut self, fault: &AgentError) {
-        let text = chain(fault);
+    fn complain(&mut self, error: &AgentError) {
+        let text = chain(error);
         if text != self.printed {
             log(&text);
             self.printed = text;

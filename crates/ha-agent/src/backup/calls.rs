@@ -119,15 +119,15 @@ pub(super) fn open(store: &ObjectStore) -> Result<Store, AgentError> {
 
 fn reported(found: Vec<Found>, waits: String) -> ListBackupsReply {
     let backup = |it: Found| {
-        let (manifest, fault) = match it.manifest {
+        let (manifest, error) = match it.manifest {
             Ok(manifest) => match manifest.print() {
                 Ok(text) => (text, String::new()),
                 Err(error) => (String::new(), error.to_string()),
             },
-            Err(fault) => (String::new(), fault),
+            Err(error) => (String::new(), error),
         };
         let files = it.files.into_keys().collect();
-        Backup { name: it.name, files, manifest: manifest.into(), fault }
+        Backup { name: it.name, files, manifest: manifest.into(), error }
     };
     ListBackupsReply { backups: found.into_iter().map(backup).collect(), waits }
 }

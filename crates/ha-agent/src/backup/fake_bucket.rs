@@ -99,10 +99,10 @@ fn listed(all: &BTreeMap<String, Vec<u8>>, query: &str) -> String {
     let mut entries = Vec::new();
     for (key, content) in all {
         let Some(rest) = key.strip_prefix(&prefix).filter(|_| after < *key) else { continue };
-        let folder = rest.split_once('/').filter(|_| !delimiter.is_empty());
-        entries.push(match folder {
-            Some((folder, _)) => {
-                format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+        let directory = rest.split_once('/').filter(|_| !delimiter.is_empty());
+        entries.push(match directory {
+            Some((directory, _)) => {
+                format!("<CommonPrefixes><Prefix>{prefix}{directory}/</Prefix></CommonPrefixes>")
             }
             None => format!(
                 "<Contents><Key>{key}</Key><Size>{}</Size>\

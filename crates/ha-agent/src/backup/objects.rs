@@ -50,8 +50,8 @@ impl Objects {
         let proxy = bucket.proxy.clone().map_or(Proxy::Direct, Proxy::At);
         let authorities = bucket.ca_certificate.as_deref();
         let client = http::service(ring::default_provider(), authorities, &proxy, STALL);
-        let client = client.map_err(|fault| {
-            AgentError::Invalid(format!("the bucket cannot be reached: {fault}"))
+        let client = client.map_err(|error| {
+            AgentError::Invalid(format!("the bucket cannot be reached: {error}"))
         })?;
         let retry = RetryConfig {
             max_retries: RETRIES,

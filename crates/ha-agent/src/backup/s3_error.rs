@@ -16,7 +16,7 @@ const RESPONSE: &str = "error response: ";
 /// No status that HTTP knows has a longer name.
 const LONGEST: usize = 48;
 
-/// A fault as a text.
+/// An error as a text.
 pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
     let mut at = Some(error);
     while let Some(error) = at {

@@ -199,7 +199,7 @@ impl SnapshotDir {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 pub(super) mod tests {
     use std::fs;
     use std::io::Write as _;

@@ -206,10 +206,10 @@ impl Store {
         let sent = sent.await;
         let done = match sent {
             Ok(()) => upload.complete().await.map(drop).map_err(sending()),
-            Err(fault) => Err(fault),
+            Err(error) => Err(error),
         };
         if done.is_err() {
-            // The first fault is the one to tell. What stays of it does not count, and the service may clean up.
+            // The first error is the one to report. What stays of it does not count, and the service may clean up.
             let _ = upload.abort().await;
         }
         done

@@ -119,7 +119,7 @@ pub(super) async fn take(
         store(&at, &snapshot_dir, part, manifest).map(|it| (snapshot_dir, it))
     });
     let (sent, kept) = tokio::join!(sending, filling);
-    // What broke off on its way is damaged too. A disk that is full is no fault of the member.
+    // What broke off on its way is damaged too. A disk that is full is not the member's fault.
     sent?;
     let (snapshot_dir, manifest) = kept?;
     // It is noted once the store has it: until then another host is welcome to take one.
@@ -164,8 +164,8 @@ async fn encryption_keys(
 /// Says in the cluster that there is this one. False: there was one of its moment, or a later one. What the cluster takes
 /// no note of counts all the same: one too many is better than none.
 pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
-    cover(root, settings, manifest.covers()).await.unwrap_or_else(|fault| {
-        log(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&fault)));
+    cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {
+        log(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&error)));
         true
     })
 }
@@ -297,7 +297,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use formats::backup::pages::sample::snapshot;
 

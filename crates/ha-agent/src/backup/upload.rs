@@ -74,18 +74,18 @@ async fn bring(
                 elsewhere.push(manifest.name);
             }
             // That is of this one alone.
-            Err(fault @ AgentError::Refused(_)) => {
-                refused.get_or_insert(fault);
+            Err(error @ AgentError::Refused(_)) => {
+                refused.get_or_insert(error);
                 continue;
             }
-            Err(fault) => return Err(fault),
+            Err(error) => return Err(error),
         }
         let at = Arc::clone(snapshot_dir);
         blocking(move || at.forget(&found)).await?;
     }
-    // Keys that may not remove anything are no fault: what is more than is specified stays.
-    if let Err(fault) = tidy(&store, settings, schedule).await {
-        log(&format!("surplus snapshots stay: {}", chain(&fault)));
+    // Keys that may not remove anything are no error: what is more than is specified stays.
+    if let Err(error) = tidy(&store, settings, schedule).await {
+        log(&format!("surplus snapshots stay: {}", chain(&error)));
     }
     refused.map_or(Ok(elsewhere), Err)
 }
@@ -133,7 +133,7 @@ mod tests {
         let (endpoint, _) = service(|_| (404, "<Error><Code>NoSuchKey</Code></Error>")).await;
         let at = Fixture::new();
         at.keep("p.n.1").unwrap();
-        // As long as before: only its digest tells.
+        // As long as before: only its digest shows the change.
         fs::write(at.dir.path().join("srv/backups/p.n.1.db.zst"), "dada").unwrap();
         fs::write(at.dir.path().join("keys"), keys().print().unwrap()).unwrap();
         let (mut settings, schedule) = settings();

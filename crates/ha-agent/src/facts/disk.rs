@@ -19,8 +19,8 @@ pub(crate) fn observe(root: &Root, path: &[u8]) -> Disk {
     let path = path.to_vec().into();
     match disk {
         Ok(disk) => Disk { path, ..disk },
-        Err(fault) => {
-            let error = tonic::Status::from(fault).message().to_owned();
+        Err(error) => {
+            let error = tonic::Status::from(error).message().to_owned();
             Disk { path, error, ..Disk::default() }
         }
     }

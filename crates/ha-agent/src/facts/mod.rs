@@ -19,7 +19,7 @@ use super::{artifacts, clock, machine, packages, pki, services};
 /// More in one message would hold up the heartbeat of the client.
 const MOST_SUBJECTS: usize = 10_000;
 
-/// Looks at everything at the same time.
+/// Checks everything at the same time.
 pub(super) async fn observe(
     root: &Arc<Root>,
     request: FactsRequest,

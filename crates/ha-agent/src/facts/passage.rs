@@ -29,8 +29,8 @@ pub(super) fn obstacle(root: &Root, passage: &Passage) -> Obstacle {
     if root.is_own() {
         return Obstacle::default();
     }
-    find(root, passage, services::are_systemd(root)).unwrap_or_else(|fault| Obstacle {
-        error: tonic::Status::from(fault).message().to_owned(),
+    find(root, passage, services::are_systemd(root)).unwrap_or_else(|error| Obstacle {
+        error: tonic::Status::from(error).message().to_owned(),
         ..Obstacle::default()
     })
 }

@@ -11,7 +11,7 @@ use crate::error::AgentError;
 use crate::name;
 use crate::path_handle::{HostPath, PathHandle};
 
-/// Renames to the name with `.aside-` and the label. Tells whether it did, and where it lies, if anything does.
+/// Renames to the name with `.aside-` and the label. Reports whether it did, and where it lies, if anything does.
 ///
 /// What is in a mount point moves into a directory of that name inside of it.
 ///
@@ -91,7 +91,7 @@ fn is_back(handle: &PathHandle, label: &str) -> AgentError {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
 

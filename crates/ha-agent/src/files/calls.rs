@@ -36,7 +36,7 @@ pub(crate) async fn put(host: &Arc<Host>, mut request: PutRequest) -> Result<Put
     Ok(PutReply { changed: host.change_files(claim, journaled, work).await? })
 }
 
-/// Also tells that there is nothing.
+/// Also reports that there is nothing.
 pub(crate) async fn read(host: &Arc<Host>, request: ReadRequest) -> Result<ReadReply, AgentError> {
     let ReadRequest { path, limit } = request;
     let parsed = HostPath::parse(&path)?;

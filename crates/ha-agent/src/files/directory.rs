@@ -72,15 +72,15 @@ pub(crate) fn list(root: &Root, path: &[u8]) -> Directory {
             names.sort();
             Directory { path, names, error: String::new() }
         }
-        Err(fault) => {
-            let error = tonic::Status::from(fault).message().to_owned();
+        Err(error) => {
+            let error = tonic::Status::from(error).message().to_owned();
             Directory { path, error, ..Directory::default() }
         }
     }
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::os::unix::fs::{PermissionsExt as _, symlink};

@@ -15,16 +15,16 @@ use crate::path_handle::{HostPath, PathHandle, Root};
 /// A step of reading.
 const CHUNK: usize = 256 << 10;
 
-/// Everything about a path but the content. A fault becomes "unobserved", which is not "absent".
+/// Everything about a path but the content. An error becomes "unobserved", which is not "absent".
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Seen {
     let described = HostPath::parse(path).and_then(|parsed| {
         let Some(handle) = root.find(&parsed)? else { return Ok(absent(path)) };
         observe(&handle)
     });
-    described.unwrap_or_else(|fault| Seen {
+    described.unwrap_or_else(|error| Seen {
         path: path.to_vec().into(),
         kind: Kind::StateUnknown.into(),
-        error: tonic::Status::from(fault).message().to_owned(),
+        error: tonic::Status::from(error).message().to_owned(),
         ..Seen::default()
     })
 }

@@ -41,10 +41,10 @@ pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, Agent
         renameat(handle.parent(), &name, handle.parent(), handle.name())
             .map_err(handle.failed("put in its place"))
     });
-    if let Err(fault) = written {
-        // It would do no harm there; the first fault is the one to tell.
+    if let Err(error) = written {
+        // It would do no harm there; the first error is the one to report.
         let _ = unlinkat(handle.parent(), &name, AtFlags::empty());
-        return Err(fault);
+        return Err(error);
     }
     fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))?;
     Ok(true)
@@ -55,7 +55,7 @@ fn is_as_wanted(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentEr
     let (file, stat) = match observe::open(handle) {
         Ok(Some(opened)) => opened,
         Ok(None) | Err(AgentError::Refused(_)) => return Ok(false),
-        Err(fault) => return Err(fault),
+        Err(error) => return Err(error),
     };
     let is_so = stat.st_size == i64::try_from(wanted.content.len()).unwrap_or(i64::MAX)
         && stat.st_mode & 0o7777 == wanted.mode.as_raw_mode()
@@ -115,7 +115,7 @@ pub(crate) fn temporary_name(handle: &PathHandle) -> OsString {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
@@ -202,8 +202,8 @@ mod tests {
         assert_eq!(names(dir.path()), ["a"]);
 
         let (_other, _) = temporary(&target).unwrap();
-        let fault = put_as(&dir, b"a", b"y", 0o600).unwrap_err();
-        assert_eq!(fault.to_string(), "/a is being written by another process");
+        let error = put_as(&dir, b"a", b"y", 0o600).unwrap_err();
+        assert_eq!(error.to_string(), "/a is being written by another process");
         assert_eq!(fs::read(dir.path().join("a")).unwrap(), b"x");
     }
 

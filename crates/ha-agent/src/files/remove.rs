@@ -90,7 +90,7 @@ fn is_directory(mode: u32) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;

@@ -130,7 +130,7 @@ impl Manager {
     pub(super) fn is_answer(self, status: Option<i32>, stderr: &[u8]) -> bool {
         match self {
             Self::Apt | Self::Apk => matches!(status, Some(0 | 1)),
-            // The status is the number of packages that are not known; a fault has a line of its own.
+            // The status is the number of packages that are not known; an error has a line of its own.
             Self::Dnf | Self::Zypper => {
                 status.is_some() && !String::from_utf8_lossy(stderr).contains("error:")
             }

@@ -62,14 +62,14 @@ pub(super) async fn ensure(
     host.change(claim, journaled, work).await
 }
 
-/// The packages in the order of their names. A fault becomes an error of each, which is not "absent".
+/// The packages in the order of their names. A failure becomes an error of each, which is not "absent".
 pub(super) async fn observe(root: &Root, names: &[String]) -> Vec<Package> {
     let seen = async {
         check(names)?;
         query(manager(root)?, names).await
     };
-    seen.await.unwrap_or_else(|fault| {
-        let error = tonic::Status::from(fault).message().to_owned();
+    seen.await.unwrap_or_else(|error| {
+        let error = tonic::Status::from(error).message().to_owned();
         let unobserved = |name: &String| Package {
             name: name.clone(),
             error: error.clone(),
@@ -166,9 +166,9 @@ async fn call(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
     let [name, arguments @ ..] = command else {
         return Err(AgentError::Invalid("no program is named".to_owned()));
     };
-    let program = program::find(name).or_else(|fault| match manager::other_name(name) {
-        Some(other) => program::find(other).map_err(|_| fault),
-        None => Err(fault),
+    let program = program::find(name).or_else(|error| match manager::other_name(name) {
+        Some(other) => program::find(other).map_err(|_| error),
+        None => Err(error),
     })?;
     let arguments = arguments.iter().map(OsString::from).collect();
     // Not ended with the agent: cut off, it leaves packages half installed.
@@ -187,8 +187,8 @@ mod tests {
         let script = "test -e \"$0\" && exit; touch \"$0\"
             echo 'E: Could not get lock /lists/lock. It is held by process 7 (apt-get)' >&2; exit 100";
         let command = ["sh", "-c", script, free.to_str().unwrap()];
-        let fault = call_unlocked(&command, Duration::ZERO).await.unwrap_err().to_string();
-        assert!(fault.ends_with("It is held by process 7 (apt-get)"), "{fault}");
+        let error = call_unlocked(&command, Duration::ZERO).await.unwrap_err().to_string();
+        assert!(error.ends_with("It is held by process 7 (apt-get)"), "{error}");
         std::fs::remove_file(&free).unwrap();
         assert!(call_unlocked(&command, LOCK_LIMIT).await.unwrap().status.success());
     }

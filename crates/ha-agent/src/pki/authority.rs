@@ -96,10 +96,10 @@ impl Authority {
                 },
             )
         });
-        if let Err(fault) = written {
-            // It would do no harm there; the first fault is the one to tell.
+        if let Err(error) = written {
+            // It would do no harm there; the first error is the one to report.
             let _ = remove::remove(&sibling, true);
-            return Err(fault);
+            return Err(error);
         }
         fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))
     }
@@ -127,7 +127,7 @@ impl Authority {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
 

@@ -45,7 +45,7 @@ pub(super) fn put(handle: &PathHandle, key: &KeyPair, owner: Owner) -> Result<bo
     put::put(handle, Wanted { content: content.as_bytes(), mode, owner })
 }
 
-/// What is seen from outside. A fault becomes "unobserved", which is not "absent".
+/// What is seen from outside. An error becomes "unobserved", which is not "absent".
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Key {
     let found = HostPath::parse(path)
         .and_then(|it| root.find(&it)?.as_ref().map(find).transpose().map(Option::flatten));
@@ -53,6 +53,6 @@ pub(crate) fn describe(root: &Root, path: &[u8]) -> Key {
     match found {
         Ok(None) => Key { kind: Kind::Absent.into(), ..key },
         Ok(Some(it)) => Key { kind: Kind::Key.into(), public_key: public_digest(&it), ..key },
-        Err(fault) => Key { error: tonic::Status::from(fault).message().to_owned(), ..key },
+        Err(error) => Key { error: tonic::Status::from(error).message().to_owned(), ..key },
     }
 }

@@ -103,7 +103,7 @@ fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, 
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
     use std::path::Path;

@@ -22,7 +22,7 @@ use crate::path_handle::Root;
 use crate::program::ended;
 use crate::services::GRACE;
 
-/// Between two looks at a state that is about to change.
+/// Between two checks of a state that is about to change.
 const STEP: Duration = Duration::from_millis(5);
 /// A program that ends so soon after a signal has not understood it.
 const SHORT_TIME: Duration = Duration::from_millis(100);

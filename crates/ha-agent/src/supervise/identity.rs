@@ -60,7 +60,7 @@ impl Process {
     /// Kills what is left of the session that this process led, without itself. True when nothing was.
     ///
     /// The kernel gives no number away that is still that of a session. If another party leads it now, it is another.
-    pub(super) fn sweep_session(&self) -> bool {
+    pub(super) fn kill_session(&self) -> bool {
         if stat(self.id).is_some_and(|it| it.started != self.started) {
             return true;
         }
@@ -128,6 +128,6 @@ mod tests {
         let other = Process { started: own.started + 1, ..own };
         assert!(!other.is_alive());
         assert!(!other.signal(Signal::KILL).unwrap(), "we are still here");
-        assert!(other.sweep_session());
+        assert!(other.kill_session());
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentE
 /// Kills what is left of the session of a program.
 pub(super) async fn remove_leftovers(main: Process) -> Result<(), AgentError> {
     let began = Instant::now();
-    while main.is_alive() || !main.sweep_session() {
+    while main.is_alive() || !main.kill_session() {
         if began.elapsed() > REST {
             return Err(AgentError::Refused(format!(
                 "what the process {} left does not end",

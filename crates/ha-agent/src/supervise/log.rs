@@ -154,7 +154,7 @@ pub(crate) fn tail(text: &[u8], lines: usize, most: usize) -> &[u8] {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
 

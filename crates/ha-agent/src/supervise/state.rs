@@ -169,7 +169,7 @@ fn parse(line: &str) -> Option<State> {
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use super::*;
 

@@ -46,8 +46,8 @@ pub(crate) fn supervise(args: &Supervised) -> io::Result<()> {
     let mut starter = Starter::waiting();
     let ended = runtime.block_on(run(args, &mut starter));
     runtime.shutdown_background();
-    if let Err(fault) = ended {
-        starter.report(&format!("{FAILED}{}", tonic::Status::from(fault).message()));
+    if let Err(error) = ended {
+        starter.report(&format!("{FAILED}{}", tonic::Status::from(error).message()));
     }
     Ok(())
 }
@@ -131,8 +131,8 @@ impl Supervisor<'_> {
         let mut pause = self.definition.restart_delay;
         loop {
             let began = Instant::now();
-            let End { is_failure, is_done, why } = self.once().await.unwrap_or_else(|fault| {
-                End::failure(tonic::Status::from(fault).message().to_owned())
+            let End { is_failure, is_done, why } = self.once().await.unwrap_or_else(|error| {
+                End::failure(tonic::Status::from(error).message().to_owned())
             });
             self.log.say(&format!("{} has ended: {why}", self.unit));
             self.state.why.clone_from(&why);
@@ -352,7 +352,7 @@ impl Supervisor<'_> {
         loaded.digest().clone_into(&mut self.state.read);
         match loaded.definition(self.unit) {
             Ok((definition, _)) => self.definition = definition,
-            Err(fault) => self.log.say(&fault.to_string()),
+            Err(error) => self.log.say(&error.to_string()),
         }
         self.note(self.state.phase, self.state.why.clone());
     }
@@ -360,8 +360,8 @@ impl Supervisor<'_> {
     /// A disk that is full takes the word of it, and not the service.
     fn note(&mut self, phase: Phase, why: String) {
         (self.state.phase, self.state.why) = (phase, why);
-        if let Err(fault) = self.state.write(&self.root, self.unit) {
-            self.log.say(tonic::Status::from(fault).message());
+        if let Err(error) = self.state.write(&self.root, self.unit) {
+            self.log.say(tonic::Status::from(error).message());
         }
     }
 }

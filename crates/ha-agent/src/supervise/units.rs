@@ -210,7 +210,7 @@ pub(super) fn remove_directories(
 }
 
 #[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test looks at files")]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use std::fs;
 

@@ -19,7 +19,7 @@ use crate::{Cause, ConnectError};
 pub(super) struct At {
     /// `ops@10.0.0.1`, or `bastion ops@jump:2222`.
     pub(super) hop: String,
-    pub(super) fault: Box<SshError>,
+    pub(super) error: Box<SshError>,
 }
 
 /// What went wrong with one hop of the way. What comes from the host is `printed`, cut and without control characters.
@@ -217,19 +217,19 @@ fn is_loss(error: &russh::Error) -> bool {
 
 impl From<At> for ConnectError {
     fn from(at: At) -> Self {
-        at.fault.kind()(Box::new(at))
+        at.error.kind()(Box::new(at))
     }
 }
 
 impl fmt::Display for At {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.hop, self.fault)
+        write!(f, "{}: {}", self.hop, self.error)
     }
 }
 
 impl Error for At {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        self.fault.source()
+        self.error.source()
     }
 }
 
@@ -261,8 +261,8 @@ pub(super) fn printable(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn check(fault: SshError, is_transient: bool, text: &str) {
-        let error = ConnectError::from(At { hop: "ops@h".to_owned(), fault: fault.into() });
+    fn check(error: SshError, is_transient: bool, text: &str) {
+        let error = ConnectError::from(At { hop: "ops@h".to_owned(), error: error.into() });
         assert_eq!(error.is_transient(), is_transient, "{error}");
         assert!(error.to_string().contains(text), "{error}");
     }
@@ -301,8 +301,8 @@ mod tests {
 
     #[test]
     fn distinguishes_booting_host_from_denied_login() {
-        let kind = |fault: SshError| {
-            let error = ConnectError::from(At { hop: "ops@h".to_owned(), fault: fault.into() });
+        let kind = |error: SshError| {
+            let error = ConnectError::from(At { hop: "ops@h".to_owned(), error: error.into() });
             match error {
                 ConnectError::NoAnswer(_) => "no answer",
                 ConnectError::Closed(_) => "closed",
@@ -324,7 +324,7 @@ mod tests {
     #[test]
     fn prints_causes() {
         let error =
-            At { hop: "h".to_owned(), fault: Box::new(russh::Error::WrongServerSig.into()) };
+            At { hop: "h".to_owned(), error: Box::new(russh::Error::WrongServerSig.into()) };
         assert_eq!(error.source().unwrap().to_string(), "Wrong server signature");
     }
 

@@ -172,7 +172,7 @@ impl Trust {
         }
     }
 
-    /// What OpenSSH looks at in the certificate of a host, by its PROTOCOL.certkeys.
+    /// What OpenSSH checks in the certificate of a host, by its PROTOCOL.certkeys.
     fn vouched(&self, certificate: &Certificate, now: u64) -> Result<(), &'static str> {
         let signer = PublicKey::from(certificate.signature_key().clone()).to_bytes();
         let signer = signer.ok().and_then(Key::from_blob).ok_or("its signer cannot be read")?;

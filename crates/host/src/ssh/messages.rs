@@ -22,7 +22,7 @@ const OTHER: &str =
 
 /// All of them.
 pub fn all() -> Vec<ConnectError> {
-    let at = |fault| At { hop: "ops@10.0.0.11".to_owned(), fault: Box::new(fault) };
+    let at = |error| At { hop: "ops@10.0.0.11".to_owned(), error: Box::new(error) };
     [on_this_machine(), on_the_way(), host_keys(), on_the_host()]
         .into_iter()
         .flatten()
@@ -32,17 +32,17 @@ pub fn all() -> Vec<ConnectError> {
 
 /// What is wrong with a configuration file of OpenSSH.
 pub fn of_config() -> Vec<ConfigError> {
-    let place = || Location { file: "/home/ada/.ssh/config".into(), line: 7 };
+    let location = || Location { file: "/home/ada/.ssh/config".into(), line: 7 };
     let source = io::Error::from(io::ErrorKind::NotFound);
     let all = [
         ErrorKind::File { path: "/home/ada/.ssh/config".into(), source },
-        ErrorKind::Quote(place()),
-        ErrorKind::Value { place: place(), keyword: Keyword::Port },
-        ErrorKind::Token { place: place(), token: s("%C") },
-        ErrorKind::Match { place: place(), criterion: s("exec") },
-        ErrorKind::ProxyCommand(place()),
-        ErrorKind::Include(place()),
-        ErrorKind::Jumps(place()),
+        ErrorKind::Quote(location()),
+        ErrorKind::Value { location: location(), keyword: Keyword::Port },
+        ErrorKind::Token { location: location(), token: s("%C") },
+        ErrorKind::Match { location: location(), criterion: s("exec") },
+        ErrorKind::ProxyCommand(location()),
+        ErrorKind::Include(location()),
+        ErrorKind::Jumps(location()),
     ];
     all.into_iter().map(ConfigError::from).collect()
 }

@@ -145,7 +145,7 @@ pub struct Target {
 /// A running agent.
 pub struct Opened {
     /// Its input and output, from the first byte behind its first line. The agent and the session end when this is
-    /// dropped. An error of reading tells how the agent or the session ended, and what was on stderr.
+    /// dropped. An error of reading reports how the agent or the session ended, and what was on stderr.
     pub stream: Box<dyn Stream>,
     /// The key that the host has proved to have, `ssh-ed25519 AAAA…`: what to pin.
     pub host_key: String,

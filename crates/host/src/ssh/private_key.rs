@@ -275,8 +275,8 @@ mod tests {
             "-----BEGIN RSA PRIVATE KEY-----\nAAAA\n-----END RSA PRIVATE KEY-----\n",
         ] {
             for passphrase in [None, Some(SecretString::from("secret-phrase"))] {
-                let fault = parse(&text.into(), passphrase.as_ref()).unwrap_err();
-                let shown = format!("{fault} {fault:?}");
+                let error = parse(&text.into(), passphrase.as_ref()).unwrap_err();
+                let shown = format!("{error} {error:?}");
                 assert!(!shown.contains("secret"), "{shown}");
             }
         }
@@ -365,8 +365,8 @@ mod tests {
         let wrong = parse(&encrypted(), Some(&"wrong".into()));
         assert!(matches!(wrong, Err(SshError::Passphrase(_))));
         let corrupt = PUTTY[0].0.replace("Private-Lines: 1", "secret-text");
-        let fault = parse(&corrupt.into(), None).unwrap_err();
-        assert!(!format!("{fault} {fault:?}").contains("secret-text"), "{fault:?}");
+        let error = parse(&corrupt.into(), None).unwrap_err();
+        assert!(!format!("{error} {error:?}").contains("secret-text"), "{error:?}");
     }
 
     #[test]

@@ -112,8 +112,8 @@ impl<'a> Route<'a> {
     }
 
     /// What happened at the target.
-    pub(super) fn failed(&self, fault: SshError) -> At {
-        self.last.failed(fault)
+    pub(super) fn failed(&self, error: SshError) -> At {
+        self.last.failed(error)
     }
 }
 
@@ -137,12 +137,12 @@ impl<'a> Hop<'a> {
         };
         match checked() {
             Ok((host, user, pin)) => Ok(Self { label, host, port, user, pin, connection }),
-            Err(fault) => Err(At { hop: label, fault: Box::new(SshError::Address(fault)) }),
+            Err(error) => Err(At { hop: label, error: Box::new(SshError::Address(error)) }),
         }
     }
 
-    fn failed(&self, fault: SshError) -> At {
-        At { hop: self.label.clone(), fault: Box::new(fault) }
+    fn failed(&self, error: SshError) -> At {
+        At { hop: self.label.clone(), error: Box::new(error) }
     }
 
     async fn enter(&self, before: Option<Session>) -> Result<Session, SshError> {
@@ -203,7 +203,7 @@ impl<'a> Hop<'a> {
         let verifier = Verifier { trust, seen: Arc::clone(&seen) };
         let connected = connect_stream(config, stream, verifier).await;
         let handle = connected
-            .map_err(|it| shut_out(&connection_guard).unwrap_or_else(|| it.into_fault()))?;
+            .map_err(|it| shut_out(&connection_guard).unwrap_or_else(|| it.into_error()))?;
         let host_key = seen.observe(|it| it.key.as_ref().map(Key::text)).unwrap_or_default();
         let mut session = Session { handle, seen, host_key, _connection_guard: connection_guard };
         authenticate::authenticate(&mut session, self.user, credentials).await?;
@@ -271,7 +271,7 @@ pub(super) enum Stop {
 }
 
 impl Stop {
-    fn into_fault(self) -> SshError {
+    fn into_error(self) -> SshError {
         match self {
             Self::HostKey(host_key_error) => host_key_error.into(),
             Self::Ssh(russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, theirs, .. }) => {

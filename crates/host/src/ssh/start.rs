@@ -113,9 +113,9 @@ impl Talk {
         password: Option<&SecretString>,
         nonce: &Nonce,
     ) -> Result<(), SshError> {
-        let mut unsaid = password;
+        let mut unsent = password;
         loop {
-            let event = match unsaid {
+            let event = match unsent {
                 Some(_) if self.is_in => {
                     timeout(SILENCE, self.next()).await.unwrap_or(Ok(Event::Asked))
                 }
@@ -134,7 +134,7 @@ impl Talk {
                 Event::Asked if 1 < self.asked => return Err(SshError::SudoPassword),
                 Event::Asked => {
                     // Before that, it is a login script that shows our command.
-                    if let Some(password) = unsaid.take_if(|_| self.is_in) {
+                    if let Some(password) = unsent.take_if(|_| self.is_in) {
                         self.say(password.expose_secret()).await;
                     }
                 }
@@ -151,7 +151,7 @@ impl Talk {
         }
     }
 
-    /// Sends a line. If it does not arrive, the next event tells why.
+    /// Sends a line. If it does not arrive, the next event reports why.
     async fn say(&mut self, line: &str) {
         let _ = self.write.data_bytes(format!("{line}\n")).await;
     }

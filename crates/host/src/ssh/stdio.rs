@@ -102,7 +102,7 @@ impl Stdio {
         Self { next: next(read), left, writer, printed, is_over: false, session }
     }
 
-    /// A clean end, or an error that tells what happened. A process that ends in order closes the channel.
+    /// A clean end, or an error that reports what happened. A process that ends in order closes the channel.
     fn finish(&mut self, is_closed: bool) -> io::Result<()> {
         self.is_over = true;
         let status = self.printed.status();

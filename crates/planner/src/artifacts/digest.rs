@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn explains_invalid_digest() {
-        let check = |text: &str, fault| assert_eq!(text.parse::<Digest>(), Err(fault));
+        let check = |text: &str, error| assert_eq!(text.parse::<Digest>(), Err(error));
         check("", DigestError::Length(0));
         check(&"a".repeat(40), DigestError::Length(40));
         check(&"ä".repeat(64), DigestError::Sign('ä'));

@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn refuses_invalid_template() {
-        let check = |text: &str, fault| assert_eq!(text.parse::<Template>(), Err(fault), "{text}");
+        let check = |text: &str, error| assert_eq!(text.parse::<Template>(), Err(error), "{text}");
         check("", TemplateError::Scheme);
         check("/srv/{name}", TemplateError::Scheme);
         check("ftp://a/{name}", TemplateError::Scheme);

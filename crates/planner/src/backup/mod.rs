@@ -63,7 +63,7 @@ pub struct Facts {
     pub missing_disk: Option<MissingDisk>,
 }
 
-/// The binary that the service runs. Its digest tells which one it is.
+/// The binary that the service runs. Its digest identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agent {
     /// That of this provider, or none yet.

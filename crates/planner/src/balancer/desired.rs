@@ -59,7 +59,7 @@ pub struct Check {
 pub enum Protocol {
     /// For a page, over TLS.
     Https {
-        /// Whom it believes.
+        /// The CAs that it trusts.
         authority: Authority,
         /// The name in the certificate of every backend.
         server_name: ServerName,
@@ -150,7 +150,7 @@ pub struct Spec {
     pub max_connections: u32,
     /// None: clients connect to the nodes.
     pub virtual_ip: Option<VirtualIp>,
-    /// Where a node tells how it is, on its address.
+    /// Where a node reports how it is, on its address.
     pub metrics_port: Option<u16>,
     /// Of the programs.
     pub install: Install,
@@ -178,12 +178,12 @@ impl Desired {
     /// Everything that does not fit, each with the attribute that is at fault.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
         let desired = Self(spec);
-        let mut faults = Vec::new();
-        desired.judge_nodes(&mut faults);
-        desired.judge_ports(&mut faults);
-        desired.judge_backends(&mut faults);
-        desired.judge_virtual_ip(&mut faults);
-        if faults.is_empty() { Ok(desired) } else { Err(faults) }
+        let mut errors = Vec::new();
+        desired.judge_nodes(&mut errors);
+        desired.judge_ports(&mut errors);
+        desired.judge_backends(&mut errors);
+        desired.judge_virtual_ip(&mut errors);
+        if errors.is_empty() { Ok(desired) } else { Err(errors) }
     }
 
     /// Where clients connect to on this node: one address at least.
@@ -228,13 +228,13 @@ impl Desired {
         files.saturating_sub(self.open_files() - 2 * u64::from(self.max_connections)) / 2
     }
 
-    fn judge_nodes(&self, faults: &mut Vec<Refusal>) {
+    fn judge_nodes(&self, errors: &mut Vec<Refusal>) {
         let least = if self.virtual_ip.is_some() { 2 } else { 1 };
         if self.nodes.len() < least {
-            faults.push(Refusal::TooFewNodes { least });
+            errors.push(Refusal::TooFewNodes { least });
         }
         if usize::from(FIRST_PRIORITY) < self.nodes.len() {
-            faults.push(Refusal::TooManyNodes(self.nodes.len()));
+            errors.push(Refusal::TooManyNodes(self.nodes.len()));
         }
         let all_local = self.nodes.values().all(|it| it.is_local);
         let (mut addresses, mut priorities) = (BTreeMap::new(), BTreeMap::new());
@@ -243,45 +243,45 @@ impl Desired {
             // With a virtual IP, a local host is refused for that.
             let is_loopback_legal = all_local || placement.is_local && self.virtual_ip.is_some();
             if is_no_host(at) || at.is_loopback() && !is_loopback_legal {
-                faults.push(Refusal::Address { name: name(), address: at });
+                errors.push(Refusal::Address { name: name(), address: at });
             } else if let Some(other) = addresses.insert(at, key) {
                 let other: &Name = other;
                 let other = other.clone();
-                faults.push(Refusal::SameAddress { name: name(), other, address: at });
+                errors.push(Refusal::SameAddress { name: name(), other, address: at });
             }
             let Some(priority) = placement.priority else { continue };
             if !(1..=MOST_PRIORITY).contains(&priority) {
-                faults.push(Refusal::Priority(name()));
+                errors.push(Refusal::Priority(name()));
             } else if let Some(other) = priorities.insert(priority, key) {
                 let other: &Name = other;
-                faults.push(Refusal::SamePriority { name: name(), other: other.clone(), priority });
+                errors.push(Refusal::SamePriority { name: name(), other: other.clone(), priority });
             }
         }
     }
 
-    fn judge_ports(&self, faults: &mut Vec<Refusal>) {
+    fn judge_ports(&self, errors: &mut Vec<Refusal>) {
         if self.port == 0 {
-            faults.push(Refusal::Port);
+            errors.push(Refusal::Port);
         }
         if self.metrics_port.is_some_and(|it| it == 0 || it == self.port) {
-            faults.push(Refusal::MetricsPort);
+            errors.push(Refusal::MetricsPort);
         } else if self.metrics_port.is_some() && self.engine == Engine::Nginx {
-            faults.push(Refusal::NoMetrics);
+            errors.push(Refusal::NoMetrics);
         }
         if self.bind_address.is_some_and(is_no_host) {
-            faults.push(Refusal::BindAddress);
+            errors.push(Refusal::BindAddress);
         }
         if self.max_connections == 0 || MOST_CONNECTIONS < self.max_connections {
-            faults.push(Refusal::Connections(self.max_connections));
+            errors.push(Refusal::Connections(self.max_connections));
         }
     }
 
-    fn judge_backends(&self, faults: &mut Vec<Refusal>) {
+    fn judge_backends(&self, errors: &mut Vec<Refusal>) {
         if self.backends.is_empty() {
-            faults.push(Refusal::NoBackends);
+            errors.push(Refusal::NoBackends);
         }
         if MOST_BACKENDS < self.backends.len() && self.engine == Engine::Nginx {
-            faults.push(Refusal::TooManyBackends(self.backends.len()));
+            errors.push(Refusal::TooManyBackends(self.backends.len()));
         }
         let mut endpoints = BTreeMap::new();
         for (key, endpoint) in &self.backends {
@@ -292,39 +292,39 @@ impl Desired {
                     || is_metrics && placement.address == endpoint.ip()
             };
             if is_no_host(endpoint.ip()) || endpoint.port() == 0 {
-                faults.push(Refusal::Backend { name: name(), endpoint });
+                errors.push(Refusal::Backend { name: name(), endpoint });
             } else if let Some((node, _)) = self.nodes.iter().find(own) {
-                faults.push(Refusal::Itself { name: name(), node: node.clone(), endpoint });
+                errors.push(Refusal::Itself { name: name(), node: node.clone(), endpoint });
             } else if let Some(other) = endpoints.insert(endpoint, key) {
                 let other: &Name = other;
-                faults.push(Refusal::SameBackend { name: name(), other: other.clone(), endpoint });
+                errors.push(Refusal::SameBackend { name: name(), other: other.clone(), endpoint });
             }
         }
     }
 
-    fn judge_virtual_ip(&self, faults: &mut Vec<Refusal>) {
+    fn judge_virtual_ip(&self, errors: &mut Vec<Refusal>) {
         let Some(VirtualIp { address, additional, .. }) = &self.virtual_ip else { return };
         let at = address.address();
         let is_odd =
             |it: Network| is_no_host(it.address()) || it.address().is_loopback() || it.is_of_all();
         if is_odd(*address) {
-            faults.push(Refusal::VirtualIp(*address));
+            errors.push(Refusal::VirtualIp(*address));
         }
         let own = self.nodes.values().map(|it| it.address);
         let mut taken: BTreeSet<_> = own.chain([at]).collect();
         for (name, AdditionalIp { address, .. }) in additional {
             if is_odd(*address) || !taken.insert(address.address()) {
                 let (name, address) = (name.clone(), *address);
-                faults.push(Refusal::AdditionalIp { name, address });
+                errors.push(Refusal::AdditionalIp { name, address });
             }
         }
         for (key, placement) in &self.nodes {
             if placement.is_local {
-                faults.push(Refusal::LocalWithVirtualIp(key.clone()));
+                errors.push(Refusal::LocalWithVirtualIp(key.clone()));
             } else if placement.address == at {
-                faults.push(Refusal::VirtualIpOfNode(key.clone()));
+                errors.push(Refusal::VirtualIpOfNode(key.clone()));
             } else if placement.address.is_ipv4() != at.is_ipv4() {
-                faults.push(Refusal::OtherFamily { name: key.clone(), address: placement.address });
+                errors.push(Refusal::OtherFamily { name: key.clone(), address: placement.address });
             }
         }
     }
@@ -352,8 +352,8 @@ mod tests {
     fn check(spec: Spec, edit: fn(&mut Spec), expected: &[&str]) {
         let mut spec = spec;
         edit(&mut spec);
-        let faults = Desired::new(spec).err().unwrap_or_default();
-        let found: Vec<_> = faults.iter().map(|it| format!("{}: {it}", it.subject())).collect();
+        let errors = Desired::new(spec).err().unwrap_or_default();
+        let found: Vec<_> = errors.iter().map(|it| format!("{}: {it}", it.subject())).collect();
         assert_eq!(found, expected);
     }
 
@@ -444,10 +444,10 @@ mod tests {
         for bad in ["127.0.0.9/8", "0.0.0.0/8", "10.0.0.255/24", "10.0.0.0/24", "224.0.0.5/24"] {
             let mut spec = with_virtual_ip();
             spec.virtual_ip.as_mut().unwrap().address = bad.parse().unwrap();
-            let fault = format!(
+            let error = format!(
                 "virtual_ip.address: {bad} is the address of no single host in its network"
             );
-            check(spec, |_| (), &[&fault]);
+            check(spec, |_| (), &[&error]);
         }
         check(
             with_virtual_ip(),
@@ -479,10 +479,10 @@ mod tests {
         };
         check(with("fd00::100/64"), |_| (), &[]);
         for bad in ["10.0.0.100/24", "10.0.0.11/24", "127.0.0.9/8", "fd00::/64"] {
-            let fault = format!(
+            let error = format!(
                 "additional_virtual_ips[\"x\"].address: {bad} is the address of no single host in its network, or has another place here"
             );
-            check(with(bad), |_| (), &[&fault]);
+            check(with(bad), |_| (), &[&error]);
         }
         check(
             with("10.0.0.21/24"),

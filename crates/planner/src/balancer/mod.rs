@@ -17,7 +17,7 @@
 //! | `Listen` | long enough for two advertisements of the usual virtual router, once a second each. Nothing is changed |
 //! | `Confirm` | every host asks again who holds the virtual IP, but those that have it |
 //! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
-//! | `Write` | the program itself has found no fault with the new configuration; otherwise nothing is changed. Nothing reads the files yet |
+//! | `Write` | the program itself has found no error in the new configuration; otherwise nothing is changed. Nothing reads the files yet |
 //! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to tell that it runs with the file. That it does not is for the next observation |
 //! | `AddBackends`, `DropBackends` | by the socket of the process. Where that refuses, the process reads its file instead |
 //! | `DrainBackends` | checks end first: one that fails later would cut connections |

@@ -37,7 +37,7 @@ pub struct Digest(String);
 pub struct Proxy {
     /// The file.
     pub text: String,
-    /// Stands for it. The process tells it.
+    /// Stands for it. The process reports it.
     pub digest: Digest,
 }
 
@@ -219,7 +219,7 @@ impl Digest {
 impl FromStr for Digest {
     type Err = ();
 
-    /// As a process tells it. None that we have started tells anything else.
+    /// As a process reports it. None that we have started reports anything else.
     fn from_str(text: &str) -> Result<Self, ()> {
         let is_one = text.len() == 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
         if is_one { Ok(Self(text.to_owned())) } else { Err(()) }

@@ -283,7 +283,7 @@ pub enum Refusal {
         /// The first one that works.
         least: Version,
     },
-    /// The program refused what it had found no fault with.
+    /// The program refused what it had found no error in.
     #[error("{name} does not serve with this configuration, and no other node gets it: {printed}")]
     DidNotComeUp {
         /// The node.

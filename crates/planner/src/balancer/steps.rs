@@ -18,7 +18,7 @@ pub enum Step {
     TakeOwnership { hosts: Vec<Name> },
     /// Install the programs.
     Install { hosts: Vec<Name> },
-    /// Write files and services, once the program itself has found no fault with them.
+    /// Write files and services, once the program itself has found no error in them.
     Write { host: Name },
     /// Start a proxy that does not run.
     Start { host: Name, engine: Engine },

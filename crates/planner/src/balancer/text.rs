@@ -214,7 +214,7 @@ impl Command {
     }
 }
 
-/// Whom checks believe: certificates in PEM, with nothing around them.
+/// The CAs that checks trust: certificates in PEM, with nothing around them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority(String);
 
@@ -231,7 +231,7 @@ impl Authority {
         &self.0
     }
 
-    /// Tells it from others, in a name of a file.
+    /// Distinguishes it from others, in a name of a file.
     pub(super) fn label(&self) -> String {
         hex(&Sha256::digest(&self.0)[..4])
     }

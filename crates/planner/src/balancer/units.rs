@@ -28,7 +28,7 @@ impl Files {
     /// Where the process takes orders. Relative to where it runs, so that a root may be longer than a socket's path.
     pub const ADMIN: &str = "admin.sock";
 
-    /// Where the process tells that it is alive.
+    /// Where the process reports that it is alive.
     pub const ALIVE: &str = "alive.sock";
 
     /// `root` is empty for a host that is none in a directory.
@@ -106,7 +106,7 @@ impl Files {
             || label.is_some_and(|it| it.len() == 8 && it.bytes().all(|it| it.is_ascii_hexdigit()))
     }
 
-    /// Whom checks believe. Each has a name of its own: a configuration that is put back finds the one it was made for.
+    /// The CAs that checks trust. Each has a name of its own: a configuration that is put back finds the one it was made for.
     pub fn authority(&self, authority: &Authority) -> String {
         format!("{}/ca-{}.crt", self.directory, authority.label())
     }
@@ -147,7 +147,7 @@ impl Files {
         format!("{}/{}", self.run, Self::ADMIN)
     }
 
-    /// Where the process tells that it is alive, for others.
+    /// Where the process reports that it is alive, for others.
     pub fn alive(&self) -> String {
         format!("{}/{}", self.run, Self::ALIVE)
     }

@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn knows_features_of_distributions() {
         // Debian 11 to 14, Ubuntu 22.04 and 24.04, RHEL 8 to 10.
-        for (haproxy, keepalived, keeps, faults) in [
+        for (haproxy, keepalived, keeps, errors) in [
             ("2.2.9-2+deb11u6", "1:2.1.5-0.2+deb11u1", false, false),
             ("2.6.12-1+deb12u4", "1:2.2.7-1+b2", true, true),
             ("3.0.11-1+deb13u4", "1:2.3.3-1", true, true),
@@ -127,7 +127,7 @@ mod tests {
                 nginx: None,
             };
             let found = (it.keeps_unready(), it.knows_fault_without_peers());
-            assert_eq!(found, (keeps, faults), "{haproxy}, {keepalived}");
+            assert_eq!(found, (keeps, errors), "{haproxy}, {keepalived}");
         }
         let unknown = Versions::default();
         assert!(!unknown.keeps_unready() && unknown.knows_fault_without_peers());

@@ -12,7 +12,7 @@ use crate::name::Name;
 /// A node that knows of no other one would advertise itself to the whole network otherwise.
 const FAULT: &str = "    unicast_fault_no_peer\n";
 
-/// Who has the address tells the network so every few seconds. Two that did not hear of each other both have it, and when
+/// The holder announces the address every few seconds. Two that did not hear of each other both have it, and when
 /// they do again, the one that keeps it may never learn that there was another: without that, clients would continue asking
 /// the other one until their systems doubt its address, for up to a minute.
 ///
@@ -100,7 +100,7 @@ vrrp_instance {name} {{
     Some(text)
 }
 
-/// Why keepalived cannot hold the virtual IP, by its log. None: it can, as far as its last state tells.
+/// Why keepalived cannot hold the virtual IP, by its log. None: it can, as far as its last state shows.
 ///
 /// The line about the state has the reason when it starts so; later that is in the line before.
 pub fn fault(log: &str) -> Option<String> {

@@ -220,18 +220,18 @@ impl Arguments {
     /// Everything that is wrong, each with its place in the list.
     pub fn new(written: Vec<String>) -> Result<Self, Vec<(usize, ArgumentError)>> {
         let mut seen = BTreeSet::new();
-        let faults: Vec<_> = written
+        let errors: Vec<_> = written
             .iter()
             .enumerate()
-            .filter_map(|(at, it)| Some((at, fault_of(it, &mut seen)?)))
+            .filter_map(|(at, it)| Some((at, error_of(it, &mut seen)?)))
             .collect();
-        if faults.is_empty() { Ok(Self(written)) } else { Err(faults) }
+        if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
     /// What a minor of etcd does not know, each with its place in the list.
     pub fn unknown_to(&self, minor: u16) -> Vec<(usize, ArgumentError)> {
-        let faults = self.0.iter().map(|it| unknown_in(it, minor)).enumerate();
-        faults.filter_map(|(at, fault)| Some((at, fault?))).collect()
+        let errors = self.0.iter().map(|it| unknown_in(it, minor)).enumerate();
+        errors.filter_map(|(at, error)| Some((at, error?))).collect()
     }
 
     /// Whether this flag is among them.
@@ -270,7 +270,7 @@ fn unknown_in(argument: &str, minor: u16) -> Option<ArgumentError> {
     Some(ArgumentError::UnknownGate { gate: gate.to_owned(), minor })
 }
 
-fn gate_fault(gate: &str) -> Option<ArgumentError> {
+fn gate_error(gate: &str) -> Option<ArgumentError> {
     match gate.split_once('=') {
         Some((name, "false")) if OWNED_GATES.contains(&name) => {
             Some(ArgumentError::OwnedGate(name.to_owned()))
@@ -280,7 +280,7 @@ fn gate_fault(gate: &str) -> Option<ArgumentError> {
     }
 }
 
-fn fault_of<'a>(argument: &'a str, seen: &mut BTreeSet<&'a str>) -> Option<ArgumentError> {
+fn error_of<'a>(argument: &'a str, seen: &mut BTreeSet<&'a str>) -> Option<ArgumentError> {
     let Some(flag) = flag_of(argument).filter(|_| !argument.contains(char::is_control)) else {
         return Some(ArgumentError::Malformed(argument.escape_debug().to_string()));
     };
@@ -293,7 +293,7 @@ fn fault_of<'a>(argument: &'a str, seen: &mut BTreeSet<&'a str>) -> Option<Argum
     if !seen.insert(flag) {
         return Some(ArgumentError::Twice(flag.to_owned()));
     }
-    gates_of(argument).find_map(gate_fault)
+    gates_of(argument).find_map(gate_error)
 }
 
 impl Environment {
@@ -302,7 +302,7 @@ impl Environment {
     /// # Errors
     /// Everything that is wrong, each with its name.
     pub fn new(written: BTreeMap<String, String>) -> Result<Self, Vec<(String, ArgumentError)>> {
-        let fault = |(name, value): (&String, &String)| {
+        let error = |(name, value): (&String, &String)| {
             if name.to_ascii_uppercase().starts_with("ETCD_") {
                 return Some((name.clone(), ArgumentError::Variable(name.clone())));
             }
@@ -310,8 +310,8 @@ impl Environment {
             let shown = || ArgumentError::MalformedVariable(name.escape_debug().to_string());
             (!is_fine).then(|| (name.clone(), shown()))
         };
-        let faults: Vec<_> = written.iter().filter_map(fault).collect();
-        if faults.is_empty() { Ok(Self(written)) } else { Err(faults) }
+        let errors: Vec<_> = written.iter().filter_map(error).collect();
+        if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
     /// Name and value.
@@ -325,11 +325,11 @@ mod tests {
     use super::*;
 
     fn check(argument: &str, minor: u16, refusal: &str) {
-        let faults = match Arguments::new(vec![argument.to_owned()]) {
+        let errors = match Arguments::new(vec![argument.to_owned()]) {
             Ok(arguments) => arguments.unknown_to(minor),
-            Err(faults) => faults,
+            Err(errors) => errors,
         };
-        let texts: Vec<_> = faults.iter().map(|(_, it)| it.to_string()).collect();
+        let texts: Vec<_> = errors.iter().map(|(_, it)| it.to_string()).collect();
         assert_eq!(texts.join(", "), refusal, "{argument}");
     }
 
@@ -381,12 +381,12 @@ mod tests {
     }
 
     #[test]
-    fn places_every_error() {
+    fn locates_every_error() {
         let written = ["--metrics=basic", "--name=x", "--metrics=extensive"].map(str::to_owned);
-        let faults = Arguments::new(written.to_vec()).unwrap_err();
-        let places: Vec<_> = faults.iter().map(|(at, _)| *at).collect();
-        assert_eq!(places, [1, 2]);
-        assert_eq!(faults[1].1, ArgumentError::Twice("metrics".to_owned()));
+        let errors = Arguments::new(written.to_vec()).unwrap_err();
+        let locations: Vec<_> = errors.iter().map(|(at, _)| *at).collect();
+        assert_eq!(locations, [1, 2]);
+        assert_eq!(errors[1].1, ArgumentError::Twice("metrics".to_owned()));
     }
 
     #[test]

@@ -22,8 +22,8 @@ pub(super) fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal
     if size.is_multiple_of(2) {
         return Next::Refuse(Refusal::EvenStart(size));
     }
-    if let Err(fault) = desired.version.check_new() {
-        return Next::Refuse(Refusal::Version(fault));
+    if let Err(error) = desired.version.check_new() {
+        return Next::Refuse(Refusal::Version(error));
     }
     let hosts: Vec<_> = names.filter_map(|it| Some((it, facts(it)?))).collect();
     if let Some(refusal) = too_small(&hosts, desired) {

@@ -55,8 +55,8 @@ pub(super) fn settings(view: &View) -> PhaseResult {
     let candidates: Vec<_> =
         view.member_views.iter().filter_map(|it| candidate(view, it, |runs| runs)).collect();
     let unknown = candidates.iter().find_map(|it| {
-        let (at, fault) = view.desired.arguments.unknown_to(it.runs.minor).into_iter().next()?;
-        Some(Refusal::Argument { subject: Subject::ExtraArgs(at), fault })
+        let (at, error) = view.desired.arguments.unknown_to(it.runs.minor).into_iter().next()?;
+        Some(Refusal::Argument { subject: Subject::ExtraArgs(at), error })
     });
     if let Some(refusal) = unknown {
         return Some(Next::Refuse(refusal));
@@ -104,8 +104,8 @@ fn refuse(view: &View, candidate: &Candidate) -> Option<Refusal> {
     if from == to {
         return None;
     }
-    if let Err(fault) = from.check_upgrade(to) {
-        return Some(Refusal::Version(fault));
+    if let Err(error) = from.check_upgrade(to) {
+        return Some(Refusal::Version(error));
     }
     let unhealthy = view.unhealthy();
     (from.minor != to.minor && !unhealthy.is_empty()).then_some(Refusal::Unhealthy(unhealthy))

@@ -98,41 +98,41 @@ impl Desired {
     /// # Errors
     /// Everything that does not fit, each with the attribute that is at fault.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if spec.version.lowest().is_none() {
-            let fault = super::version::VersionError::Unknown(spec.version);
-            faults.push(Refusal::Version(fault));
+            let error = super::version::VersionError::Unknown(spec.version);
+            errors.push(Refusal::Version(error));
         }
         if spec.members.is_empty() {
-            faults.push(Refusal::NoMembers);
+            errors.push(Refusal::NoMembers);
         }
         if MOST_MEMBERS < spec.members.len() {
-            faults.push(Refusal::TooManyMembers(spec.members.len()));
+            errors.push(Refusal::TooManyMembers(spec.members.len()));
         }
         let all_local = spec.members.values().all(|it| it.is_local);
         let mut addresses = BTreeMap::new();
         for (name, placement) in &spec.members {
             let at = placement.address;
             if at.is_unspecified() || at.is_multicast() || at.is_loopback() && !all_local {
-                faults.push(Refusal::Address { name: name.clone(), address: at });
+                errors.push(Refusal::Address { name: name.clone(), address: at });
             } else if let Some(other) = addresses.insert(at, name) {
                 let (name, other) = (name.clone(), other.clone());
-                faults.push(Refusal::SameAddress { name, other, address: at });
+                errors.push(Refusal::SameAddress { name, other, address: at });
             }
         }
-        faults.extend(spec.ports.invalid().map(Refusal::Ports));
+        errors.extend(spec.ports.invalid().map(Refusal::Ports));
         if spec.wal_dir.as_ref() == Some(&spec.data_dir) {
-            faults.push(Refusal::WalDir);
+            errors.push(Refusal::WalDir);
         }
         if !(LEAST_QUOTA..=MOST_QUOTA).contains(&spec.quota) {
-            faults.push(Refusal::Quota(spec.quota));
+            errors.push(Refusal::Quota(spec.quota));
         }
         let is_odd = |it: &Duration| it.subsec_nanos() != 0;
-        faults.extend(spec.auto_compaction.filter(is_odd).map(Refusal::Compaction));
-        for (at, fault) in spec.arguments.unknown_to(spec.version.minor) {
-            faults.push(Refusal::Argument { subject: Subject::ExtraArgs(at), fault });
+        errors.extend(spec.auto_compaction.filter(is_odd).map(Refusal::Compaction));
+        for (at, error) in spec.arguments.unknown_to(spec.version.minor) {
+            errors.push(Refusal::Argument { subject: Subject::ExtraArgs(at), error });
         }
-        if faults.is_empty() { Ok(Self(spec)) } else { Err(faults) }
+        if errors.is_empty() { Ok(Self(spec)) } else { Err(errors) }
     }
 
     /// Where the member of this name is to be reached by the others.
@@ -231,8 +231,8 @@ mod tests {
         let check = |edit: fn(&mut Spec), expected: &[&str]| {
             let mut spec = spec("a b c", "3.6.16");
             edit(&mut spec);
-            let faults = Desired::new(spec).err().unwrap_or_default();
-            let found: Vec<_> = faults.iter().map(|it| format!("{}: {it}", it.subject())).collect();
+            let errors = Desired::new(spec).err().unwrap_or_default();
+            let found: Vec<_> = errors.iter().map(|it| format!("{}: {it}", it.subject())).collect();
             assert_eq!(found, expected);
         };
         check(|_| (), &[]);

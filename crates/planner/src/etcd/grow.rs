@@ -23,9 +23,9 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
     let version = joining_version(view);
     if version == view.desired.version
-        && let Err(fault) = version.check_new()
+        && let Err(error) = version.check_new()
     {
-        return Some(Next::Refuse(Refusal::Version(fault)));
+        return Some(Next::Refuse(Refusal::Version(error)));
     }
     // Its member is not in the list any more, so no member can ever use it again. Without its data it may still be started
     // over and over by systemd, and would be taken for a learner that hangs.

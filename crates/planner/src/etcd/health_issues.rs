@@ -1,4 +1,4 @@
-//! What an observation without a quorum tells that no apply repairs automatically: not drift, but something to know.
+//! What an observation without a quorum reports that no apply repairs automatically: not drift, but something to know.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,7 +24,7 @@ pub struct MemberHealth {
 pub enum HealthIssue {
     /// These members have no leader, or cannot read.
     NoQuorum(Vec<Name>),
-    /// Data of a member differs from that of the others, and no host tells which, or it cannot be replaced.
+    /// Data of a member differs from that of the others, and no host reports which, or it cannot be replaced.
     Corrupt,
     /// The data of these members is gone, and the others are too few to replace them.
     Lost(Vec<Name>),

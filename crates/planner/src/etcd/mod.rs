@@ -18,7 +18,7 @@
 //! # To those who perform
 //! A name means the wanted host of that key; in [`Step::Decommission`] the former one, in [`Step::Destroy`] both. Steps
 //! with many hosts do them all at once, and one that ended partway is asked for again for what is left. A change of
-//! membership whose answer is lost is neither done nor failed: the next list tells. No step works around a refusal of
+//! membership whose answer is lost is neither done nor failed: the next list decides. No step works around a refusal of
 //! etcd.
 //!
 //! | step | what it must guarantee |

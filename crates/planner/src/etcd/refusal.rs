@@ -156,12 +156,12 @@ pub enum Refusal {
     #[error(transparent)]
     Version(#[from] VersionError),
     /// An argument or a variable that does not fit.
-    #[error("{fault}")]
+    #[error("{error}")]
     Argument {
         /// Which one.
         subject: Subject,
         /// Why.
-        fault: ArgumentError,
+        error: ArgumentError,
     },
     /// One machine behind two keys.
     #[error(
@@ -290,7 +290,7 @@ pub enum Refusal {
     Unhealthy(Vec<Name>),
     /// What the member holds is no history.
     #[error(
-        "{name} holds {size} bytes after it was compacted and defragmented, and `quota_backend_bytes` is {quota}, so writes are still refused (NOSPACE): {remedy}, and apply again", remedy = more_room(*.quota)
+        "{name} holds {size} bytes after it was compacted and defragmented, and `quota_backend_bytes` is {quota}, so writes are still refused (NOSPACE): {remedy}, and apply again", remedy = space_remedy(*.quota)
     )]
     Full {
         /// The member.
@@ -314,7 +314,7 @@ fn at_addresses(all: &[(Name, IpAddr)]) -> String {
 }
 
 /// What makes room where nothing is left to compact.
-fn more_room(quota: u64) -> &'static str {
+fn space_remedy(quota: u64) -> &'static str {
     if quota < MOST_QUOTA { "raise it, or delete keys" } else { "delete keys" }
 }
 
@@ -411,11 +411,11 @@ mod tests {
         check(Refusal::Timing(TimingError::Heartbeat), "heartbeat_interval");
         check(Refusal::Timing(TimingError::Election), "election_timeout");
         check(Refusal::Ports(Port::Metrics), "metrics_port");
-        let fault = ArgumentError::Unsafe("unsafe-no-fsync".to_owned());
-        check(Refusal::Argument { subject: Subject::ExtraArgs(3), fault }, "extra_args[3]");
-        let fault = ArgumentError::Variable("ETCD_NAME".to_owned());
+        let error = ArgumentError::Unsafe("unsafe-no-fsync".to_owned());
+        check(Refusal::Argument { subject: Subject::ExtraArgs(3), error }, "extra_args[3]");
+        let error = ArgumentError::Variable("ETCD_NAME".to_owned());
         let subject = Subject::Environment("ETCD_NAME".to_owned());
-        check(Refusal::Argument { subject, fault }, "environment[\"ETCD_NAME\"]");
+        check(Refusal::Argument { subject, error }, "environment[\"ETCD_NAME\"]");
         check(Refusal::UnreachableAtDestroy(vec![name()]), "lost_hosts");
         check(Refusal::Protected, "deletion_protection");
         check(Refusal::Full { name: "a".to_owned(), size: 2, quota: 1 }, "quota_backend_bytes");

@@ -208,20 +208,20 @@ impl Arguments {
         written: Vec<String>,
     ) -> Result<Self, Vec<(usize, ArgumentError)>> {
         let mut seen = BTreeSet::new();
-        let mut faults: Vec<_> = written
+        let mut errors: Vec<_> = written
             .iter()
             .enumerate()
-            .filter_map(|(at, it)| Some((at, fault_of(component, it, &mut seen)?)))
+            .filter_map(|(at, it)| Some((at, error_of(component, it, &mut seen)?)))
             .collect();
         // The first of them shows the block for all.
-        for (_, fault) in &mut faults {
-            if let ArgumentError::Owned { flag, instead: LOGIN } = fault {
+        for (_, error) in &mut errors {
+            if let ArgumentError::Owned { flag, instead: LOGIN } = error {
                 let flag = std::mem::take(flag);
-                *fault = ArgumentError::Login { flag, block: oidc_flags::block(&written) };
+                *error = ArgumentError::Login { flag, block: oidc_flags::block(&written) };
                 break;
             }
         }
-        if faults.is_empty() { Ok(Self(written)) } else { Err(faults) }
+        if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
     /// Their flags, without dashes before them, as the component reads them.
@@ -244,7 +244,7 @@ fn flag_of(argument: &str) -> Option<&str> {
     argument.strip_prefix("--")?.split_once('=').map(|(flag, _)| flag)
 }
 
-fn fault_of(
+fn error_of(
     component: Component,
     argument: &str,
     seen: &mut BTreeSet<String>,
@@ -276,15 +276,15 @@ impl Environment {
     /// # Errors
     /// Everything that is wrong, each with its name.
     pub fn new(written: BTreeMap<String, String>) -> Result<Self, Vec<(String, ArgumentError)>> {
-        let fault = |(name, value): (&String, &String)| {
+        let error = |(name, value): (&String, &String)| {
             if name.starts_with("HA_") {
                 return Some((name.clone(), ArgumentError::OwnedVariable(name.clone())));
             }
             let shown = || ArgumentError::MalformedVariable(name.escape_debug().to_string());
             (!is_variable(name, value)).then(|| (name.clone(), shown()))
         };
-        let faults: Vec<_> = written.iter().filter_map(fault).collect();
-        if faults.is_empty() { Ok(Self(written)) } else { Err(faults) }
+        let errors: Vec<_> = written.iter().filter_map(error).collect();
+        if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
     /// Name and value.
@@ -301,8 +301,8 @@ mod tests {
     #[test]
     fn accepts_or_explains_flag() {
         let check = |component, argument: &str, refusal: &str| {
-            let faults = Arguments::new(component, vec![argument.to_owned()]).err();
-            let texts: Vec<_> = faults.iter().flatten().map(|(_, it)| it.to_string()).collect();
+            let errors = Arguments::new(component, vec![argument.to_owned()]).err();
+            let texts: Vec<_> = errors.iter().flatten().map(|(_, it)| it.to_string()).collect();
             assert_eq!(texts.join(", "), refusal, "{argument}");
         };
         check(ApiServer, "--max-requests-inflight=800", "");
@@ -338,22 +338,22 @@ mod tests {
     }
 
     #[test]
-    fn places_every_error() {
+    fn locates_every_error() {
         let written = ["--v=2", "--bind-address=::", "--v=3"].map(str::to_owned);
-        let faults = Arguments::new(Scheduler, written.to_vec()).unwrap_err();
-        let places: Vec<_> = faults.iter().map(|(at, _)| *at).collect();
-        assert_eq!(places, [1, 2]);
-        assert_eq!(faults[1].1, ArgumentError::Twice("v".to_owned()));
+        let errors = Arguments::new(Scheduler, written.to_vec()).unwrap_err();
+        let locations: Vec<_> = errors.iter().map(|(at, _)| *at).collect();
+        assert_eq!(locations, [1, 2]);
+        assert_eq!(errors[1].1, ArgumentError::Twice("v".to_owned()));
     }
 
     #[test]
     fn shows_equivalent_block_once() {
         let written = ["--oidc-issuer-url=https://a.test", "--oidc_client_id=x"].map(str::to_owned);
-        let faults = Arguments::new(ApiServer, written.to_vec()).unwrap_err();
+        let errors = Arguments::new(ApiServer, written.to_vec()).unwrap_err();
         let block = oidc_flags::block(&written);
         let first = ArgumentError::Login { flag: "oidc-issuer-url".to_owned(), block };
         let second = ArgumentError::Owned { flag: "oidc-client-id".to_owned(), instead: LOGIN };
-        assert_eq!(faults, [(0, first), (1, second)]);
+        assert_eq!(errors, [(0, first), (1, second)]);
     }
 
     #[test]

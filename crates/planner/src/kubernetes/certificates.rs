@@ -1,4 +1,4 @@
-//! Authorities and leaves, as upstream lays them out (kubeadm, `cmd/kubeadm/app/phases/certs/certlist.go`), but for one
+//! CAs and leaves, as upstream lays them out (kubeadm, `cmd/kubeadm/app/phases/certs/certlist.go`), but for one
 //! thing: no leaf on a disk is of the group `system:masters` or any other that may do everything.
 
 use std::collections::BTreeMap;

@@ -51,9 +51,9 @@ fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
     let to = view.desired.version;
     let parts = candidates.iter().flat_map(|(_, it)| &it.parts);
     let mut running = parts.filter_map(|it| it.running);
-    let fault = running.find_map(|it| it.version.check_upgrade(to).err());
-    if fault.is_some() {
-        return fault.map(Refusal::Version);
+    let error = running.find_map(|it| it.version.check_upgrade(to).err());
+    if error.is_some() {
+        return error.map(Refusal::Version);
     }
     // Others would be two minors from it.
     let is_far = |it: &&super::view::NodeView| {

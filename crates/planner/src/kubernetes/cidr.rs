@@ -128,13 +128,13 @@ mod tests {
         for text in
             ["", "10.96.0.0", "10.96.0.0/33", "10.96.0.0/0", "10.96.0.0/012", "a/8", "::/129"]
         {
-            let fault = text.parse::<Cidr>().unwrap_err();
-            assert_eq!(fault, CidrError::Malformed(text.to_owned()));
+            let error = text.parse::<Cidr>().unwrap_err();
+            assert_eq!(error, CidrError::Malformed(text.to_owned()));
         }
-        let fault = "10.96.1.0/12".parse::<Cidr>().unwrap_err().to_string();
+        let error = "10.96.1.0/12".parse::<Cidr>().unwrap_err().to_string();
         let expected =
             "\"10.96.1.0/12\" does not begin at the first address of its range: write 10.96.0.0/12";
-        assert_eq!(fault, expected);
+        assert_eq!(error, expected);
     }
 
     #[test]

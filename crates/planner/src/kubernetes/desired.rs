@@ -189,31 +189,31 @@ impl Desired {
     /// # Errors
     /// Everything that does not fit, each with the attribute that is at fault.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
-        let mut faults = Vec::new();
-        if let Err(fault) = spec.version.check_known() {
-            faults.push(Refusal::Version(fault));
+        let mut errors = Vec::new();
+        if let Err(error) = spec.version.check_known() {
+            errors.push(Refusal::Version(error));
         }
         if spec.port == 0 {
-            faults.push(Refusal::Port);
+            errors.push(Refusal::Port);
         }
         if spec.etcd.endpoints.is_empty() {
-            faults.push(Refusal::NoEtcd);
+            errors.push(Refusal::NoEtcd);
         }
-        faults.extend(nodes(&spec));
-        faults.extend(super::ranges::faults(&spec));
+        errors.extend(nodes(&spec));
+        errors.extend(super::ranges::errors(&spec));
         let both = spec.admission.enabled.intersection(&spec.admission.disabled);
-        faults.extend(both.map(|it| Refusal::EnabledAndDisabled(it.clone())));
+        errors.extend(both.map(|it| Refusal::EnabledAndDisabled(it.clone())));
         let configured: Vec<_> = spec.admission.configured().collect();
         let off = spec.admission.disabled.iter().filter(|it| configured.contains(&it.as_str()));
-        faults.extend(off.map(|it| Refusal::ConfiguredAndDisabled(it.clone())));
+        errors.extend(off.map(|it| Refusal::ConfiguredAndDisabled(it.clone())));
         if let Some(plugin) = spec.admission.enabled.iter().find(|it| it.as_str() == ALWAYS_ADMIT) {
-            faults.push(Refusal::UnsafePlugin(plugin.clone()));
+            errors.push(Refusal::UnsafePlugin(plugin.clone()));
         }
-        faults.extend(suites(&spec));
+        errors.extend(suites(&spec));
         match spec.encryption {
-            Encryption::Kms if spec.kms.is_none() => faults.push(Refusal::NoKms),
+            Encryption::Kms if spec.kms.is_none() => errors.push(Refusal::NoKms),
             Encryption::None if spec.kms.is_some() || spec.rotations.encryption_key != 1 => {
-                faults.push(Refusal::NotEncrypted);
+                errors.push(Refusal::NotEncrypted);
             }
             _ => {}
         }
@@ -221,22 +221,22 @@ impl Desired {
         if Duration::from_mins(10) < spec.shutdown_delay
             || !spec.shutdown_delay.subsec_nanos().is_multiple_of(1_000_000)
         {
-            faults.push(Refusal::ShutdownDelay(spec.shutdown_delay));
+            errors.push(Refusal::ShutdownDelay(spec.shutdown_delay));
         }
         if spec
             .audit
             .as_ref()
             .is_some_and(|it| [it.max_age, it.max_backups, it.max_size].contains(&0))
         {
-            faults.push(Refusal::Audit);
+            errors.push(Refusal::Audit);
         }
         if spec.audit.as_ref().is_some_and(|it| it.webhook.is_some()) {
             // Another mode would make requests wait for the webhook.
             let own = ["audit-webhook-config-file", "audit-webhook-mode"];
             let twice = own.into_iter().filter(|it| spec.api_server.arguments.has(it));
-            faults.extend(twice.map(Refusal::AuditWebhook));
+            errors.extend(twice.map(Refusal::AuditWebhook));
         }
-        if faults.is_empty() { Ok(Self(spec)) } else { Err(faults) }
+        if errors.is_empty() { Ok(Self(spec)) } else { Err(errors) }
     }
 
     /// Where the API server of a node listens.
@@ -285,22 +285,22 @@ impl Deref for Desired {
 }
 
 fn nodes(spec: &Spec) -> Vec<Refusal> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if spec.nodes.is_empty() {
-        faults.push(Refusal::NoNodes);
+        errors.push(Refusal::NoNodes);
     }
     let all_local = spec.nodes.values().all(|it| it.is_local);
     let mut addresses = BTreeMap::new();
     for (name, placement) in &spec.nodes {
         let at = placement.address;
         if at.is_unspecified() || at.is_multicast() || at.is_loopback() && !all_local {
-            faults.push(Refusal::Address { name: name.clone(), address: at });
+            errors.push(Refusal::Address { name: name.clone(), address: at });
         } else if let Some(other) = addresses.insert(at, name) {
             let (name, other) = (name.clone(), other.clone());
-            faults.push(Refusal::SameAddress { name, other, address: at });
+            errors.push(Refusal::SameAddress { name, other, address: at });
         }
     }
-    faults
+    errors
 }
 
 fn suites(spec: &Spec) -> Option<Refusal> {
@@ -320,8 +320,8 @@ mod tests {
     fn check(edit: impl Fn(&mut Spec), expected: &[&str]) {
         let mut spec = spec("a b c", "1.34");
         edit(&mut spec);
-        let faults = Desired::new(spec).err().unwrap_or_default();
-        let found: Vec<_> = faults.iter().map(|it| format!("{}: {it}", it.subject())).collect();
+        let errors = Desired::new(spec).err().unwrap_or_default();
+        let found: Vec<_> = errors.iter().map(|it| format!("{}: {it}", it.subject())).collect();
         assert_eq!(found, expected);
     }
 

@@ -231,7 +231,7 @@ impl Facts {
         }
     }
 
-    /// One component, to change what is believed of it.
+    /// One component, to change what is trusted of it.
     pub fn part_mut(&mut self, component: Component) -> &mut Part {
         match (&mut self.parts, component) {
             ([it, _, _], Component::ApiServer)

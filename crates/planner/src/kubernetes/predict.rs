@@ -1,4 +1,4 @@
-//! What a step is expected to do, for the steps of a plan. Apply never believes it: it looks again.
+//! What a step is expected to do, for the steps of a plan. Apply never trusts it: it observes again.
 
 use super::arguments::Component;
 use super::desired::Desired;

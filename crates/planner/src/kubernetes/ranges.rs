@@ -8,14 +8,14 @@ use super::desired::Spec;
 use super::refusal::{Refusal, Subject};
 
 /// Everything that does not fit.
-pub(super) fn faults(spec: &Spec) -> Vec<Refusal> {
-    let mut faults = Vec::new();
+pub(super) fn errors(spec: &Spec) -> Vec<Refusal> {
+    let mut errors = Vec::new();
     let kinds =
         [(Subject::ServiceCidrs, &spec.service_cidrs), (Subject::PodCidrs, &spec.pod_cidrs)];
     for (subject, ranges) in &kinds {
-        faults.extend(families(subject, ranges));
+        errors.extend(families(subject, ranges));
     }
-    faults.extend(spec.service_cidrs.iter().filter_map(|it| service_size(spec, *it)));
+    errors.extend(spec.service_cidrs.iter().filter_map(|it| service_size(spec, *it)));
     let is_default = |it: &Arguments| {
         [
             "node-cidr-mask-size",
@@ -27,7 +27,7 @@ pub(super) fn faults(spec: &Spec) -> Vec<Refusal> {
         .all(|flag| !it.has(flag))
     };
     if is_default(&spec.controller_manager.arguments) {
-        faults.extend(spec.pod_cidrs.iter().filter_map(|it| pod_size(*it)));
+        errors.extend(spec.pod_cidrs.iter().filter_map(|it| pod_size(*it)));
     }
     let all: Vec<_> = kinds
         .iter()
@@ -35,20 +35,20 @@ pub(super) fn faults(spec: &Spec) -> Vec<Refusal> {
         .collect();
     for (at, (subject, range)) in all.iter().enumerate() {
         let earlier = all[..at].iter().find(|(_, it)| it.overlaps(*range));
-        faults.extend(earlier.map(|(_, other)| Refusal::Overlap {
+        errors.extend(earlier.map(|(_, other)| Refusal::Overlap {
             subject: subject.clone(),
             range: *range,
             other: other.to_string(),
         }));
         let taken = addresses(spec).find(|(_, it)| range.contains(*it));
-        faults.extend(taken.map(|(whose, address)| Refusal::Overlap {
+        errors.extend(taken.map(|(whose, address)| Refusal::Overlap {
             subject: subject.clone(),
             range: *range,
             other: format!("{address} of {whose}"),
         }));
     }
-    faults.extend(other_family(spec));
-    faults
+    errors.extend(other_family(spec));
+    errors
 }
 
 /// Whatever must be reached from services and pods, and whose it is.
@@ -123,7 +123,7 @@ mod tests {
         let mut spec = spec("a b", "1.34");
         (spec.service_cidrs, spec.pod_cidrs) = (ranges(services), ranges(pods));
         edit(&mut spec);
-        let found = faults(&spec);
+        let found = errors(&spec);
         let texts: Vec<_> = found.iter().map(|it| format!("{}: {it}", it.subject())).collect();
         assert_eq!(texts, expected, "{services} and {pods}");
     }

@@ -125,12 +125,12 @@ pub enum Refusal {
         other: String,
     },
     /// An argument or a variable that does not fit.
-    #[error("{fault}")]
+    #[error("{error}")]
     Argument {
         /// Which one.
         subject: Subject,
         /// Why.
-        fault: ArgumentError,
+        error: ArgumentError,
     },
     /// The API server does not start.
     #[error("{0} is both enabled and disabled")]
@@ -375,8 +375,8 @@ mod tests {
     #[test]
     fn finds_argument_in_configuration() {
         let check = |subject: Subject, path: &str| {
-            let fault = ArgumentError::Unsafe("token-auth-file".to_owned());
-            assert_eq!(Refusal::Argument { subject, fault }.subject().to_string(), path);
+            let error = ArgumentError::Unsafe("token-auth-file".to_owned());
+            assert_eq!(Refusal::Argument { subject, error }.subject().to_string(), path);
         };
         check(Subject::ExtraArgs(Component::ApiServer, 3), "api_server.extra_args[3]");
         let variable = Subject::Environment(Component::Scheduler, "HA_X".to_owned());

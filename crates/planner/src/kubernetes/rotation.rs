@@ -89,7 +89,7 @@ pub enum Phase {
     /// All Secrets are written again, and API servers lose the older keys.
     Rewrite,
     /// Tokens of older keys are refused.
-    Distrust,
+    DropPrevious,
 }
 
 impl Rotation {
@@ -114,7 +114,7 @@ impl Rotation {
             (Phase::Add, self.newest.behind(desired.rotations).is_some()),
             (Phase::Switch, self.active != self.newest || is_moving),
             (Phase::Rewrite, self.needs_rewrite(desired)),
-            (Phase::Distrust, self.trusts_previous && !desired.trusts_previous_account_key),
+            (Phase::DropPrevious, self.trusts_previous && !desired.trusts_previous_account_key),
         ];
         due.into_iter().find_map(|(phase, is_due)| is_due.then_some(phase))
     }
@@ -142,7 +142,7 @@ impl Rotation {
                 let kms = if it.kms == KmsUse::Reads { KmsUse::None } else { it.kms };
                 (it.kms, it.rewrite) = (kms, Rewrite::Done(desired.etcd.generation));
             }
-            Phase::Distrust => it.trusts_previous = false,
+            Phase::DropPrevious => it.trusts_previous = false,
         }
         let encryption = |it: Self| (it.newest.encryption_key, it.kms == KmsUse::Writes);
         if phase != Phase::Create && encryption(it) != encryption(self) {
@@ -159,7 +159,7 @@ impl fmt::Display for Phase {
             Self::Add => "add the new keys next to the previous ones",
             Self::Switch => "switch to the new keys",
             Self::Rewrite => "encrypt all Secrets again, then stop using previous encryption keys",
-            Self::Distrust => "stop accepting tokens of previous service account keys",
+            Self::DropPrevious => "stop accepting tokens of previous service account keys",
         })
     }
 }

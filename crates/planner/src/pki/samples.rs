@@ -1,4 +1,4 @@
-//! Authorities, certificates and pretend fleets for tests.
+//! CAs, certificates and pretend fleets for tests.
 
 use std::collections::BTreeMap;
 

@@ -286,11 +286,11 @@ impl Agent for Calls {
         .await
     }
 
-    async fn place_agent(&self, request: Request<PlaceAgentRequest>) -> Answer<PlaceAgentReply> {
-        let PlaceAgentRequest { claim, path } = request.into_inner();
+    async fn install_agent(&self, request: Request<InstallAgentRequest>) -> Answer<InstallAgentReply> {
+        let InstallAgentRequest { claim, path } = request.into_inner();
         let path = text(&path);
         let line = format!("place the agent at {path}");
-        let place = |it: &mut State| Ok(PlaceAgentReply { changed: it.place_agent(path) });
+        let place = |it: &mut State| Ok(InstallAgentReply { changed: it.install_agent(path) });
         self.change(claim, line, place).await
     }
 

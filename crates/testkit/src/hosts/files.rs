@@ -26,7 +26,7 @@ impl State {
     }
 
     /// Whether it was another.
-    pub(super) fn place_agent(&mut self, path: String) -> bool {
+    pub(super) fn install_agent(&mut self, path: String) -> bool {
         let agent = self.agent.clone();
         self.put(path, &agent, 0o755)
     }

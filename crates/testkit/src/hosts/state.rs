@@ -160,7 +160,7 @@ impl State {
             .collect()
     }
 
-    /// Of all that makes a difference. The size tells where a content ends.
+    /// Of all that makes a difference. The size marks where a content ends.
     pub(super) fn digest(&self) -> [u8; 32] {
         let mut all = Sha256::new();
         for (path, it) in &self.files {
@@ -216,7 +216,7 @@ impl State {
         Project { name: name.to_owned(), ..project }
     }
 
-    /// Believes that the artifact is what its digest says. Whether it was not there yet.
+    /// Trusts that the artifact is what its digest says. Whether it was not there yet.
     pub(super) fn install(&mut self, artifact: &Artifact) -> bool {
         let file = |it: &agent_api::Member| InstalledFile {
             name: it.name.clone(),

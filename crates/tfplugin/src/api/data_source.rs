@@ -1,4 +1,4 @@
-//! A data source: looks at something, changes nothing.
+//! A data source: checks something, changes nothing.
 
 use std::future::Future;
 

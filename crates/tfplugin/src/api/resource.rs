@@ -38,7 +38,7 @@ pub trait Resource: Send + Sync + Sized + 'static {
         Diagnostics::new()
     }
 
-    /// Completes the plan of a create or update, and tells its steps. What it plans may follow only
+    /// Completes the plan of a create or update, and reports its steps. What it plans may follow only
     /// from configuration, prior state and private data: it is called again inside apply.
     fn plan(
         &self,
@@ -63,7 +63,7 @@ pub trait Resource: Send + Sync + Sized + 'static {
         context: &Context,
     ) -> impl Future<Output = Created<Self>> + Send;
 
-    /// Looks at the object.
+    /// Checks the object.
     fn read(
         &self,
         client: &Client<Self::Provider>,
@@ -215,6 +215,6 @@ pub struct Planning<R: Resource> {
     pub private: R::Private,
     /// Paths that demand replacement, beyond those that the schema names.
     pub replace: Vec<Path>,
-    /// What applying this plan will do, step by step, for the one warning that tells it.
+    /// What applying this plan will do, step by step, for the one warning that reports it.
     pub steps: Vec<String>,
 }

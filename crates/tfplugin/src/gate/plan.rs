@@ -20,7 +20,7 @@ pub fn plan_breaks(
     if !planned.is_null() {
         object(attributes, config, prior, planned, &Trail::Root, &mut findings);
     }
-    // Where a whole object is as configured, nothing looks at what is write-only inside it.
+    // Where a whole object is as configured, nothing checks what is write-only inside it.
     let stored = stored_breaks(attributes, planned).into_iter();
     findings.0.extend(stored.filter(|it| it.rule == Rule::WriteOnly));
     findings.0

@@ -89,10 +89,10 @@ fn shorten(fields: &mut Map<String, Value>) {
     }
 }
 
-/// The longest beginning of `text` that takes at most `room` bytes inside of a JSON string, mark included.
-fn cut(text: &str, room: usize) -> String {
-    let mut left = room.saturating_sub(CUT.len());
-    let mut whole = room;
+/// The longest beginning of `text` that takes at most `limit` bytes inside of a JSON string, mark included.
+fn cut(text: &str, limit: usize) -> String {
+    let mut left = limit.saturating_sub(CUT.len());
+    let mut whole = limit;
     let mut end = 0;
     for (at, char) in text.char_indices() {
         let size = escaped(char);

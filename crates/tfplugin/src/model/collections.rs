@@ -30,7 +30,7 @@ fn collection<T: Typed>(nesting: Nesting, ty: fn(Box<Type>) -> Type) -> Shape {
     }
 }
 
-/// Reads all elements, so that each fault is reported, then gives up at the first unknown or fault.
+/// Reads all elements, so that each error is reported, then gives up at the first unknown or error.
 fn elements<T>(read: impl Iterator<Item = Read<T>>) -> Result<Option<Vec<T>>, Faulty> {
     let read: Vec<_> = read.collect();
     let mut values = Vec::with_capacity(read.len());
@@ -53,10 +53,10 @@ impl<T: Typed> Typed for Vec<T> {
         collection::<T>(Nesting::List, Type::List)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        let Datum::List(items) = datum else { return mismatch(datum, "a list", at, faults) };
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        let Datum::List(items) = datum else { return mismatch(datum, "a list", at, errors) };
         let read = items.iter().enumerate();
-        elements(read.map(|(index, it)| T::decode(it, &Trail::Index(at, index), faults))).map(known)
+        elements(read.map(|(index, it)| T::decode(it, &Trail::Index(at, index), errors))).map(known)
     }
 
     fn encode(&self) -> Datum {
@@ -69,9 +69,9 @@ impl<T: Typed> Typed for Unordered<T> {
         collection::<T>(Nesting::Set, Type::Set)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        let Datum::Set(Set(items)) = datum else { return mismatch(datum, "a set", at, faults) };
-        let read = elements(items.iter().map(|it| T::decode(it, at, faults)))?;
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        let Datum::Set(Set(items)) = datum else { return mismatch(datum, "a set", at, errors) };
+        let read = elements(items.iter().map(|it| T::decode(it, at, errors)))?;
         Ok(known(read.map(Self)))
     }
 
@@ -85,8 +85,8 @@ impl<T: Typed + Ord> Typed for BTreeSet<T> {
         Unordered::<T>::shape()
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        Ok(match Unordered::decode(datum, at, faults)? {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        Ok(match Unordered::decode(datum, at, errors)? {
             Got::Known(Unordered(values)) => Got::Known(values.into_iter().collect()),
             Got::Unknown => Got::Unknown,
         })
@@ -102,10 +102,10 @@ impl<T: Typed> Typed for BTreeMap<String, T> {
         collection::<T>(Nesting::Map, Type::Map)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        let Datum::Map(entries) = datum else { return mismatch(datum, "a map", at, faults) };
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        let Datum::Map(entries) = datum else { return mismatch(datum, "a map", at, errors) };
         let read = entries.iter().map(|(key, it)| {
-            Ok(match T::decode(it, &Trail::Key(at, key), faults)? {
+            Ok(match T::decode(it, &Trail::Key(at, key), errors)? {
                 Got::Known(value) => Got::Known((key.clone(), value)),
                 Got::Unknown => Got::Unknown,
             })

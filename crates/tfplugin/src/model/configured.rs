@@ -16,9 +16,9 @@ pub fn configured<M: Model>(json: &serde_json::Value) -> Result<M, Diagnostics> 
     let config = decode_state(json, schema.ty()).map_err(|err| {
         Diagnostic::error("A value is of another type", &err).at(err.path().clone())
     })?;
-    let faults = plan::check(&schema.attributes, &config);
-    if faults.has_errors() {
-        return Err(faults);
+    let errors = plan::check(&schema.attributes, &config);
+    if errors.has_errors() {
+        return Err(errors);
     }
     decode(&plan::propose(&schema.attributes, &config, &Datum::Null))
 }
@@ -66,8 +66,8 @@ mod tests {
     #[test]
     fn names_path_of_invalid_value() {
         let check = |json: serde_json::Value, path: &str| {
-            let faults = configured::<Thing>(&json).unwrap_err();
-            let at = faults.iter().next().unwrap().path().to_string();
+            let errors = configured::<Thing>(&json).unwrap_err();
+            let at = errors.iter().next().unwrap().path().to_string();
             assert_eq!(at, path, "{json}");
         };
         check(json!({"size": 10}), "size");

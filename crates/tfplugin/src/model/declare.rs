@@ -51,11 +51,11 @@ macro_rules! model {
             fn decode_object(
                 object: &std::collections::BTreeMap<String, $crate::value::Datum>,
                 at: &$crate::model::Trail<'_>,
-                faults: &mut $crate::diagnostics::Diagnostics,
+                errors: &mut $crate::diagnostics::Diagnostics,
             ) -> Result<Self, $crate::model::Faulty> {
                 use $crate::model::decode_attribute;
-                // All attributes are read before the first fault ends it, so that all are reported.
-                $( let $field = decode_attribute(object, stringify!($field), at, faults); )*
+                // All attributes are read before the first error ends it, so that all are reported.
+                $( let $field = decode_attribute(object, stringify!($field), at, errors); )*
                 Ok(Self { $( $field: $field?, )* })
             }
 

@@ -51,7 +51,7 @@ pub enum Got<T> {
     Unknown,
 }
 
-/// A fault was pushed to the diagnostics.
+/// An error was pushed to the diagnostics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Faulty;
 
@@ -60,11 +60,11 @@ pub trait Typed: Sized {
     /// The shape of the values.
     fn shape() -> Shape;
 
-    /// Reads a value; every fault inside it is reported at its own path.
+    /// Reads a value; every error inside it is reported at its own path.
     ///
     /// # Errors
-    /// The value is no `Self`, and `faults` says why.
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics)
+    /// The value is no `Self`, and `errors` says why.
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics)
     -> Result<Got<Self>, Faulty>;
 
     /// The value for the wire.
@@ -79,14 +79,14 @@ pub trait Model: Clone + fmt::Debug + Default + Send + Sync + 'static {
     /// The attributes in the order of declaration.
     fn attributes() -> Vec<Attribute>;
 
-    /// Reads an object; every fault inside it is reported at its own path.
+    /// Reads an object; every error inside it is reported at its own path.
     ///
     /// # Errors
-    /// A value in the object does not fit, and `faults` says which.
+    /// A value in the object does not fit, and `errors` says which.
     fn decode_object(
         object: &BTreeMap<String, Datum>,
         at: &Trail<'_>,
-        faults: &mut Diagnostics,
+        errors: &mut Diagnostics,
     ) -> Result<Self, Faulty>;
 
     /// The object for the wire.
@@ -132,10 +132,10 @@ impl Model for Nothing {
 /// # Errors
 /// The block holds a value that does not fit; the diagnostics say where and why.
 pub fn decode<M: Model>(block: &Datum) -> Result<M, Diagnostics> {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     let none = BTreeMap::new();
     let object = block.entries().unwrap_or(&none);
-    M::decode_object(object, &Trail::Root, &mut faults).map_err(|Faulty| faults)
+    M::decode_object(object, &Trail::Root, &mut errors).map_err(|Faulty| errors)
 }
 
 /// The model for the wire, where it differs from what `original` became when it was read.
@@ -184,11 +184,11 @@ pub fn decode_attribute<T: Typed + Default>(
     object: &BTreeMap<String, Datum>,
     name: &'static str,
     at: &Trail<'_>,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Result<T, Faulty> {
     let name = name.strip_prefix("r#").unwrap_or(name);
     let at = Trail::Attribute(at, name);
-    match T::decode(object.get(name).unwrap_or(&Datum::Null), &at, faults)? {
+    match T::decode(object.get(name).unwrap_or(&Datum::Null), &at, errors)? {
         Got::Known(value) => Ok(value),
         // Only a `Value` reaches this line as `Known`; a bare type that is unknown is its default.
         Got::Unknown => Ok(T::default()),
@@ -203,12 +203,12 @@ impl<T: Typed> Typed for Value<T> {
     fn decode(
         datum: &Datum,
         at: &Trail<'_>,
-        faults: &mut Diagnostics,
+        errors: &mut Diagnostics,
     ) -> Result<Got<Self>, Faulty> {
         Ok(Got::Known(match datum {
             Datum::Null => Self::Null,
             Datum::Unknown(_) => Self::Unknown,
-            known => match T::decode(known, at, faults)? {
+            known => match T::decode(known, at, errors)? {
                 Got::Known(value) => Self::Known(value),
                 Got::Unknown => Self::Unknown,
             },
@@ -232,11 +232,11 @@ impl<M: Model> Typed for M {
     fn decode(
         datum: &Datum,
         at: &Trail<'_>,
-        faults: &mut Diagnostics,
+        errors: &mut Diagnostics,
     ) -> Result<Got<Self>, Faulty> {
         match datum {
-            Datum::Map(object) => M::decode_object(object, at, faults).map(Got::Known),
-            other => mismatch(other, "an object", at, faults),
+            Datum::Map(object) => M::decode_object(object, at, errors).map(Got::Known),
+            other => mismatch(other, "an object", at, errors),
         }
     }
 
@@ -250,7 +250,7 @@ pub(super) fn mismatch<T>(
     datum: &Datum,
     wanted: &str,
     at: &Trail<'_>,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Result<Got<T>, Faulty> {
     let found = match datum {
         Datum::Unknown(_) => return Ok(Got::Unknown),
@@ -263,17 +263,17 @@ pub(super) fn mismatch<T>(
         Datum::Map(_) => "a map or object",
         Datum::Dynamic(_) => "a value of its own type",
     };
-    fault(format!("This must be {wanted}, and is {found}."), at, faults)
+    error(format!("This must be {wanted}, and is {found}."), at, errors)
 }
 
-/// Tells a fault at its path. The value is not in the text, for it may be a secret.
-pub(super) fn fault<T>(
+/// Reports an error at its path. The value is not in the text, for it may be a secret.
+pub(super) fn error<T>(
     detail: String,
     at: &Trail<'_>,
-    faults: &mut Diagnostics,
+    errors: &mut Diagnostics,
 ) -> Result<T, Faulty> {
     let path = at.path();
     let summary = format!("`{path}` has a value that does not fit");
-    faults.push(Diagnostic::error(summary, detail).at(path));
+    errors.push(Diagnostic::error(summary, detail).at(path));
     Err(Faulty)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
-use super::{Faulty, Got, Trail, Typed, fault, format_duration, mismatch, parse_duration};
+use super::{Faulty, Got, Trail, Typed, error, format_duration, mismatch, parse_duration};
 use crate::diagnostics::Diagnostics;
 use crate::schema::Shape;
 use crate::types::Type;
@@ -17,10 +17,10 @@ impl Typed for String {
         Shape::Plain(Type::String)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
         match datum {
             Datum::String(text) => Ok(Got::Known(text.clone())),
-            other => mismatch(other, "a string", at, faults),
+            other => mismatch(other, "a string", at, errors),
         }
     }
 
@@ -40,10 +40,10 @@ impl Typed for bool {
         Shape::Plain(Type::Bool)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
         match datum {
             Datum::Bool(value) => Ok(Got::Known(*value)),
-            other => mismatch(other, "a boolean", at, faults),
+            other => mismatch(other, "a boolean", at, errors),
         }
     }
 
@@ -57,10 +57,10 @@ impl Typed for Number {
         Shape::Plain(Type::Number)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
         match datum {
             Datum::Number(number) => Ok(Got::Known(number.clone())),
-            other => mismatch(other, "a number", at, faults),
+            other => mismatch(other, "a number", at, errors),
         }
     }
 
@@ -77,8 +77,8 @@ macro_rules! whole_number {
                 Shape::Plain(Type::Number)
             }
 
-            fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-                let Got::Known(number) = Number::decode(datum, at, faults)? else {
+            fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+                let Got::Known(number) = Number::decode(datum, at, errors)? else {
                     return Ok(Got::Unknown);
                 };
                 match number.$as_wide().map(<$ty>::try_from) {
@@ -86,7 +86,7 @@ macro_rules! whole_number {
                     _ => {
                         let (low, high) = (<$ty>::MIN, <$ty>::MAX);
                         let detail = format!("This must be a whole number from {low} to {high}.");
-                        fault(detail, at, faults)
+                        error(detail, at, errors)
                     }
                 }
             }
@@ -113,16 +113,16 @@ impl Typed for Duration {
         Shape::Plain(Type::String)
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        let Got::Known(text) = String::decode(datum, at, faults)? else {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        let Got::Known(text) = String::decode(datum, at, errors)? else {
             return Ok(Got::Unknown);
         };
         match parse_duration(&text) {
             Ok(value) => Ok(Got::Known(value)),
-            Err(err) => fault(
+            Err(err) => error(
                 format!("This must be a duration like \"250ms\" or \"8760h\": {err}."),
                 at,
-                faults,
+                errors,
             ),
         }
     }
@@ -137,8 +137,8 @@ impl<T: Typed> Typed for Secret<T> {
         T::shape()
     }
 
-    fn decode(datum: &Datum, at: &Trail<'_>, faults: &mut Diagnostics) -> Read<Self> {
-        Ok(match T::decode(datum, at, faults)? {
+    fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics) -> Read<Self> {
+        Ok(match T::decode(datum, at, errors)? {
             Got::Known(value) => Got::Known(Self::new(value)),
             Got::Unknown => Got::Unknown,
         })

@@ -96,13 +96,13 @@ fn separates_null_from_unknown() {
 
 #[test]
 fn reports_every_path() {
-    let check = |json: Json, faults: &[(&str, &str)]| {
+    let check = |json: Json, errors: &[(&str, &str)]| {
         let diags = decode::<Rack>(&rack(&json)).unwrap_err();
         let reported: Vec<_> =
             diags.iter().map(|it| (it.path().to_string(), it.detail().to_owned())).collect();
-        let faults: Vec<_> =
-            faults.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
-        assert_eq!(reported, faults);
+        let errors: Vec<_> =
+            errors.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
+        assert_eq!(reported, errors);
     };
     let port = "This must be a whole number from 0 to 65535.";
     check(

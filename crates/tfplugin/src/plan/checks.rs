@@ -7,24 +7,24 @@ use crate::value::Datum;
 
 /// One error for each check that a known value fails; unknown values are checked when known.
 pub fn check(attributes: &[Attribute], object: &Datum) -> Diagnostics {
-    let mut faults = Diagnostics::new();
+    let mut errors = Diagnostics::new();
     walk(attributes, object, &Trail::Root, false, &mut |rules, value, at, hidden| {
         // A check of a value that is unknown in part is made at apply.
         if !value.is_wholly_known() {
             return;
         }
-        faults.extend(rules.checks.iter().filter(|it| !it.accepts(value)).map(|check| {
+        errors.extend(rules.checks.iter().filter(|it| !it.accepts(value)).map(|check| {
             let path = at.path();
             let found = if hidden { String::new() } else { found(value) };
             let detail = format!("`{path}` must be {}{found}.", check.wanted());
             Diagnostic::error(format!("`{path}` has a wrong value"), detail).at(path)
         }));
     });
-    faults
+    errors
 }
 
 /// A warning for each attribute that is set and deprecated: the engines leave it to the provider
-/// to tell.
+/// to report.
 pub fn deprecations(attributes: &[Attribute], config: &Datum) -> Diagnostics {
     let mut warnings = Diagnostics::new();
     walk(attributes, config, &Trail::Root, false, &mut |rules, _, at, _| {
@@ -58,7 +58,7 @@ pub fn without_mocked(attributes: &[Attribute], mut config: Datum) -> Datum {
     config
 }
 
-/// Looks at every attribute that is not null, from the outside to the inside. With it: whether
+/// Checks every attribute that is not null, from the outside to the inside. With it: whether
 /// it or an attribute around it is hidden.
 fn walk(
     attributes: &[Attribute],
@@ -85,7 +85,7 @@ fn walk(
                     walk(nested, object, &Trail::Index(&at, index), hidden, visit);
                 }
             }
-            // An element of a set has no address: its faults are reported at the set.
+            // An element of a set has no address: its errors are reported at the set.
             (Nesting::Set, set) => {
                 for object in set.items().unwrap_or_default() {
                     walk(nested, object, &at, hidden, visit);
@@ -143,21 +143,21 @@ mod tests {
     #[test]
     fn accepts_mocked_values() {
         let schema = User::schema(0);
-        let faults = |config: serde_json::Value| {
+        let errors = |config: serde_json::Value| {
             let config = datum(&config, schema.ty());
             let validated = without_mocked(&schema.attributes, config.clone());
             [validated, config].map(|it| check(&schema.attributes, &it).iter().count())
         };
-        assert_eq!(faults(json!({"access": {"user": "8k2jd0zq"}, "addresses": []})), [0, 2]);
-        assert_eq!(faults(json!({"access": {"user": "root"}, "addresses": ["a"]})), [0, 0]);
+        assert_eq!(errors(json!({"access": {"user": "8k2jd0zq"}, "addresses": []})), [0, 2]);
+        assert_eq!(errors(json!({"access": {"user": "root"}, "addresses": ["a"]})), [0, 0]);
     }
 
     #[test]
     fn hides_nested_sensitive_value() {
         let schema = Client::schema(0);
         let config = datum(&json!({"login": {"user": "hunter2"}}), schema.ty());
-        let faults = check(&schema.attributes, &config);
-        let detail = faults.iter().next().unwrap().detail();
+        let errors = check(&schema.attributes, &config);
+        let detail = errors.iter().next().unwrap().detail();
         assert_eq!(detail, "`login.user` must be 1 to 4 characters or elements long.");
     }
 }

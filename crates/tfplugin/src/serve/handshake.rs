@@ -35,7 +35,7 @@ pub(super) struct Offer {
 /// Why there is no handshake.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    /// The cookie, which is no secret, tells that a client started us, and not a human.
+    /// The cookie, which is no secret, shows that a client started us, and not a human.
     #[error("not started by Terraform or OpenTofu")]
     StartedByHand,
     /// Serving without TLS instead would let in what the client wanted to keep out.

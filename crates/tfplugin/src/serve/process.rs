@@ -124,7 +124,7 @@ pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     if ctrl_c == CtrlC::Ignored {
-        // The handler stays in place although nothing looks at it.
+        // The handler stays in place although nothing checks it.
         drop(signal(SignalKind::hangup())?);
     }
     tokio::spawn(async move {
@@ -140,7 +140,7 @@ pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     Ok(())
 }
 
-/// Tells when the parent process is gone. A client that was killed cannot end its plugins.
+/// Reports when the parent process is gone. A client that was killed cannot end its plugins.
 ///
 /// Not `PR_SET_PDEATHSIG`: its signal comes when the *thread* that started us ends, and the threads of a Go program
 /// come and go. A thread of ours does the waiting, since tokio has no safe way to wait for such a descriptor.

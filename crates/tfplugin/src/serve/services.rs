@@ -1,4 +1,4 @@
-//! Which service answers a request: the first segment of its path tells.
+//! Which service answers a request: the first segment of its path decides.
 
 use std::future::Future;
 

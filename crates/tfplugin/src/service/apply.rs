@@ -116,19 +116,19 @@ impl<P: Provider> Shared<P> {
             info!("deleting");
             return Ok(resource.delete(client, &object, &context).await);
         }
-        let mut faults = plan::check(&schema.attributes, &planned.state);
-        // Most values are in both; each fault is reported once.
-        for fault in plan::check(&schema.attributes, config) {
-            if !faults.iter().any(|it| *it == fault) {
-                faults.push(fault);
+        let mut errors = plan::check(&schema.attributes, &planned.state);
+        // Most values are in both; each error is reported once.
+        for error in plan::check(&schema.attributes, config) {
+            if !errors.iter().any(|it| *it == error) {
+                errors.push(error);
             }
         }
         if !prior.is_null() {
             let changes = plan::changes(&schema.attributes, prior, &planned.state);
-            faults.extend(plan::refusals(&changes));
+            errors.extend(plan::refusals(&changes));
         }
-        if faults.has_errors() {
-            return Err(faults);
+        if errors.has_errors() {
+            return Err(errors);
         }
         if prior.is_null() {
             let context = self.context(schema, &planned.state, Operation::Create);

@@ -20,9 +20,9 @@ impl<P: Provider> Shared<P> {
         let source = self.data_source(&request.type_name)?;
         let schema = source.schema();
         let config = exchange::read(request.config.as_ref(), schema)?;
-        let faults = plan::check(&schema.attributes, &config);
-        if faults.has_errors() {
-            return Err(faults);
+        let errors = plan::check(&schema.attributes, &config);
+        if errors.has_errors() {
+            return Err(errors);
         }
         let client = self.client()?;
         let context = self.read_context();

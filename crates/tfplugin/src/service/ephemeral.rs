@@ -25,9 +25,9 @@ impl<P: Provider> Shared<P> {
         let ephemeral = self.ephemeral(&request.type_name)?;
         let schema = ephemeral.schema();
         let config = exchange::read(request.config.as_ref(), schema)?;
-        let faults = plan::check(&schema.attributes, &config);
-        if faults.has_errors() {
-            return Err(faults);
+        let errors = plan::check(&schema.attributes, &config);
+        if errors.has_errors() {
+            return Err(errors);
         }
         let client = self.client()?;
         let mut leased = ephemeral.open(&client, &config, &self.read_context()).await;

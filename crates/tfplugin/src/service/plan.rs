@@ -118,7 +118,7 @@ impl<P: Provider> Shared<P> {
     }
 }
 
-/// The one warning that tells the steps. Terraform merges warnings with equal summaries, so the
+/// The one warning that reports the steps. Terraform merges warnings with equal summaries, so the
 /// summary names the resource.
 fn announce(
     type_name: &str,

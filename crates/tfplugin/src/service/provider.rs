@@ -15,7 +15,7 @@ impl<P: Provider> Shared<P> {
     pub(super) fn validate_provider(&self, config: Option<&DynamicValue>) -> Diagnostics {
         validated(config, &self.provider_schema, |config| match decode(config) {
             Ok(config) => self.registry.provider.validate(&config),
-            Err(faults) => faults,
+            Err(errors) => errors,
         })
     }
 
@@ -58,9 +58,9 @@ impl<P: Provider> Shared<P> {
 
     async fn configured(&self, config: Option<&DynamicValue>) -> Result<(), Diagnostics> {
         let config = exchange::read(config, &self.provider_schema)?;
-        let faults = plan::check(&self.provider_schema.attributes, &config);
-        if faults.has_errors() {
-            return Err(faults);
+        let errors = plan::check(&self.provider_schema.attributes, &config);
+        if errors.has_errors() {
+            return Err(errors);
         }
         let client =
             self.registry.provider.configure(decode(&config)?, &self.read_context()).await?;

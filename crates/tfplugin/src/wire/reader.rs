@@ -22,7 +22,7 @@ pub(super) fn read(bytes: &[u8], ty: &Type) -> Result<Datum, WireError> {
     }
 }
 
-/// Takes values from the front of a slice. Lengths are believed only as far as bytes follow, so
+/// Takes values from the front of a slice. Lengths are trusted only as far as bytes follow, so
 /// nothing is allocated ahead.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],

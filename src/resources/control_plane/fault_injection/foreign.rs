@@ -6,10 +6,10 @@ use super::*;
 async fn keeps_foreign_objects() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
     machines.write_foreign_objects();
-    let before = machines.moments().remove(0).picture();
+    let before = machines.checkpoints().remove(0).picture();
     let why = engine.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap_err();
     assert!(why.contains("etcd holds objects below /registry"), "{why}");
-    assert_eq!(machines.moments().remove(0).picture(), before);
+    assert_eq!(machines.checkpoints().remove(0).picture(), before);
 }
 
 /// What it encrypts could not be read without it.
@@ -23,11 +23,11 @@ async fn keeps_added_encryption_key() {
     let key = format!("  - aescbc: {{keys: [{{name: old, secret: {secret}}}]}}\n  - identity");
     host.edit(path, own.replace("  - identity", &key).as_bytes());
     let last = spec("a1 b2 c3", &json!({"shutdown_delay": "7s"}));
-    let before = machines.moments().remove(0).picture();
+    let before = machines.checkpoints().remove(0).picture();
     let why = engine.apply(&machines, Some(&last)).await.unwrap_err();
     let printed = "b: /etc/kubernetes-prod/encryption.yaml has aescbc key \"old\"";
     assert!(why.contains(printed) && !why.contains(secret), "{why}");
-    assert_eq!(machines.moments().remove(0).picture(), before);
+    assert_eq!(machines.checkpoints().remove(0).picture(), before);
 
     host.edit(path, b"resources: [");
     let why = engine.apply(&machines, Some(&last)).await.unwrap_err();

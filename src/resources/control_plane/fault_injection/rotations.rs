@@ -72,9 +72,9 @@ async fn continues_each_phase_of_ca_rotation() {
     let mut killed = std::collections::BTreeSet::new();
     for trusts_previous in [true, false] {
         let (before, spec) = (engine.clone(), with_cas("a1 b2", trusts_previous));
-        machines.keep_moments();
+        machines.keep_checkpoints();
         engine.apply(&machines, Some(&spec)).await.unwrap();
-        for moment in machines.moments() {
+        for moment in machines.checkpoints() {
             let (it, mut engine) = (moment.resume(), before.clone());
             for host in [0, 1] {
                 let leaf = Certificate::parse(&file(&it, host, "apiserver.crt").unwrap()).unwrap();

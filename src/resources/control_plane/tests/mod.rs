@@ -92,7 +92,7 @@ pub(super) fn planned_model(edit: &Json) -> ControlPlaneModel {
     planned::applied(&control_plane(edit), |_| ()).0
 }
 
-/// What a plan tells.
+/// What a plan reports.
 #[derive(Debug, Default)]
 struct Reported {
     diags: Diagnostics,

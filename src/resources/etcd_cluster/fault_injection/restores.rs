@@ -173,7 +173,7 @@ fn move_hosts(machines: &Machines) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn names_way_to_new_addresses() {
+async fn names_remedy_for_new_addresses() {
     for last in ["a1 b2 c3", "a1@7 b2@8 c3@9"] {
         let machines = Machines::new(&HOSTS);
         let mut terraform = super::new_engine();
@@ -263,13 +263,13 @@ async fn finishes_interrupted_restore() {
     let before = spec("a1 b2 c3", json!({}));
     terraform.apply(&machines, Some(&before)).await.unwrap();
     keep_snapshots(&machines);
-    machines.keep_moments();
+    machines.keep_checkpoints();
     let last = spec("a1 b2 c3", restore(json!({"discard_current_data": true})));
     let mut engine = terraform.clone();
     engine.apply(&machines, Some(&last)).await.unwrap();
     let is_switch = |it: &String| it.contains("put what was prepared");
-    let moments = machines.moments();
-    let second = moments.iter().filter(|it| is_switch(&it.next)).nth(1).unwrap();
+    let checkpoints = machines.checkpoints();
+    let second = checkpoints.iter().filter(|it| is_switch(&it.next)).nth(1).unwrap();
     let machines = second.resume();
     let why = terraform
         .apply(&machines, Some(&spec("a1 b2 c3", json!({"election_timeout": "2s"}))))

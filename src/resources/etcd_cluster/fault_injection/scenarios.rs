@@ -60,7 +60,7 @@ scenarios! {
             let last = spec("a1 b2 c3", json!({"certificates": {"extra_sans": ["etcd.example"]}}));
             scenario(&[plain("a1 b2 c3")], last)
         };
-        // No client believes any member any more.
+        // No client trusts any member any more.
         renews_expired_certificates = {
             let event = |it: &super::Machines| {
                 for (number, host) in HOSTS.iter().enumerate().take(3) {
@@ -85,7 +85,7 @@ scenarios! {
             let event = |it: &super::Machines| it.host(HOSTS[0]).crash(UNIT);
             Scenario { event, ..scenario(&[plain("a1 b2 c3")], plain("a1 b2 c3")) }
         };
-        makes_room_when_full = {
+        frees_space_when_full = {
             let event = |it: &super::Machines| it.fill(1 << 20);
             Scenario { event, ..scenario(&[plain("a1 b2 c3")], plain("a1 b2 c3")) }
         };
@@ -205,7 +205,7 @@ async fn leaves_host_without_its_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refuses_changes_without_room() {
+async fn refuses_changes_without_space() {
     let machines = super::Machines::new(&HOSTS);
     let mut terraform = super::new_engine();
     terraform.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();
@@ -225,7 +225,7 @@ async fn cleans_up_after_stopped_growth() {
     let (start, last) = (super::Machines::new(&HOSTS), plain("a1 b2 c3"));
     let mut terraform = super::new_engine();
     terraform.apply(&start, Some(&plain("a1"))).await.unwrap();
-    let start = start.moments().remove(0);
+    let start = start.checkpoints().remove(0);
     let machines = start.resume();
     terraform.clone().apply(&machines, Some(&last)).await.unwrap();
     let changes = machines.changes();

@@ -38,7 +38,7 @@ pub(in crate::resources) fn applied(edit: &Json) -> (EtcdClusterModel, Datum) {
     })
 }
 
-/// What a plan tells.
+/// What a plan reports.
 #[derive(Debug, Default)]
 struct Reported {
     diags: Diagnostics,

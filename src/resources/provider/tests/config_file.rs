@@ -53,8 +53,8 @@ fn locates_host_by_config_file() {
     assert!(Arc::ptr_eq(&one.connection, &again.connection), "it would be another session");
 
     std::fs::write(home.path().join("c"), "ProxyCommand nc %h %p\n").unwrap();
-    let Err(Unresolved::Invalid(fault)) = host("b", &client) else { panic!("it was followed") };
-    assert_eq!(fault.path().to_string(), "host.connection");
-    assert!(fault.detail().contains("/c, line 1: `ProxyCommand`"), "{}", fault.detail());
-    assert!(fault.detail().contains("Set `bastions`"), "{}", fault.detail());
+    let Err(Unresolved::Invalid(error)) = host("b", &client) else { panic!("it was followed") };
+    assert_eq!(error.path().to_string(), "host.connection");
+    assert!(error.detail().contains("/c, line 1: `ProxyCommand`"), "{}", error.detail());
+    assert!(error.detail().contains("Set `bastions`"), "{}", error.detail());
 }

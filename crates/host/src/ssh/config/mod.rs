@@ -65,14 +65,14 @@ pub(super) enum ErrorKind {
     File { path: PathBuf, source: io::Error },
     #[error("{0}: a quote is not closed")]
     Quote(Location),
-    #[error("{place}: `{keyword:?}` has no valid value")]
-    Value { place: Location, keyword: Keyword },
+    #[error("{location}: `{keyword:?}` has no valid value")]
+    Value { location: Location, keyword: Keyword },
     #[error(
-        "{place}: `{token}` is not replaced here; `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%` are"
+        "{location}: `{token}` is not replaced here; `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%` are"
     )]
-    Token { place: Location, token: String },
-    #[error("{place}: only ssh can tell whether `Match {criterion}` applies")]
-    Match { place: Location, criterion: String },
+    Token { location: Location, token: String },
+    #[error("{location}: only ssh can tell whether `Match {criterion}` applies")]
+    Match { location: Location, criterion: String },
     #[error("{0}: `ProxyCommand` starts a program, and the provider connects without one")]
     ProxyCommand(Location),
     #[error("{0}: files include each other without end")]
@@ -193,7 +193,7 @@ fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKin
     let mut before = Vec::new();
     if let Some(it) = first(Keyword::ProxyJump).filter(|it| it.value() != "none") {
         if depth == MOST_JUMPS {
-            return Err(ErrorKind::Jumps(it.place.clone()));
+            return Err(ErrorKind::Jumps(it.location.clone()));
         }
         before = route(&jumps(it, &tokens, base)?, depth + 1)?;
     }
@@ -257,7 +257,7 @@ struct Tokens<'a> {
 
 impl Tokens<'_> {
     fn replace(&self, setting: &Setting, text: &str) -> Result<String, ErrorKind> {
-        let unknown = |token: String| ErrorKind::Token { place: setting.place.clone(), token };
+        let unknown = |token: String| ErrorKind::Token { location: setting.location.clone(), token };
         if text.contains("${") {
             return Err(unknown("${…}".to_owned()));
         }

@@ -19,7 +19,7 @@ pub(super) struct Setting {
     pub(super) keyword: Keyword,
     /// At least one.
     pub(super) words: Vec<String>,
-    pub(super) place: Location,
+    pub(super) location: Location,
 }
 
 impl Setting {
@@ -28,7 +28,7 @@ impl Setting {
     }
 
     pub(super) fn invalid(&self) -> ErrorKind {
-        ErrorKind::Value { place: self.place.clone(), keyword: self.keyword }
+        ErrorKind::Value { location: self.location.clone(), keyword: self.keyword }
     }
 }
 
@@ -77,20 +77,20 @@ impl Search<'_> {
         let mut block = around.clone();
         for (line, text) in (1..).zip(text.lines()) {
             let Some((name, rest)) = split(text) else { continue };
-            let place = Location { file: path.to_owned(), line };
-            let words = || words(rest).ok_or_else(|| ErrorKind::Quote(place.clone()));
+            let location = Location { file: path.to_owned(), line };
+            let words = || words(rest).ok_or_else(|| ErrorKind::Quote(location.clone()));
             let is_skipped = matches!(block, Block::Skipped);
             if name.eq_ignore_ascii_case("Host") {
                 let is_about = is_listed(words()?.iter().map(String::as_str), self.host);
                 block = if is_about { around.clone() } else { Block::Skipped };
             } else if name.eq_ignore_ascii_case("Match") {
-                block = match self.judge(&words()?, &place) {
+                block = match self.judge(&words()?, &location) {
                     Block::Applies => around.clone(),
                     other => other,
                 };
             } else if !is_skipped && name.eq_ignore_ascii_case("Include") {
                 if depth == MOST_DEPTH {
-                    return Err(ErrorKind::Include(place));
+                    return Err(ErrorKind::Include(location));
                 }
                 let paths: Vec<_> = words()?.iter().flat_map(|it| self.included(it)).collect();
                 for path in paths {
@@ -100,13 +100,13 @@ impl Search<'_> {
                     }
                 }
             } else if !is_skipped && let Some(keyword) = self.wanted(name) {
-                if let Block::Unclear(place, criterion) = block {
-                    return Err(ErrorKind::Match { place, criterion });
+                if let Block::Unclear(location, criterion) = block {
+                    return Err(ErrorKind::Match { location, criterion });
                 }
                 if name.eq_ignore_ascii_case("ProxyCommand") && rest != "none" {
-                    return Err(ErrorKind::ProxyCommand(place));
+                    return Err(ErrorKind::ProxyCommand(location));
                 }
-                let setting = Setting { keyword, words: words()?, place: place.clone() };
+                let setting = Setting { keyword, words: words()?, location: location.clone() };
                 if setting.value().is_empty() {
                     return Err(setting.invalid());
                 }
@@ -140,7 +140,7 @@ impl Search<'_> {
     }
 
     /// Whether all criteria of a `Match` are met, as far as that can be determined here.
-    fn judge(&self, words: &[String], place: &Location) -> Block {
+    fn judge(&self, words: &[String], location: &Location) -> Block {
         let mut judged = Block::Applies;
         let mut words = words.iter().map(String::as_str);
         while let Some(word) = words.next() {
@@ -158,7 +158,7 @@ impl Search<'_> {
                 "user" => self.found(Keyword::User).unwrap_or(self.user),
                 "localuser" => &self.file.local_user,
                 _ => {
-                    judged = Block::Unclear(place.clone(), name.clone());
+                    judged = Block::Unclear(location.clone(), name.clone());
                     continue;
                 }
             };

@@ -122,17 +122,17 @@ fn judges_match_blocks() {
 }
 
 #[test]
-fn names_line_at_fault() {
+fn names_invalid_line() {
     check("Host a\nPort x", "a", "~/.ssh/config, line 2: `Port` has no valid value");
     check("Host a\nPort", "a", "~/.ssh/config, line 2: `Port` has no valid value");
     check("\nHost \"a", "a", "~/.ssh/config, line 2: a quote is not closed");
     let token = "~/.ssh/config, line 1: `%C` is not replaced here";
     let home = home(&[("config", "IdentityFile ~/%C")]);
-    let fault = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
-    assert!(fault.starts_with(token), "{fault}");
+    let error = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
+    assert!(error.starts_with(token), "{error}");
     fs::remove_file(home.path().join(".ssh/config")).unwrap();
-    let fault = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
-    assert_eq!(fault, "~/.ssh/config cannot be read");
+    let error = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
+    assert_eq!(error, "~/.ssh/config cannot be read");
 }
 
 #[test]
@@ -148,8 +148,8 @@ fn reads_included_files() {
     let shown = |host| shown(&ask(home.path(), host, connection(home.path(), &[])).unwrap());
     assert_eq!((shown("a"), shown("b")), ("last@own:2".to_owned(), "last@b:1".to_owned()));
     fs::write(home.path().join(".ssh/config"), "Include loop").unwrap();
-    let fault = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
-    assert_eq!(fault, "~/.ssh/loop, line 1: files include each other without end");
+    let error = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
+    assert_eq!(error, "~/.ssh/loop, line 1: files include each other without end");
 }
 
 #[test]

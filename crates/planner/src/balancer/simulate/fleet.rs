@@ -86,7 +86,7 @@ pub(super) struct Machine {
     pub(super) running: Option<Content>,
     pub(super) hangs: bool,
     /// Connections that the process was started for.
-    pub(super) room: u32,
+    pub(super) connection_limit: u32,
     pub(super) drained: BTreeSet<Name>,
     /// The peers that it knows. None: it does not run.
     pub(super) keepalived: Option<BTreeSet<Name>>,
@@ -106,7 +106,7 @@ impl Machine {
             recorded: None,
             running: None,
             hangs: false,
-            room: 0,
+            connection_limit: 0,
             drained: BTreeSet::new(),
             keepalived: None,
             vrrp: None,
@@ -285,7 +285,7 @@ impl Fleet {
                 Process::Running(Running {
                     matches_spec: running.settings == specified.settings
                         && (changes_backends || running.backends == specified.backends),
-                    is_cramped: machine.room < self.desired.max_connections,
+                    is_cramped: machine.connection_limit < self.desired.max_connections,
                     backends,
                 })
             }

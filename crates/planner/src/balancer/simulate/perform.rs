@@ -146,7 +146,7 @@ impl Fleet {
                 it.running = it.file_of(*engine).filter(is_up);
                 (it.hangs, it.drained) = (false, BTreeSet::new());
                 if it.file_of(*engine) == Some(specified) {
-                    it.room = self.desired.max_connections;
+                    it.connection_limit = self.desired.max_connections;
                 }
                 self.tried.insert(host.clone());
             }

@@ -197,7 +197,7 @@ fn wake(
     Some(Next::Wait(format!("{name} to report how far its data goes")))
 }
 
-/// A member that cannot bind to its address any more tells how far its data goes at the new one, though no other finds it there.
+/// A member that cannot bind to its address any more reports how far its data goes at the new one, though no other finds it there.
 fn relocate<'a>(
     desired: &Desired,
     unheard: impl Iterator<Item = &'a MemberView<'a>>,

@@ -88,31 +88,31 @@ impl World {
     /// One or two of the edits that a user makes.
     pub(super) fn edit(&mut self, rng: &mut Rng) {
         for _ in 0..=rng.below(2) {
-            let keys: Vec<u8> = self.places.keys().copied().collect();
+            let keys: Vec<u8> = self.locations.keys().copied().collect();
             let key = keys[rng.below(keys.len())];
-            let used: BTreeSet<usize> = self.places.values().map(|it| it.0).collect();
+            let used: BTreeSet<usize> = self.locations.values().map(|it| it.0).collect();
             let free = (0..self.machines.len()).find(|it| !used.contains(it));
-            let new_key = (0..8).find(|it| !self.places.contains_key(it));
+            let new_key = (0..8).find(|it| !self.locations.contains_key(it));
             let address = self.id().to_le_bytes()[0];
-            let address = if self.places.values().any(|it| it.1 == address) || address < 20 {
+            let address = if self.locations.values().any(|it| it.1 == address) || address < 20 {
                 250
             } else {
                 address
             };
-            let address_is_free = self.places.values().all(|it| it.1 != address);
+            let address_is_free = self.locations.values().all(|it| it.1 != address);
             match (rng.below(7), new_key, free) {
-                (0, ..) if 1 < keys.len() => drop(self.places.remove(&key)),
+                (0, ..) if 1 < keys.len() => drop(self.locations.remove(&key)),
                 (1 | 2, Some(new), Some(at)) if keys.len() < 5 && address_is_free => {
-                    self.places.insert(new, (at, address));
+                    self.locations.insert(new, (at, address));
                 }
                 (3, Some(new), _) => {
-                    let placement = self.places.remove(&key);
-                    self.places.extend(placement.map(|it| (new, it)));
+                    let placement = self.locations.remove(&key);
+                    self.locations.extend(placement.map(|it| (new, it)));
                 }
-                (4, _, Some(at)) if address_is_free => drop(self.places.insert(key, (at, address))),
+                (4, _, Some(at)) if address_is_free => drop(self.locations.insert(key, (at, address))),
                 (5, ..) if address_is_free => {
-                    let at = self.places[&key].0;
-                    self.places.insert(key, (at, address));
+                    let at = self.locations[&key].0;
+                    self.locations.insert(key, (at, address));
                 }
                 (6, ..) => {
                     self.version = match self.version.minor {
@@ -125,12 +125,12 @@ impl World {
                 _ => self.flavour = self.flavour.wrapping_add(1) % 90,
             }
         }
-        self.past.extend(self.places.iter().map(|(key, (at, address))| (*key, *at, *address)));
-        self.desired = wanted(&self.places, self.version);
+        self.past.extend(self.locations.iter().map(|(key, (at, address))| (*key, *at, *address)));
+        self.desired = wanted(&self.locations, self.version);
         // The spec gives new names to certificates that were made for other addresses.
-        for (key, (at, _)) in self.places.clone() {
+        for (key, (at, _)) in self.locations.clone() {
             let machine = &mut self.machines[at];
-            let is_other = machine.on_disk.is_some_and(|it| it.address != self.places[&key].1);
+            let is_other = machine.on_disk.is_some_and(|it| it.address != self.locations[&key].1);
             if is_other && machine.facts.certificates == Certificates::Good {
                 machine.facts.certificates = Certificates::OtherNames;
             }
@@ -143,22 +143,22 @@ impl World {
     /// The state keeps what was reached.
     pub(super) fn finish(&mut self) {
         self.note_voters();
-        self.applied_places = self.places.clone();
+        self.applied_locations = self.locations.clone();
         self.known = self.known.or(self.living().map(|it| self.rings[it].id));
         let unreachable: BTreeSet<_> = self.past.iter().copied().collect();
         self.past = unreachable
             .into_iter()
             .filter(|(key, at, address)| {
-                self.places.get(key) == Some(&(*at, *address)) || self.is_listed(*at)
+                self.locations.get(key) == Some(&(*at, *address)) || self.is_listed(*at)
             })
             .collect();
     }
 
     /// Members whose machines the state does not know.
     pub(super) fn is_new(&self) -> Vec<String> {
-        let applied_places =
-            |key: u8, placement: (usize, u8)| self.applied_places.get(&key) == Some(&placement);
-        let new = self.places.iter().filter(|(key, placement)| !applied_places(**key, **placement));
+        let applied_locations =
+            |key: u8, placement: (usize, u8)| self.applied_locations.get(&key) == Some(&placement);
+        let new = self.locations.iter().filter(|(key, placement)| !applied_locations(**key, **placement));
         new.map(|(key, _)| key_name(*key).to_string()).collect()
     }
 
@@ -180,8 +180,8 @@ impl World {
         };
         let Some(ring) = self.living() else { return Err("done without a quorum".to_owned()) };
         let peers = &self.rings[ring].peers;
-        ensure(peers.len() == self.places.len(), "the members are others")?;
-        for (key, (at, address)) in &self.places {
+        ensure(peers.len() == self.locations.len(), "the members are others")?;
+        for (key, (at, address)) in &self.locations {
             let holds = self.ring_of(*at).filter(|it| it.0 == ring);
             if !self.is_visible(*at) {
                 continue;
@@ -241,9 +241,9 @@ impl World {
             }
             Refusal::NothingInCommon => {
                 let voters = |at: usize| (0..self.rings.len()).any(|it| has_vote(it, at));
-                !self.places.values().any(|it| voters(it.0))
+                !self.locations.values().any(|it| voters(it.0))
             }
-            Refusal::EvenStart(_) => self.places.len().is_multiple_of(2),
+            Refusal::EvenStart(_) => self.locations.len().is_multiple_of(2),
             Refusal::Version(fault) => matches!(fault, VersionError::SkipsMinor { .. }),
             Refusal::ForeignData { name } => !self.is_listed(self.at(name)),
             Refusal::AddressTaken { .. } | Refusal::OneOfTwoMoves(_) => true,
@@ -254,7 +254,7 @@ impl World {
 
     /// Whether enough voters exist, but on machines that the spec does not name.
     fn is_split(&self, ring: usize) -> bool {
-        let wanted: BTreeSet<usize> = self.places.values().map(|it| it.0).collect();
+        let wanted: BTreeSet<usize> = self.locations.values().map(|it| it.0).collect();
         let has_it = |at: &usize| self.ring_of(*at).is_some_and(|it| it.0 == ring);
         (0..self.machines.len()).filter(has_it).any(|it| !wanted.contains(&it))
     }

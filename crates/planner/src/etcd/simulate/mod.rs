@@ -232,7 +232,7 @@ fn run(
     Ok(End::TimedOut)
 }
 
-/// What a plan tells that apply may destroy: what the step plan says, and the replacement of each member whose machine
+/// What a plan reports that apply may destroy: what the step plan says, and the replacement of each member whose machine
 /// is new.
 fn announce(
     world: &World,

@@ -28,9 +28,9 @@ impl World {
 
     pub(super) fn observe(&mut self) -> Observed {
         self.tick();
-        let places = self.places.iter();
+        let locations = self.locations.iter();
         let hosts =
-            places.map(|(key, (at, _))| (key_name(*key), self.seen(*at, Some(*key)))).collect();
+            locations.map(|(key, (at, _))| (key_name(*key), self.seen(*at, Some(*key)))).collect();
         let past: BTreeSet<u8> =
             self.past.iter().filter(|it| self.is_former(**it)).map(|it| it.0).collect();
         let former = past.into_iter().map(|key| {
@@ -63,7 +63,7 @@ impl World {
     }
 
     fn is_recorded(&self, at: usize) -> bool {
-        self.places.values().any(|it| it.0 == at) || self.past.iter().any(|it| it.1 == at)
+        self.locations.values().any(|it| it.0 == at) || self.past.iter().any(|it| it.1 == at)
     }
 
     fn cluster(&self, at: usize) -> Cluster {

@@ -42,7 +42,7 @@ impl World {
         match step {
             Step::TakeOwnership { hosts: names } => {
                 let tokens =
-                    self.places.values().filter_map(|it| self.machines[it.0].facts.token.clone());
+                    self.locations.values().filter_map(|it| self.machines[it.0].facts.token.clone());
                 let token = tokens.min().unwrap_or_else(|| Token(String::new()));
                 let token = if token.0.is_empty() { Token(self.id().to_string()) } else { token };
                 for at in hosts(self, names) {
@@ -165,7 +165,7 @@ impl World {
     }
 
     fn conf_of(&self, name: &Name, version: Version) -> super::world::Conf {
-        let key = self.places.keys().find(|it| key_name(**it) == *name);
+        let key = self.locations.keys().find(|it| key_name(**it) == *name);
         self.conf(*key.unwrap(), version)
     }
 
@@ -246,7 +246,7 @@ impl World {
         let ring = self.living();
         match step {
             Step::Bootstrap { .. } => {
-                let all = self.places.values().all(|it| self.is_visible(it.0));
+                let all = self.locations.values().all(|it| self.is_visible(it.0));
                 ensure(all, "bootstraps while a host is unreachable")?;
                 ensure(ring.is_none() && self.known.is_none(), "bootstraps a second cluster")
             }
@@ -324,7 +324,7 @@ impl World {
         if 1 < active && self.rings[ring].leader == Some(id) {
             return Err("stops the leader".to_owned());
         }
-        let wanted = self.places.values().filter(|it| it.0 != at && self.is_visible(it.0));
+        let wanted = self.locations.values().filter(|it| it.0 != at && self.is_visible(it.0));
         let mut wanted = wanted.filter_map(|it| self.ring_of(it.0));
         if wanted.any(|(ring, id)| !self.is_active(ring, id)) {
             return Err("stops a second member".to_owned());
@@ -371,7 +371,7 @@ impl World {
                 )?;
                 ensure(self.rings[ring].leader != Some(*member), "removes the leader")?;
                 let holder = self.holder(ring, *member);
-                let wanted: BTreeSet<_> = self.places.values().map(|it| it.0).collect();
+                let wanted: BTreeSet<_> = self.locations.values().map(|it| it.0).collect();
                 let is_corrupt = self.rings[ring].corrupt.contains(member);
                 let is_kept = holder.is_some_and(|it| wanted.contains(&it));
                 ensure(!is_kept || is_corrupt, "removes a member with intact data")?;

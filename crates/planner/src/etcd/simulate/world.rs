@@ -63,15 +63,15 @@ pub(super) struct Ring {
 }
 
 /// Key to machine and address.
-pub(super) type Places = BTreeMap<u8, (usize, u8)>;
+pub(super) type Locations = BTreeMap<u8, (usize, u8)>;
 
 #[derive(Clone)]
 pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) rings: Vec<Ring>,
-    pub(super) places: Places,
+    pub(super) locations: Locations,
     /// The spec that an apply last came to the end of.
-    pub(super) applied_places: Places,
+    pub(super) applied_locations: Locations,
     pub(super) version: Version,
     pub(super) flavour: u8,
     pub(super) desired: Desired,
@@ -102,10 +102,10 @@ pub(super) fn url(address: u8) -> &'static PeerUrl {
     &URLS[usize::from(address)]
 }
 
-pub(super) fn wanted(places: &Places, version: Version) -> Desired {
+pub(super) fn wanted(locations: &Locations, version: Version) -> Desired {
     let mut spec = spec("a", "3.6");
     spec.version = version;
-    spec.members = places
+    spec.members = locations
         .iter()
         .map(|(key, (_, address))| {
             let address = IpAddr::from([192, 0, 2, *address]);
@@ -128,14 +128,14 @@ impl World {
             formed: None,
             is_full: false,
         };
-        let places: Places = (0..size).map(|key| (key, (usize::from(key), key + 1))).collect();
-        let desired = wanted(&places, version);
+        let locations: Locations = (0..size).map(|key| (key, (usize::from(key), key + 1))).collect();
+        let desired = wanted(&locations, version);
         Self {
             machines: (0..machines).map(blank).collect(),
             rings: Vec::new(),
-            past: places.iter().map(|(key, (at, address))| (*key, *at, *address)).collect(),
-            places,
-            applied_places: Places::new(),
+            past: locations.iter().map(|(key, (at, address))| (*key, *at, *address)).collect(),
+            locations,
+            applied_locations: Locations::new(),
             version,
             flavour: 0,
             desired,
@@ -152,7 +152,7 @@ impl World {
     }
 
     pub(super) fn conf(&self, key: u8, version: Version) -> Conf {
-        Conf { version, key, address: self.places[&key].1, flavour: self.flavour }
+        Conf { version, key, address: self.locations[&key].1, flavour: self.flavour }
     }
 
     pub(super) fn is_visible(&self, at: usize) -> bool {
@@ -161,19 +161,19 @@ impl World {
 
     /// The machine of a key: the wanted one, where there is one.
     pub(super) fn at(&self, name: &Name) -> usize {
-        self.places.get(&key_of(name)).map_or_else(|| self.former_at(name), |it| it.0)
+        self.locations.get(&key_of(name)).map_or_else(|| self.former_at(name), |it| it.0)
     }
 
     /// The former machine of a key.
     pub(super) fn former_at(&self, name: &Name) -> usize {
         let has_it = |it: &&(u8, usize, u8)| it.0 == key_of(name) && self.is_former(**it);
-        let is_wanted = |at: usize| self.places.values().any(|it| it.0 == at);
+        let is_wanted = |at: usize| self.locations.values().any(|it| it.0 == at);
         let order = |it: &&(u8, usize, u8)| (is_wanted(it.1), !self.is_listed(it.1));
         self.past.iter().filter(has_it).min_by_key(order).unwrap().1
     }
 
     pub(super) fn is_former(&self, (key, at, _): (u8, usize, u8)) -> bool {
-        self.places.get(&key).map(|it| it.0) != Some(at)
+        self.locations.get(&key).map(|it| it.0) != Some(at)
     }
 
     /// Whether this machine holds the data of a present member.

@@ -50,7 +50,7 @@ impl World {
 
     /// No node has its keys any more, but for one that does not answer, now and then.
     pub(super) fn lose_keys(&mut self, rng: &mut Rng) {
-        let all: Vec<usize> = self.places.values().copied().collect();
+        let all: Vec<usize> = self.locations.values().copied().collect();
         for at in all {
             match rng.below(6) {
                 0 => self.machines[at].answers = false,
@@ -74,21 +74,21 @@ impl World {
     /// One or two of the edits that a user makes.
     pub(super) fn edit(&mut self, rng: &mut Rng) {
         for _ in 0..=rng.below(2) {
-            let keys: Vec<u8> = self.places.keys().copied().collect();
+            let keys: Vec<u8> = self.locations.keys().copied().collect();
             let key = keys[rng.below(keys.len())];
-            let used: BTreeSet<usize> = self.places.values().copied().collect();
+            let used: BTreeSet<usize> = self.locations.values().copied().collect();
             let free = (0..self.machines.len()).find(|it| !used.contains(it));
-            let new_key = (0..8).find(|it| !self.places.contains_key(it));
+            let new_key = (0..8).find(|it| !self.locations.contains_key(it));
             match (rng.below(8), new_key, free) {
-                (0, ..) if 1 < keys.len() => drop(self.places.remove(&key)),
+                (0, ..) if 1 < keys.len() => drop(self.locations.remove(&key)),
                 (1 | 2, Some(new), Some(at)) if keys.len() < 5 => {
-                    self.places.insert(new, at);
+                    self.locations.insert(new, at);
                 }
                 (3, Some(new), _) => {
-                    let at = self.places.remove(&key);
-                    self.places.extend(at.map(|it| (new, it)));
+                    let at = self.locations.remove(&key);
+                    self.locations.extend(at.map(|it| (new, it)));
                 }
-                (4, _, Some(at)) => drop(self.places.insert(key, at)),
+                (4, _, Some(at)) => drop(self.locations.insert(key, at)),
                 (5 | 6, ..) => {
                     let (minor, patch) = (self.version.minor, self.version.patch);
                     self.version = match minor {
@@ -110,8 +110,8 @@ impl World {
                 }
             }
         }
-        self.past.extend(self.places.iter().map(|(key, at)| (*key, *at)));
-        self.desired = wanted(&self.places, self.version);
+        self.past.extend(self.locations.iter().map(|(key, at)| (*key, *at)));
+        self.desired = wanted(&self.locations, self.version);
         for machine in &mut self.machines {
             if let Owner::Ours { is_current } = &mut machine.facts.owner {
                 *is_current = false;
@@ -143,7 +143,7 @@ impl World {
         let ensure = |is_fine: bool, fault: &str| {
             if is_fine { Ok(()) } else { Err(format!("done, but {fault}")) }
         };
-        for at in self.places.values().copied().filter(|at| self.is_visible(*at)) {
+        for at in self.locations.values().copied().filter(|at| self.is_visible(*at)) {
             let machine = &self.machines[at];
             for component in Component::ALL {
                 let conf: Option<Conf> = Some(self.conf(*component, self.version));
@@ -170,7 +170,7 @@ impl World {
         let lacks = |names: &[Name]| {
             let unreachable = |key: u8| {
                 let is_unreachable = |at: &usize| !self.is_visible(*at);
-                self.places.get(&key).is_some_and(is_unreachable)
+                self.locations.get(&key).is_some_and(is_unreachable)
                     || self.past.iter().any(|it| it.0 == key && is_unreachable(&it.1))
             };
             names.iter().any(|it| unreachable(key_of(it)))
@@ -181,7 +181,7 @@ impl World {
             Refusal::StateUnknown(names)
             | Refusal::Unreachable(names)
             | Refusal::UnreachableAtRecovery(names) => lacks(names),
-            Refusal::WouldStopLast(_) => self.places.values().any(|at| !self.is_visible(*at)),
+            Refusal::WouldStopLast(_) => self.locations.values().any(|at| !self.is_visible(*at)),
             Refusal::Failed(names) => {
                 names.iter().any(|it| self.machines[self.at(it)].bad.is_some())
             }
@@ -191,9 +191,9 @@ impl World {
             }
             Refusal::NothingInCommon => {
                 let has_keys = |at: &usize| self.machines[*at].facts.keys.is_some();
-                !self.places.values().any(|at| self.is_visible(*at) && begun(at) && has_keys(at))
+                !self.locations.values().any(|at| self.is_visible(*at) && begun(at) && has_keys(at))
             }
-            Refusal::ForeignData(_) => !self.places.values().any(begun),
+            Refusal::ForeignData(_) => !self.locations.values().any(begun),
             _ => false,
         }
     }

@@ -216,7 +216,7 @@ fn run(
     Ok(End::TimedOut("steps without end".to_owned()))
 }
 
-/// What a plan tells that apply may destroy.
+/// What a plan reports that apply may destroy.
 fn announce(world: &World, mut observed: Observed, planner: Planner) -> BTreeSet<(Kind, String)> {
     let mut approved = BTreeSet::new();
     let mut last = None;

@@ -203,7 +203,7 @@ impl World {
             |is_fine: bool, fault: &str| if is_fine { Ok(()) } else { Err(fault.to_owned()) };
         match step {
             Step::Begin { hosts } => {
-                let all = self.places.values().all(|at| self.is_visible(*at));
+                let all = self.locations.values().all(|at| self.is_visible(*at));
                 ensure(all, "starts for the first time while a host is unreachable")?;
                 let is_first = !self.is_known || self.recovery.is_some() && !self.has_keys();
                 ensure(is_first, "starts for the first time twice")?;
@@ -249,7 +249,7 @@ impl World {
             }
             Step::Join { host } => {
                 let at = self.at(host);
-                let mut others = self.places.values().filter(|it| **it != at);
+                let mut others = self.locations.values().filter(|it| **it != at);
                 let is_away = |it: &usize| {
                     self.is_visible(*it)
                         && self.machines[*it].facts.is_begun
@@ -262,7 +262,7 @@ impl World {
                 ensure(!self.is_wanted(at), "stops a node that is wanted")?;
                 ensure(!self.restarts_alone(), "leaves the only server to restart alone")?;
                 let has_keys = |at: &usize| self.machines[*at].facts.keys == self.data;
-                ensure(self.places.values().any(has_keys), "wipes the last keys")?;
+                ensure(self.locations.values().any(has_keys), "wipes the last keys")?;
                 self.may_stop(at, Component::ALL)
             }
             _ => Ok(()),
@@ -276,7 +276,7 @@ impl World {
             let running = self.machines[*at].processes[0].running;
             self.is_visible(*at) && running.is_some_and(|it| it != wanted)
         };
-        self.places.len() == 1 && self.is_whole() && self.places.values().any(lags)
+        self.locations.len() == 1 && self.is_whole() && self.locations.values().any(lags)
     }
 
     /// Whether a whole node has keys, be it one that does not answer.
@@ -291,11 +291,11 @@ impl World {
     /// A component may be away for a moment only if others serve, and none of them is away as well.
     fn may_stop(&self, at: usize, components: &[Component]) -> Result<(), String> {
         // No client uses it before it is whole.
-        let is_alone = self.places.len() == 1 && self.is_wanted(at);
+        let is_alone = self.locations.len() == 1 && self.is_wanted(at);
         if is_alone || !self.is_whole() {
             return Ok(());
         }
-        let mut others = self.places.values().filter(|it| **it != at);
+        let mut others = self.locations.values().filter(|it| **it != at);
         let server = Component::ApiServer;
         if components.contains(&server) && self.serves(at, server) {
             if !others.clone().any(|it| self.serves(*it, server)) {
@@ -338,7 +338,7 @@ impl World {
         let server = |at: usize| self.machines[at].processes[0].running.map(|it| it.version);
         let own =
             if components.contains(&Component::ApiServer) { Some(version) } else { server(at) };
-        let others = self.places.values().filter(|it| **it != at && self.machines[**it].has_power);
+        let others = self.locations.values().filter(|it| **it != at && self.machines[**it].has_power);
         let mut minors: Vec<_> = others.filter_map(|it| server(*it)).collect();
         minors.extend(own);
         let minors: Vec<_> = minors.iter().map(|it| it.minor).collect();

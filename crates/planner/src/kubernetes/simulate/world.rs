@@ -39,12 +39,12 @@ pub(super) struct Machine {
 }
 
 /// Key to machine.
-pub(super) type Places = BTreeMap<u8, usize>;
+pub(super) type Locations = BTreeMap<u8, usize>;
 
 #[derive(Clone)]
 pub(super) struct World {
     pub(super) machines: Vec<Machine>,
-    pub(super) places: Places,
+    pub(super) locations: Locations,
     /// What the state and the records name: key and machine.
     pub(super) past: BTreeSet<(u8, usize)>,
     pub(super) version: Version,
@@ -79,8 +79,8 @@ pub(super) fn key_of(name: &Name) -> u8 {
     name.as_str().as_bytes()[0] - b'a'
 }
 
-pub(super) fn wanted(places: &Places, version: Version) -> Desired {
-    let names: Vec<_> = places.keys().map(|it| key_name(*it).to_string()).collect();
+pub(super) fn wanted(locations: &Locations, version: Version) -> Desired {
+    let names: Vec<_> = locations.keys().map(|it| key_name(*it).to_string()).collect();
     let mut spec = spec(&names.join(" "), "1.34");
     spec.version = version;
     spec.recipients.insert(recipient());
@@ -97,12 +97,12 @@ impl World {
             answers: true,
             has_power: true,
         };
-        let places: Places = (0..size).map(|key| (key, usize::from(key))).collect();
-        let desired = wanted(&places, version);
+        let locations: Locations = (0..size).map(|key| (key, usize::from(key))).collect();
+        let desired = wanted(&locations, version);
         Self {
             machines: (0..machines).map(blank).collect(),
-            past: places.iter().map(|(key, at)| (*key, *at)).collect(),
-            places,
+            past: locations.iter().map(|(key, at)| (*key, *at)).collect(),
+            locations,
             version,
             flavours: [0; 3],
             desired,
@@ -132,12 +132,12 @@ impl World {
     }
 
     pub(super) fn is_wanted(&self, at: usize) -> bool {
-        self.places.values().any(|it| *it == at)
+        self.locations.values().any(|it| *it == at)
     }
 
     /// The machine of a key: the wanted one, where there is one.
     pub(super) fn at(&self, name: &Name) -> usize {
-        self.places.get(&key_of(name)).copied().unwrap_or_else(|| self.former_at(key_of(name)))
+        self.locations.get(&key_of(name)).copied().unwrap_or_else(|| self.former_at(key_of(name)))
     }
 
     /// The former machine of a key: one that is no node's machine now, and still holds something.
@@ -152,7 +152,7 @@ impl World {
     }
 
     pub(super) fn is_former(&self, (key, at): (u8, usize)) -> bool {
-        self.places.get(&key) != Some(&at)
+        self.locations.get(&key) != Some(&at)
     }
 
     /// Whether this process does what it is for.
@@ -260,25 +260,25 @@ impl World {
     pub(super) fn observe(&mut self) -> Observed {
         self.tick();
         let nodes: BTreeMap<_, _> =
-            self.places.iter().map(|(key, at)| (key_name(*key), self.seen(*at, *key))).collect();
+            self.locations.iter().map(|(key, at)| (key_name(*key), self.seen(*at, *key))).collect();
         let past: BTreeSet<u8> =
             self.past.iter().filter(|it| self.is_former(**it)).map(|it| it.0).collect();
         let former =
             past.into_iter().map(|key| (key_name(key), self.seen(self.former_at(key), key)));
         let former = former.collect();
         let can_ask = self
-            .places
+            .locations
             .values()
             .any(|at| self.is_visible(*at) && self.serves(*at, Component::ApiServer));
         let leader = |at: Option<usize>| match at {
             None => Leader::Vacant,
             Some(at) => {
-                let key = self.places.iter().find(|it| *it.1 == at).map(|it| *it.0);
+                let key = self.locations.iter().find(|it| *it.1 == at).map(|it| *it.0);
                 key.map_or(Leader::Other, |it| Leader::Node(key_name(it)))
             }
         };
         let [controller_manager, scheduler] = self.leaders.map(leader);
-        for (key, at) in &self.places {
+        for (key, at) in &self.locations {
             let conf = self.machines[*at].processes[0].running;
             if let Some(conf) = conf.filter(|_| self.is_visible(*at)) {
                 self.last.insert((*key, *at), conf);

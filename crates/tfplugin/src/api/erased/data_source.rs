@@ -29,7 +29,7 @@ impl<D: DataSource> AnyDataSource<Client<D::Provider>> for Erased<D> {
     }
 
     fn validate(&self, config: &Datum) -> Diagnostics {
-        decode(config).map_or_else(|faults| faults, |config| self.inner.validate(&config))
+        decode(config).map_or_else(|errors| errors, |config| self.inner.validate(&config))
     }
 
     async fn read(

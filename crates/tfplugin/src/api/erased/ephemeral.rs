@@ -33,7 +33,7 @@ impl<E: Ephemeral> AnyEphemeral<Client<E::Provider>> for Erased<E> {
     }
 
     fn validate(&self, config: &Datum) -> Diagnostics {
-        decode(config).map_or_else(|faults| faults, |config| self.inner.validate(&config))
+        decode(config).map_or_else(|errors| errors, |config| self.inner.validate(&config))
     }
 
     async fn open(

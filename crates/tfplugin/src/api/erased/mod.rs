@@ -81,11 +81,11 @@ use or_return;
 fn private<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<T, Diagnostics> {
     serde_json::from_slice(bytes).map_err(|err| {
         // The text of the error quotes what it found, and a lease may be a secret.
-        let fault = match err.classify() {
+        let error = match err.classify() {
             Category::Data => "no longer expected",
             Category::Syntax | Category::Eof | Category::Io => "not JSON",
         };
-        let detail = format!("What stands in column {} is {fault}.", err.column());
+        let detail = format!("What stands in column {} is {error}.", err.column());
         Diagnostic::error("The private data of the object cannot be read", detail)
             .hint(
                 "It was written by another version of the provider; use that one, or a newer one.",

@@ -82,11 +82,11 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
     }
 
     fn validate(&self, config: &Datum) -> Diagnostics {
-        decode(config).map_or_else(|faults| faults, |config| self.inner.validate(&config))
+        decode(config).map_or_else(|errors| errors, |config| self.inner.validate(&config))
     }
 
     fn protects(&self, saved: &Saved) -> Diagnostics {
-        object::<R>(saved).map_or_else(|faults| faults, |object| self.inner.protects(&object))
+        object::<R>(saved).map_or_else(|errors| errors, |object| self.inner.protects(&object))
     }
 
     async fn plan(
