@@ -1,4 +1,4 @@
-# Prometheus outside the cluster. docs/guides/monitoring.md says how to get `token` and `ca.crt`.
+# Prometheus outside the cluster. docs/guides/monitoring.md says how to get `token`, `haproxy-token` and `ca.crt`.
 global:
   scrape_interval: 15s
 
@@ -30,6 +30,8 @@ scrape_configs:
     static_configs:
       - targets: ["10.0.0.11:2381", "10.0.0.12:2381", "10.0.0.13:2381"]
 
+  # A token of its own, as this is plain HTTP.
   - job_name: haproxy
+    authorization: { credentials_file: haproxy-token }
     static_configs:
       - targets: ["10.0.0.11:8405", "10.0.0.12:8405"]

@@ -179,6 +179,7 @@ resource "ha_load_balancer" "this" {
   virtual_ip   = var.virtual_ip
 
   additional_virtual_ips = var.additional_virtual_ips
+  metrics_access         = var.load_balancer_metrics_access
 
   nodes = {
     for name in var.load_balancer_nodes : name => {

@@ -516,6 +516,15 @@ variable "load_balancer_metrics_port" {
   default     = null
 }
 
+variable "load_balancer_metrics_access" {
+  description = "Who may read the metrics of the load balancer: ranges of addresses, and the SHA-256 of a bearer token. Default: every client."
+  type = object({
+    cidrs        = optional(list(string))
+    token_sha256 = optional(string)
+  })
+  default = null
+}
+
 variable "load_balancer_install" {
   description = "`package` installs the load balancer and keepalived from the distribution, `never` expects them to be installed."
   type        = string

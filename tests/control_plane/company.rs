@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::control_plane::environment::{ControlPlaneEnv, ETCD, VERSION};
 use crate::control_plane::login::Dex;
-use crate::control_plane::monitoring;
+use crate::control_plane::monitoring::{self, HAPROXY_TOKEN};
 use crate::engine::Engine;
 
 fn configure(on: &ControlPlaneEnv, webhook: &TcpListener, more: &str) {
@@ -32,6 +32,7 @@ module "it" {{
 
   load_balancer_nodes        = ["a"]
   load_balancer_metrics_port = 8405
+  load_balancer_metrics_access = {{ cidrs = ["127.0.0.0/24", "{address}/32", "::1/128"], token_sha256 = sha256("{HAPROXY_TOKEN}") }}
 
   serving_certificates    = [{{ certificate = file("api.crt"), private_key_wo_version = 1 }}]
   serving_private_keys_wo = [file("api.key")]
@@ -104,6 +105,7 @@ fn logs_in_admits_and_monitors() {
     let service = ["create", "service", "clusterip", "six", "--tcp=80", "--clusterip=fd00::99"];
     on.until_kubectl("a", &service, "service/six created");
 
+    monitoring::refuses_other_clients(&on);
     monitoring::scrapes_every_component(&on);
     on.destroy_all();
 }

@@ -13,6 +13,8 @@ const ALERTS: &str = include_str!("../../examples/monitoring/alerts.yml");
 /// A controller manager has to win an election first.
 const LIMIT: Duration = Duration::from_mins(1);
 
+pub(super) const HAPROXY_TOKEN: &str = "for-prometheus";
+
 #[test]
 fn fires_each_alert() {
     let file = format!("{EXAMPLE}/alerts.test.yml");
@@ -20,6 +22,25 @@ fn fires_each_alert() {
     assert!(output.status.success(), "{output:?}");
     let expected = fs::read_to_string(file).unwrap().matches("alertname=").count();
     assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
+}
+
+/// HAProxy wants both an allowed address and the token.
+pub(super) fn refuses_other_clients(on: &ControlPlaneEnv) {
+    let (allowed, other) = (on.address("a"), on.number(43).to_string());
+    for (from, token, status) in [
+        (&allowed, HAPROXY_TOKEN, "200"),
+        (&allowed, "other", "403"),
+        (&allowed, "", "403"),
+        (&other, HAPROXY_TOKEN, "403"),
+    ] {
+        let output = Command::new("curl")
+            .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--interface", from])
+            .args(["-H", &format!("Authorization: Bearer {token}")])
+            .arg(format!("http://{allowed}:8405/metrics"))
+            .output()
+            .unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), status, "{from} with {token:?}");
+    }
 }
 
 /// All components are on the node `a`. Each metric that an alert needs is there.
@@ -32,6 +53,7 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
             until_within(LIMIT, file, || Some(on.ask("a", &get)).filter(|it| it.status.success()));
         fs::write(on.path(file), found.stdout).unwrap();
     }
+    fs::write(on.path("haproxy-token"), format!("{HAPROXY_TOKEN}\n")).unwrap();
     let mut config = fs::read_to_string(format!("{EXAMPLE}/prometheus.yml")).unwrap();
     for address in ["10.0.0.11", "10.0.0.12", "10.0.0.13"] {
         config = config.replace(address, &on.address("a"));

@@ -51,6 +51,7 @@ mod tests {
                 "on_change": {"command": ["/bin/x", "{address}"]},
             },
             "additional_virtual_ips": {"v6": {"address": "fd00::9/64", "interface": "eth2"}},
+            "metrics_access": {"cidrs": ["192.0.2.0/24"], "token_sha256": "ab".repeat(32)},
             "metrics_port": 8404, "install": "never", "lost_hosts": ["c"],
             "timeouts": {"create": "1h"},
         });

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use planner::artifacts::Digest;
+use planner::kubernetes::Cidr;
 use planner::balancer::{Interface, Network, ServerName, UriPath};
 use planner::name::ClusterName;
 use tfplugin::model;
@@ -59,6 +61,8 @@ model! {
         additional_virtual_ips: Value<BTreeMap<String, AdditionalVirtualIpModel>> = optional().changes_online(),
         /// Port for metrics, plain HTTP on the address of each node. Default: none.
         metrics_port: Value<u16> = optional().changes_online(),
+        /// Who may read from `metrics_port`; others get status 403. Default: every client.
+        metrics_access: Value<MetricsAccessModel> = optional().changes_online(),
         /// `package` installs the packages of the distribution, `never` expects them. Local hosts always expect them.
         install: Value<String> = optional().default("package").changes_online().check(one_of(&["package", "never"])),
         /// Nodes whose machines are gone permanently: neither a destroy nor an update waits for them.
@@ -73,6 +77,23 @@ model! {
         /// How long each operation may take.
         timeouts: Value<Timeouts> = timeouts(600, 1200, 30, 600),
     }
+}
+
+model! {
+    /// What a client of the metrics must have: all that is set here.
+    pub(crate) struct MetricsAccessModel {
+        /// An address in one of these ranges.
+        cidrs: Value<Vec<String>> = optional().changes_online().check(Check::new("one or more ranges, each from its first address, such as `10.0.0.0/24` or `10.0.0.5/32`", are_ranges)),
+        /// A bearer token, of which this is the digest: `sha256(token)`. The token itself is neither in the state nor on hosts.
+        token_sha256: Value<String> = optional().changes_online().check(text("64 hexadecimal digits, as `sha256(token)` gives them", |it| it.parse::<Digest>().is_ok())),
+    }
+}
+
+fn are_ranges(list: &Datum) -> bool {
+    let is_range = |it: &Datum| {
+        matches!(it, Datum::Unknown(_)) || it.as_str().is_some_and(|it| it.parse::<Cidr>().is_ok())
+    };
+    list.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_range))
 }
 
 model! {

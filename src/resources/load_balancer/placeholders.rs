@@ -47,6 +47,11 @@ pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel
     placeholders.text(&mut it.engine, "haproxy");
     placeholders.value(&mut it.port, free_port(model));
     placeholders.omit(&mut it.metrics_port);
+    placeholders.omit(&mut it.metrics_access);
+    if let Value::Known(access) = &mut it.metrics_access {
+        placeholders.omit(&mut access.cidrs);
+        placeholders.omit(&mut access.token_sha256);
+    }
     placeholders.text(&mut it.balance, "leastconn");
     placeholders.value(&mut it.max_connections, 8000);
     placeholders.text(&mut it.install, "package");

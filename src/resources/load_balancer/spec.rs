@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use planner::balancer::{
-    AdditionalIp, Advertisement, Authority, Balance, Check, Command, Desired, Engine, Install,
+    AdditionalIp, Advertisement, Authority, Balance, Check, Command, Desired, Engine, Install, MetricsAccess,
     Placement, Protocol, Refusal, Spec, Subject, TextError, Time, Timeouts, VirtualIp,
 };
 use planner::name::Name;
@@ -15,7 +15,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{
-    AdditionalVirtualIpModel, BalancerNodeModel, HealthCheckModel, LoadBalancerModel,
+    AdditionalVirtualIpModel, BalancerNodeModel, HealthCheckModel, LoadBalancerModel, MetricsAccessModel,
     ProxyTimeoutsModel, VirtualIpModel, nodes,
 };
 use super::placeholders::with_placeholders;
@@ -101,6 +101,7 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
         max_connections: u32::try_from(*model.max_connections.known()?).ok()?,
         virtual_ip,
         metrics_port: model.metrics_port.known().copied(),
+        metrics_access: metrics_access(&model.metrics_access.or_default())?,
         install: match model.install.known()?.as_str() {
             "never" => Install::Never,
             _ => Install::Package,
@@ -108,6 +109,13 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| it.parse().ok()).collect(),
     };
     Some(Desired::new(spec).map_err(|found| found.iter().map(explain).collect()))
+}
+
+fn metrics_access(model: &MetricsAccessModel) -> Option<MetricsAccess> {
+    Some(MetricsAccess {
+        cidrs: model.cidrs.or_default().iter().map(|it| it.parse().ok()).collect::<Option<_>>()?,
+        token: model.token_sha256.known().map(|it| it.parse()).transpose().ok()?,
+    })
 }
 
 /// Where the node of this key is to be.
@@ -312,6 +320,9 @@ pub(super) fn applied(model: &LoadBalancerModel) -> Map<String, Json> {
         };
         let all = all.iter().map(one).collect::<Map<_, _>>();
         applied.insert("additional_virtual_ips".to_owned(), all.into());
+    }
+    if let Some(it) = model.metrics_access.known() {
+        applied.insert("metrics_access".to_owned(), recorded::applied(it).into());
     }
     applied
 }

@@ -11,6 +11,8 @@ use super::refusal::Refusal;
 use super::text::{
     Advertisement, Authority, Command, Interface, Network, RouterId, ServerName, Time, UriPath,
 };
+use crate::artifacts::Digest;
+use crate::kubernetes::Cidr;
 use crate::name::{ClusterName, Name};
 
 /// Where a node is to be.
@@ -152,10 +154,21 @@ pub struct Spec {
     pub virtual_ip: Option<VirtualIp>,
     /// Where a node reports how it is, on its address.
     pub metrics_port: Option<u16>,
+    /// Who may read them.
+    pub metrics_access: MetricsAccess,
     /// Of the programs.
     pub install: Install,
     /// Nodes whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
+}
+
+/// What a client of the metrics must have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MetricsAccess {
+    /// An address in one of these. Empty: any.
+    pub cidrs: Vec<Cidr>,
+    /// The bearer token with this digest.
+    pub token: Option<Digest>,
 }
 
 /// A [`Spec`] whose parts fit each other.

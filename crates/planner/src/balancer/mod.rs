@@ -52,7 +52,7 @@ mod versions;
 mod vrrp;
 
 pub use self::desired::{
-    AdditionalIp, Balance, Check, Desired, Install, MOST_CONNECTIONS, Placement, Protocol, Spec,
+    AdditionalIp, Balance, Check, Desired, Install, MOST_CONNECTIONS, MetricsAccess, Placement, Protocol, Spec,
     Timeouts, VirtualIp,
 };
 pub use self::engine::Engine;

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use sha256::Sha256;
 
-use super::desired::{Balance, Desired, Placement, Protocol};
+use super::desired::{Balance, Desired, MetricsAccess, Placement, Protocol};
 use super::engine::Engine;
 use super::nginx::nginx;
 use super::units::Files;
@@ -138,9 +138,10 @@ frontend metrics
     mode http
     timeout client {HALF_CLOSED}
     bind {}
-    http-request use-service prometheus-exporter if {{ path /metrics }}
+{}    http-request use-service prometheus-exporter if {{ path /metrics }}
 ",
-            SocketAddr::new(placement.address, port)
+            SocketAddr::new(placement.address, port),
+            metrics_rules(&desired.metrics_access)
         );
     }
     let balance = match desired.balance {
@@ -162,6 +163,24 @@ frontend metrics
     http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {server_name}
 {kept}    http-check expect status 200
 {returning}"
+        );
+    }
+    text
+}
+
+/// A line for each range, as one takes 64 words at most. The token follows the seven bytes of `Bearer `.
+fn metrics_rules(access: &MetricsAccess) -> String {
+    let mut text = String::new();
+    for range in &access.cidrs {
+        let _ = writeln!(text, "    acl allowed src {range}");
+    }
+    if !access.cidrs.is_empty() {
+        text.push_str("    http-request deny unless allowed\n");
+    }
+    if let Some(digest) = access.token {
+        let _ = writeln!(
+            text,
+            "    http-request deny unless {{ req.fhdr(authorization),bytes(7),sha2(256),hex -m str -i {digest} }}"
         );
     }
     text

@@ -66,6 +66,7 @@ pub(super) fn spec() -> Spec {
         max_connections: 8000,
         virtual_ip: None,
         metrics_port: None,
+        metrics_access: super::MetricsAccess::default(),
         install: Install::Package,
         lost_hosts: [].into(),
     }

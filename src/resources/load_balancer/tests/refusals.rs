@@ -72,6 +72,12 @@ async fn names_attribute_of_each_refusal() {
     let ports = "port and metrics_port differ, and none is 0";
     check(json!({"metrics_port": 6443}), "metrics_port", ports).await;
     check(json!({"metrics_port": 0}), "metrics_port", ports).await;
+    for cidrs in [json!([]), json!(["192.0.2.5/24"])] {
+        let access = json!({"metrics_access": {"cidrs": cidrs}});
+        check(access, "metrics_access.cidrs", "one or more ranges").await;
+    }
+    let access = json!({"metrics_access": {"token_sha256": "the token"}});
+    check(access, "metrics_access.token_sha256", "`sha256(token)`").await;
     check(json!({"bind_address": "0.0.0.0"}), "bind_address", "of no single host").await;
     check(json!({"bind_address": "here"}), "bind_address", "is not an IP address").await;
     check(json!({"balance": "random"}), "balance", "one of `leastconn`").await;
