@@ -95,7 +95,8 @@ impl Resource for DnsRecord {
             Err(Unresolved::Unknown(unknown)) => return kept(state, unknown.warning()),
             Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
         };
-        let observation = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
+        let observation =
+            RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
         let (observed, server, is_first) = match observation {
             Ok(observation) => observation,
             Err(failed) if failed.is_transient() => {
@@ -214,7 +215,8 @@ impl Resource for DnsRecord {
                 .hint("It is `<zone>/<name>/<type>`, such as `example.test/api/A`; the name `@` is the zone itself.")
         })?;
         let settings = client.dns().and_then(settings).map_err(Unresolved::into_error)?;
-        let observation = RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
+        let observation =
+            RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
         let (observed, server, _) = observation.map_err(|failed| {
             let detail = format!("{key}: {failed}.");
             explain(Diagnostic::error("The DNS record cannot be checked", detail), &failed)

@@ -35,7 +35,12 @@ impl HostKeyPins {
 
     /// What a host has shown in an observation: it is trusted where nothing is known yet, as an apply does. This is how an import
     /// comes to its keys.
-    pub(super) fn trust_on_first_use(&mut self, locations: &Locations, key: &str, shown: Option<&str>) {
+    pub(super) fn trust_on_first_use(
+        &mut self,
+        locations: &Locations,
+        key: &str,
+        shown: Option<&str>,
+    ) {
         if let (Some(shown), Some(placement)) = (shown, locations.get(key)) {
             self.0.entry(placement.clone()).or_insert_with(|| shown.to_owned());
         }

@@ -247,7 +247,10 @@ impl Agent for Rpc {
         answer(snapshot::save(&self.host, request.into_inner()).await?)
     }
 
-    async fn install_agent(&self, request: Request<InstallAgentRequest>) -> Answer<InstallAgentReply> {
+    async fn install_agent(
+        &self,
+        request: Request<InstallAgentRequest>,
+    ) -> Answer<InstallAgentReply> {
         answer(own::install_agent(&self.host, request.into_inner()).await?)
     }
 

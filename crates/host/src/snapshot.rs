@@ -1,8 +1,8 @@
 //! Snapshots of a member of etcd, from the member to a disk of its host.
 
 use super::messages::{
-    BackUpRequest, Backup, FetchBackupRequest, ForgetBackupsRequest, ListBackupsReply,
-    ListBackupsRequest, ObjectStore, InstallAgentRequest, SaveSnapshotReply, SaveSnapshotRequest,
+    BackUpRequest, Backup, FetchBackupRequest, ForgetBackupsRequest, InstallAgentRequest,
+    ListBackupsReply, ListBackupsRequest, ObjectStore, SaveSnapshotReply, SaveSnapshotRequest,
 };
 use super::{Host, HostError, Locked};
 

@@ -75,7 +75,8 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
     let answers = fleet.observe(async |key, host| {
         // What was learnt of the host until then stays.
         let mut seen = Seen::default();
-        let observation = timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
+        let observation =
+            timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
         seen.report.trouble = match observation {
             Ok(Ok(())) => None,
             Ok(Err(why)) => Some(why),

@@ -343,7 +343,12 @@ impl HostResource for EtcdCluster {
         private.host_key_pins.take(&run_result.locations, &run_result.shown);
         let cluster = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref());
         if let Some(state) = states.first() {
-            remember(&mut private, state, (&run_result.observations, &run_result.locations), cluster);
+            remember(
+                &mut private,
+                state,
+                (&run_result.observations, &run_result.locations),
+                cluster,
+            );
         }
         private.is_full &= cluster.is_none_or(|it| it.has_alarm(Alarm::NoSpace));
         let parts = states.iter().map(|it| applied(*it).remove("members").unwrap_or_default());

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use planner::artifacts::Digest;
-use planner::kubernetes::Cidr;
 use planner::balancer::{Interface, Network, ServerName, UriPath};
+use planner::kubernetes::Cidr;
 use planner::name::ClusterName;
 use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use planner::balancer::{
-    AdditionalIp, Advertisement, Authority, Balance, Check, Command, Desired, Engine, Install, MetricsAccess,
-    Placement, Protocol, Refusal, Spec, Subject, TextError, Time, Timeouts, VirtualIp,
+    AdditionalIp, Advertisement, Authority, Balance, Check, Command, Desired, Engine, Install,
+    MetricsAccess, Placement, Protocol, Refusal, Spec, Subject, TextError, Time, Timeouts,
+    VirtualIp,
 };
 use planner::name::Name;
 use serde_json::{Map, Value as Json, json};
@@ -15,8 +16,8 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{
-    AdditionalVirtualIpModel, BalancerNodeModel, HealthCheckModel, LoadBalancerModel, MetricsAccessModel,
-    ProxyTimeoutsModel, VirtualIpModel, nodes,
+    AdditionalVirtualIpModel, BalancerNodeModel, HealthCheckModel, LoadBalancerModel,
+    MetricsAccessModel, ProxyTimeoutsModel, VirtualIpModel, nodes,
 };
 use super::placeholders::with_placeholders;
 use crate::resources::checks::ip;

@@ -46,8 +46,11 @@ fn verifies_bastions_and_detects_stalls() {
         "the host key has changed",
     );
     assert!(printed.starts_with(&format!("bastion ops@{of_1}: ")), "{printed}");
-    let printed =
-        fails(&transport(vec![bastion(&lab, 0, refuses_host_key())]), false, "the host key has changed");
+    let printed = fails(
+        &transport(vec![bastion(&lab, 0, refuses_host_key())]),
+        false,
+        "the host key has changed",
+    );
     assert!(printed.starts_with(&format!("bastion ops@{of_0}: ")), "{printed}");
 
     configure(&lab, 1, "AllowTcpForwarding no");

@@ -52,8 +52,8 @@ mod versions;
 mod vrrp;
 
 pub use self::desired::{
-    AdditionalIp, Balance, Check, Desired, Install, MOST_CONNECTIONS, MetricsAccess, Placement, Protocol, Spec,
-    Timeouts, VirtualIp,
+    AdditionalIp, Balance, Check, Desired, Install, MOST_CONNECTIONS, MetricsAccess, Placement,
+    Protocol, Spec, Timeouts, VirtualIp,
 };
 pub use self::engine::Engine;
 pub use self::next::{leave, next};

@@ -286,7 +286,10 @@ impl Agent for Calls {
         .await
     }
 
-    async fn install_agent(&self, request: Request<InstallAgentRequest>) -> Answer<InstallAgentReply> {
+    async fn install_agent(
+        &self,
+        request: Request<InstallAgentRequest>,
+    ) -> Answer<InstallAgentReply> {
         let InstallAgentRequest { claim, path } = request.into_inner();
         let path = text(&path);
         let line = format!("place the agent at {path}");

@@ -257,7 +257,8 @@ struct Tokens<'a> {
 
 impl Tokens<'_> {
     fn replace(&self, setting: &Setting, text: &str) -> Result<String, ErrorKind> {
-        let unknown = |token: String| ErrorKind::Token { location: setting.location.clone(), token };
+        let unknown =
+            |token: String| ErrorKind::Token { location: setting.location.clone(), token };
         if text.contains("${") {
             return Err(unknown("${…}".to_owned()));
         }

@@ -109,7 +109,9 @@ impl World {
                     let placement = self.locations.remove(&key);
                     self.locations.extend(placement.map(|it| (new, it)));
                 }
-                (4, _, Some(at)) if address_is_free => drop(self.locations.insert(key, (at, address))),
+                (4, _, Some(at)) if address_is_free => {
+                    drop(self.locations.insert(key, (at, address)))
+                }
                 (5, ..) if address_is_free => {
                     let at = self.locations[&key].0;
                     self.locations.insert(key, (at, address));
@@ -158,7 +160,8 @@ impl World {
     pub(super) fn is_new(&self) -> Vec<String> {
         let applied_locations =
             |key: u8, placement: (usize, u8)| self.applied_locations.get(&key) == Some(&placement);
-        let new = self.locations.iter().filter(|(key, placement)| !applied_locations(**key, **placement));
+        let new =
+            self.locations.iter().filter(|(key, placement)| !applied_locations(**key, **placement));
         new.map(|(key, _)| key_name(*key).to_string()).collect()
     }
 

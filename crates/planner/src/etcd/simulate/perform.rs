@@ -41,8 +41,10 @@ impl World {
         };
         match step {
             Step::TakeOwnership { hosts: names } => {
-                let tokens =
-                    self.locations.values().filter_map(|it| self.machines[it.0].facts.token.clone());
+                let tokens = self
+                    .locations
+                    .values()
+                    .filter_map(|it| self.machines[it.0].facts.token.clone());
                 let token = tokens.min().unwrap_or_else(|| Token(String::new()));
                 let token = if token.0.is_empty() { Token(self.id().to_string()) } else { token };
                 for at in hosts(self, names) {

@@ -128,7 +128,8 @@ impl World {
             formed: None,
             is_full: false,
         };
-        let locations: Locations = (0..size).map(|key| (key, (usize::from(key), key + 1))).collect();
+        let locations: Locations =
+            (0..size).map(|key| (key, (usize::from(key), key + 1))).collect();
         let desired = wanted(&locations, version);
         Self {
             machines: (0..machines).map(blank).collect(),

@@ -338,7 +338,8 @@ impl World {
         let server = |at: usize| self.machines[at].processes[0].running.map(|it| it.version);
         let own =
             if components.contains(&Component::ApiServer) { Some(version) } else { server(at) };
-        let others = self.locations.values().filter(|it| **it != at && self.machines[**it].has_power);
+        let others =
+            self.locations.values().filter(|it| **it != at && self.machines[**it].has_power);
         let mut minors: Vec<_> = others.filter_map(|it| server(*it)).collect();
         minors.extend(own);
         let minors: Vec<_> = minors.iter().map(|it| it.minor).collect();
