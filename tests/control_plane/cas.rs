@@ -1,11 +1,17 @@
-//! CAs of a company, which OpenSSL makes here, and their replacement with real etcd and Kubernetes.
+//! CAs of a company, which OpenSSL and step-ca make here, and their replacement with real etcd and Kubernetes.
 
 use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 
+use serde_json::{Value, json};
+
 use super::environment::ControlPlaneEnv;
+use crate::binaries::binaries;
 use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
 use crate::engine::Engine;
+use crate::processes::{Daemon, until};
 
 fn openssl(on: &ControlPlaneEnv, line: &str) {
     let output =
@@ -116,4 +122,85 @@ fn replaces_cas_of_company() {
         fs::read(on.root("etcd").join("etc/etcd-store/ca.crt")).unwrap(),
         fs::read(on.path("second.crt")).unwrap()
     );
+}
+
+/// Runs the client of step-ca, whose files are in `step`.
+fn step(on: &ControlPlaneEnv, binaries: &Path, line: &str) {
+    let mut command = Command::new(binaries.join("step"));
+    command.args(line.split(' ')).env("STEPPATH", on.path("step")).current_dir(on.path(""));
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// step-ca, set up to sign intermediate CAs with its root. Next to it lies the intermediate CA of its defaults.
+fn start_step_ca(on: &ControlPlaneEnv, binaries: &Path) -> Daemon {
+    let host = on.number(40);
+    fs::write(on.path("password"), "of the test").unwrap();
+    let names = format!("--name=Example --provisioner=admin --dns={host} --address={host}:9000");
+    step(
+        on,
+        binaries,
+        &format!("ca init --deployment-type=standalone --password-file=password {names}"),
+    );
+    let file = on.path("step/config/ca.json");
+    let mut config: Value = fs::read_to_string(&file).unwrap().parse().unwrap();
+    config["crt"] = config["root"].clone();
+    config["key"] = "step/secrets/root_ca_key".into();
+    let template = r#"{"subject": {{ toJson .Insecure.CR.Subject }}, "keyUsage": ["certSign"], "basicConstraints": {"isCA": true}}"#;
+    let provisioner = &mut config["authority"]["provisioners"][0];
+    provisioner["options"] = json!({"x509": {"template": template}});
+    provisioner["claims"] = json!({"maxTLSCertDuration": "20000h"});
+    fs::write(&file, config.to_string()).unwrap();
+    let mut command = Command::new(binaries.join("step-ca"));
+    command.arg(file).arg("--password-file=password").env("STEPPATH", on.path("step"));
+    let daemon = Daemon::start(command.current_dir(on.path("")));
+    until("step-ca listens", || TcpStream::connect(format!("{host}:9000")).ok());
+    daemon
+}
+
+#[test]
+#[ignore = "step-ca takes minutes to build: run by `make soak`"]
+fn uses_cas_of_step_ca() {
+    let Some(on) = ControlPlaneEnv::new(Engine::Tofu) else { return };
+    let Some(binaries) = binaries("step", "0.31.0") else { return };
+    let _step_ca = start_step_ca(&on, &binaries);
+    let own = |key: &str| {
+        format!(
+            r#"ca = {{
+              certificate            = join("", [for it in ["intermediate", "root"] : file("step/certs/${{it}}_ca.crt")])
+              private_key_wo         = file("{key}")
+              private_key_wo_version = 1
+            }}"#
+        )
+    };
+    let encrypted = "step/secrets/intermediate_ca_key";
+    configure(&on, &own(encrypted), "");
+    on.apply_fails().prints("convert it with `openssl pkey -in FILE`");
+    openssl(&on, &format!("pkey -in {encrypted} -passin file:password -out plain.key"));
+    configure(&on, &own("plain.key"), "ca = {}");
+    on.apply_until_clean();
+    on.kubectl("a", &["create", "secret", "generic", "before"]);
+
+    let etcd = on.stored_of("ha_etcd_cluster", "this").unwrap();
+    fs::write(on.path("etcd.csr"), etcd["attributes"]["ca_signing_request"].as_str().unwrap())
+        .unwrap();
+    step(
+        &on,
+        &binaries,
+        "ca sign etcd.csr etcd.crt --not-after=20000h --provisioner-password-file=password",
+    );
+    for end in ["", "trust_previous_ca = false"] {
+        configure(
+            &on,
+            &own("plain.key"),
+            &format!("ca = {{ certificate = file(\"etcd.crt\") }}\n{end}"),
+        );
+        on.apply_until_clean();
+        on.kubectl("a", &["get", "secret", "before"]);
+    }
+    let root = "verify -CAfile step/certs/root_ca.crt -untrusted";
+    let [member, server] = [("etcd", "etcd-store/server"), ("a", "kubernetes-prod/pki/apiserver")]
+        .map(|(host, file)| format!("{}/etc/{file}.crt", on.root(host).display()));
+    openssl(&on, &format!("{root} etcd.crt {member}"));
+    openssl(&on, &format!("{root} step/certs/intermediate_ca.crt {server}"));
 }
