@@ -50,3 +50,20 @@ provider_version() {
     id=$(cargo pkgid)
     say "${id##*[@#]}"
 }
+
+# image_entry NAME ENTRYPOINT [ARGUMENTS]: adds an image whose one layer is ./layer.tar. The last two are strings of JSON.
+images=()
+image_entry() {
+    local config=config-${#images[@]}.json system layer
+    system=$(platform)
+    layer=$(sha256sum layer.tar)
+    printf '{"os":"linux","architecture":"%s","config":{"Entrypoint":[%s],"Cmd":[%s],"Env":["PATH=/usr/local/bin:/usr/bin","IMAGE=%s"]},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
+        "${system#*_}" "$2" "${3:-}" "$1" "${layer%% *}" >"$config"
+    images+=("{\"Config\":\"$config\",\"RepoTags\":[\"$1\"],\"Layers\":[\"layer.tar\"]}")
+}
+
+# pack_images FILE: those images, in the format of `docker save`.
+pack_images() {
+    (IFS=, && say "[${images[*]}]") >manifest.json
+    tar -cf "$1" -- *.json layer.tar
+}

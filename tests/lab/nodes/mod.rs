@@ -1,6 +1,7 @@
 //! `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. Its images: `scripts/lab-pod-images`.
 
 mod cas;
+mod conformance;
 mod join;
 mod life;
 mod speed;
