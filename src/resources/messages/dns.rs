@@ -99,7 +99,7 @@ fn unconfigured() -> Client {
 
 fn asking(servers: &[&FakeServer]) -> Client {
     let servers: Vec<_> = servers.iter().map(|it| it.at.to_string()).collect();
-    let secret = BASE64_STANDARD.encode("a secret that without_server must see");
+    let secret = BASE64_STANDARD.encode("a secret that nobody must see");
     let rfc2136 = json!({
         "servers": servers, "key_name": "ha.", "key_secret": secret, "timeout": "150ms", "retries": 0,
     });
