@@ -94,7 +94,7 @@ fn observed(
         is_early: false,
         before: None,
         after: None,
-        errors: BTreeMap::new(),
+        faults: BTreeMap::new(),
     }
 }
 

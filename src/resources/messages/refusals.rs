@@ -241,7 +241,7 @@ pub(super) fn of_load_balancers() -> Vec<String> {
         R::NoNetwork(a()),
         R::NoHolder {
             name: "api".parse().unwrap(),
-            errors: BTreeMap::from([(a(), s("Netlink reports eth0 down"))]),
+            faults: BTreeMap::from([(a(), s("Netlink reports eth0 down"))]),
         },
         R::NoPrograms { engine: Engine::Haproxy, hosts: vec![a()] },
         R::OldProxy {

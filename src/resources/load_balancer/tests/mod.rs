@@ -66,7 +66,7 @@ pub(in crate::resources) fn notices() -> Vec<Diagnostic> {
         is_early: false,
         before: None,
         after: None,
-        errors: BTreeMap::new(),
+        faults: BTreeMap::new(),
     };
     let mut found = vec![lifecycle::no_backend(&one), lifecycle::shared_by(&[&one, &other])];
     found.extend(lifecycle::unreachable(&unreachable));

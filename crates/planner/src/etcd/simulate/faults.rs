@@ -110,7 +110,7 @@ impl World {
                     self.locations.extend(placement.map(|it| (new, it)));
                 }
                 (4, _, Some(at)) if address_is_free => {
-                    drop(self.locations.insert(key, (at, address)))
+                    self.locations.insert(key, (at, address));
                 }
                 (5, ..) if address_is_free => {
                     let at = self.locations[&key].0;

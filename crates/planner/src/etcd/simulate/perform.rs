@@ -41,12 +41,10 @@ impl World {
         };
         match step {
             Step::TakeOwnership { hosts: names } => {
-                let tokens = self
-                    .locations
-                    .values()
-                    .filter_map(|it| self.machines[it.0].facts.token.clone());
-                let token = tokens.min().unwrap_or_else(|| Token(String::new()));
-                let token = if token.0.is_empty() { Token(self.id().to_string()) } else { token };
+                let machines = self.locations.values().map(|it| &self.machines[it.0]);
+                let token = machines.filter_map(|it| it.facts.token.clone()).min();
+                let token = token.filter(|it| !it.0.is_empty());
+                let token = token.unwrap_or_else(|| Token(self.id().to_string()));
                 for at in hosts(self, names) {
                     let facts = &mut self.machines[at].facts;
                     (facts.owner, facts.token) = (Owner::Unfinished, Some(token.clone()));
