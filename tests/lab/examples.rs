@@ -107,15 +107,12 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
     until("nothing runs", || lab.ssh(host, running).is_empty().then_some(()));
 }
 
-/// The life of the module on three hosts with a suite of Debian: it is created, the host with the virtual IP loses its power and
-/// is replaced by another one, Nginx replaces HAProxy, and all of it is destroyed.
-fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
-    let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
-    let on = EndpointEnv::on(lab, engine);
-    let mut example = example(&on, "examples/stacked", &HOSTS[..3]);
+/// `examples/stacked` on three hosts, of which the one with the virtual IP has just lost its power. Returns its number.
+fn create_and_fail_over(on: &EndpointEnv) -> (Published<'_>, Load, usize) {
+    let example = example(on, "examples/stacked", &HOSTS[..3]);
     let began = Instant::now();
     example.apply_until_clean();
-    eprintln!("{suite}, from bare hosts: {:?}", began.elapsed());
+    eprintln!("from bare hosts: {:?}", began.elapsed());
 
     let all = [0, 1, 2];
     let load = Load::start(on.to(), &on.caller());
@@ -128,20 +125,55 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     });
     // Once the address has moved, an answer may still wait for the API server that is gone.
     assert!(lap.gap < TAKEN_OVER + FOUND, "{lap:?}");
+    (example, load, holder)
+}
+
+/// By the fourth host.
+fn replace(on: &EndpointEnv, example: &mut Published<'_>, host: usize) {
+    let stay = HOSTS[..3].iter().filter(|it| it.1 != host).chain([&("d", 3)]);
+    let hosts: BTreeMap<_, _> = stay.map(|it| (it.0, on.lab().address(it.1))).collect();
+    example.variables.insert("hosts", json!(hosts).to_string());
+    let began = Instant::now();
+    example.apply_until_clean();
+    eprintln!("another host: {:?}", began.elapsed());
+    on.lab().ssh(3, "systemctl is-active etcd-stacked && pgrep -x kube-apiserver && systemctl is-active haproxy-stacked");
+}
+
+/// The life of the module with a suite of Debian: create, failover, replacement of the dead host, destroy.
+fn replaces_dead_host_on(suite: &'static str) {
+    let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
+    let on = EndpointEnv::on(lab, Engine::Tofu);
+    let (mut example, load, dead) = create_and_fail_over(&on);
+    drop(load);
+    example.variables.insert("lost_hosts", json!([HOSTS[dead].0]).to_string());
+    replace(&on, &mut example, dead);
+    Load::start(on.to(), &on.caller()).runs_on();
+    example.run_on_state("destroy", &["-auto-approve"]).succeeds();
+}
+
+#[test]
+fn replaces_dead_host_on_debian_11() {
+    replaces_dead_host_on("bullseye");
+}
+
+#[test]
+fn replaces_dead_host_on_debian_13() {
+    replaces_dead_host_on("trixie");
+}
+
+/// The same at length, under load: the host returns before it is replaced, and Nginx replaces HAProxy.
+fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
+    let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
+    let on = EndpointEnv::on(lab, engine);
+    let (mut example, load, holder) = create_and_fail_over(&on);
     on.lab().start(holder);
     until("it serves again", || {
         let plan = example.run_on_state("plan", &["-detailed-exitcode"]);
         plan.has("No changes.").then_some(())
     });
 
-    let began = Instant::now();
-    let stay = HOSTS[..3].iter().filter(|it| it.1 != holder).chain([&("d", 3)]);
-    let hosts: BTreeMap<_, _> = stay.map(|it| (it.0, on.lab().address(it.1))).collect();
-    example.variables.insert("hosts", json!(hosts).to_string());
-    let lap = during(&load, "another host takes its place", || drop(example.apply_until_clean()));
-    eprintln!("another host: {:?}", began.elapsed());
+    let lap = during(&load, "another host takes its place", || replace(&on, &mut example, holder));
     assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
-    on.lab().ssh(3, "systemctl is-active etcd-stacked && pgrep -x kube-apiserver && systemctl is-active haproxy-stacked");
 
     example.variables.insert("load_balancer_engine", "nginx".to_owned());
     let lap = during(&load, "Nginx replaces HAProxy", || drop(example.apply_until_clean()));
