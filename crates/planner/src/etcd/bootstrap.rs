@@ -79,9 +79,9 @@ pub(super) fn prepare_hosts(
     version: Version,
     seeds: Option<&BTreeMap<Name, PeerUrl>>,
 ) -> Option<Step> {
-    let nobodys = names_of(hosts, |it| it.owner == Owner::Unowned);
-    if !nobodys.is_empty() {
-        return Some(Step::TakeOwnership { hosts: nobodys });
+    let unowned = names_of(hosts, |it| it.owner == Owner::Unowned);
+    if !unowned.is_empty() {
+        return Some(Step::TakeOwnership { hosts: unowned });
     }
     let bare =
         names_of(hosts, |it| !matches!(it.certificates, Certificates::Good | Certificates::Due));
