@@ -10,7 +10,7 @@ use planner::pool::node::{Drainer, PodKind, items, text};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{node, update_node};
+use super::cluster::{node, nodes, update_node};
 use crate::actions::kubernetes::Session;
 use crate::engine::Run;
 
@@ -55,10 +55,11 @@ pub(in crate::actions) async fn drain(
     left.retain(|it| PodKind::of(it) != PodKind::Stays);
 
     let settled_by = Instant::now() + SETTLE_LIMIT.min(policy.timeout);
+    let dead = nodes(session).await?.iter().filter(|it| !it.is_alive()).count();
     while !left.is_empty()
         && Instant::now() < settled_by
         && !run.cancelled.is_cancelled()
-        && !services_follow(session, name).await?
+        && !services_follow(session, name, dead).await?
     {
         sleep(PAUSE / 4).await;
     }
@@ -104,8 +105,12 @@ pub(in crate::actions) async fn drain(
 }
 
 /// Whether a pod that ends would leave its Services in time. After a change of the control plane no controller manager leads for
-/// 15 s, and kube-proxy may be rolled out. The taint of a cordoned node proves that controllers run.
-async fn services_follow(session: &Session, cordoned: &str) -> Result<bool, HostError> {
+/// 15 s, and kube-proxy may be rolled out: it has to run on all nodes but the `dead`. The taint of a cordoned node proves that controllers run.
+async fn services_follow(
+    session: &Session,
+    cordoned: &str,
+    dead: usize,
+) -> Result<bool, HostError> {
     let node = node(session, cordoned).await?;
     let proxy = session
         .request(Request::Get, "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy")
@@ -115,7 +120,8 @@ async fn services_follow(session: &Session, cordoned: &str) -> Result<bool, Host
         .iter()
         .any(|it| it["key"] == "node.kubernetes.io/unschedulable")
         && proxy["status"]["observedGeneration"] == proxy["metadata"]["generation"]
-        && proxy["status"]["updatedNumberScheduled"] == proxy["status"]["desiredNumberScheduled"])
+        && proxy["status"]["updatedNumberScheduled"] == proxy["status"]["desiredNumberScheduled"]
+        && proxy["status"]["numberUnavailable"].as_u64().unwrap_or(0) <= dead as u64)
 }
 
 /// The pod gets its grace period either way. That its budget refuses, or another pod has its name by now, is no error.

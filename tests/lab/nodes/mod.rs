@@ -144,7 +144,7 @@ impl<'a> NodesEnv<'a> {
         thread::scope(|scope| {
             let change = scope.spawn(|| change(example));
             while !change.is_finished() {
-                answers.push(ask());
+                answers.push((began.elapsed(), ask()));
                 thread::sleep(
                     Duration::from_millis(50 * answers.len() as u64)
                         .saturating_sub(began.elapsed()),
@@ -152,7 +152,7 @@ impl<'a> NodesEnv<'a> {
             }
         });
         eprintln!("{} requests in {:?}", answers.len(), began.elapsed());
-        answers.retain(|it| !matches!(it, Ok(true)));
+        answers.retain(|it| !matches!(it.1, Ok(true)));
         assert!(answers.is_empty(), "{answers:?}");
     }
 }

@@ -72,6 +72,9 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
             "image": format!("{registry}/kube-proxy:v{}", cluster.version),
             "command": ["/usr/local/bin/kube-proxy", "--config=/var/lib/kube-proxy/config.conf", "--hostname-override=$(NODE)"],
             "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
+            // Without a request it gets the least time on a busy node, whose Services then lag behind.
+            "resources": { "requests": { "cpu": "100m" } },
+            "readinessProbe": { "httpGet": { "path": "/livez", "port": 10256 }, "periodSeconds": 2, "timeoutSeconds": 5 },
             "securityContext": { "privileged": true },
             "volumeMounts": [
                 { "name": "config", "mountPath": "/var/lib/kube-proxy" },
