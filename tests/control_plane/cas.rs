@@ -162,7 +162,7 @@ fn start_step_ca(on: &ControlPlaneEnv, binaries: &Path) -> Daemon {
 #[ignore = "step-ca takes minutes to build: run by `make soak`"]
 fn uses_cas_of_step_ca() {
     let Some(on) = ControlPlaneEnv::new(Engine::Tofu) else { return };
-    let Some(binaries) = binaries("step", "0.31.0") else { return };
+    let Some(binaries) = binaries("step", "0.30.2") else { return };
     let _step_ca = start_step_ca(&on, &binaries);
     let own = |key: &str| {
         format!(
