@@ -39,6 +39,7 @@ module "control_plane" {
   load_balancer_engine = var.load_balancer_engine
   virtual_ip           = { address = var.virtual_ip, router_id = var.router_id }
 
+  lost_hosts          = var.lost_hosts
   deletion_protection = var.deletion_protection
 }
 

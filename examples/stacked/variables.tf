@@ -55,6 +55,12 @@ variable "kubeconfig" {
   default     = null
 }
 
+variable "lost_hosts" {
+  description = "Names of machines that are gone permanently. Name a dead host here when you replace it."
+  type        = set(string)
+  default     = []
+}
+
 variable "deletion_protection" {
   description = "Refuses to destroy the etcd cluster and the control plane."
   type        = bool
