@@ -29,6 +29,7 @@ struct Shared {
     answered: usize,
     /// When each failure was noticed, and how long its request had taken by then.
     failed: Vec<(Instant, Duration)>,
+    failed_again: usize,
     last: Option<Instant>,
     longest: Duration,
 }
@@ -38,6 +39,8 @@ struct Shared {
 pub(crate) struct Lap {
     pub(crate) answered: usize,
     pub(crate) failed: usize,
+    /// Those of them whose client had just failed: what a user of client-go would notice, which repeats a read that was cut.
+    pub(crate) failed_again: usize,
     /// From the beginning of the lap to the last failure.
     pub(crate) until: Duration,
     /// What the slowest failure took to be noticed.
@@ -73,6 +76,7 @@ impl Load {
         let now = Instant::now();
         (shared.answered, shared.longest, shared.last) = (0, Duration::ZERO, Some(now));
         shared.failed.clear();
+        shared.failed_again = 0;
         Beginning(now)
     }
 
@@ -83,6 +87,7 @@ impl Load {
         Lap {
             answered: shared.answered,
             failed: shared.failed.len(),
+            failed_again: shared.failed_again,
             until: shared.failed.last().map(|it| it.0 - since.0).unwrap_or_default(),
             slowest: shared.failed.iter().map(|it| it.1).max().unwrap_or_default(),
             gap: shared.longest.max(open),
@@ -111,6 +116,7 @@ impl Drop for Load {
 
 fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
     let mut kept: Option<Client> = None;
+    let mut has_failed = false;
     loop {
         let began = Instant::now();
         kept = kept.filter(|it| !(caller.reconnects && it.is_over()));
@@ -128,8 +134,10 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
                 shared.answered += 1;
             } else {
                 shared.failed.push((now, now - began));
+                shared.failed_again += usize::from(has_failed);
             }
         }
+        has_failed = answer.is_none();
         if stays && answer.is_some() {
             kept = client;
         }

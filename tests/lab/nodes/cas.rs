@@ -40,7 +40,11 @@ fn applies_under_load(it: &mut NodesEnv<'_>, variable: &'static str, value: &str
     assert_eq!(watch.try_wait().unwrap(), None);
     it.kubectl("delete secret watched");
     assert!(watch.wait().unwrap().success());
-    assert_eq!(lap.failed, 0, "{lap:?}");
+    // HAProxy cuts what is in flight when an API server begins to shut down.
+    assert!(
+        lap.failed_again == 0 && !lap.has_waited() && 1000 * lap.failed < lap.answered,
+        "{lap:?}"
+    );
 }
 
 #[test]
