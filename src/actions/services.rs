@@ -109,6 +109,15 @@ pub async fn run_service(
 /// # Errors
 /// As the calls that it is made of.
 pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> {
+    remove_service_by(host, unit, Action::Stop).await
+}
+
+/// As [`remove_service`]; `stop` is the action that stops it.
+pub(super) async fn remove_service_by(
+    host: &Locked,
+    unit: &str,
+    stop: Action,
+) -> Result<(), HostError> {
     let path = format!("/etc/systemd/system/{unit}");
     let request = messages::FactsRequest {
         files: vec![path.clone().into()],
@@ -116,7 +125,10 @@ pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> 
     };
     let facts = host.facts(request).await?;
     if facts.files.iter().any(|it| it.kind() != file::Kind::Absent) {
-        host.service(Action::Stop, unit).await?;
+        // systemd lists a unit that it had to kill, even when its file is gone.
+        if host.service(stop, unit).await?.is_some_and(|it| it.active == "failed") {
+            host.service(Action::ResetFailed, unit).await?;
+        }
         host.service(Action::Disable, unit).await?;
         host.remove(&path, false).await?;
         host.service(Action::ReadUnits, "").await?;

@@ -148,7 +148,13 @@ fn replaces_dead_host_on(suite: &'static str) {
     example.variables.insert("lost_hosts", json!([HOSTS[dead].0]).to_string());
     replace(&on, &mut example, dead);
     Load::start(on.to(), &on.caller()).runs_on();
+    // etcd would wait for the watches of the dead host, be it for a restart or for this destroy.
+    assert_eq!(on.lab().ssh(3, "systemctl show --value -p TimeoutStopUSec etcd-stacked"), "15s\n");
     example.run_on_state("destroy", &["-auto-approve"]).succeeds();
+    for host in (0..4).filter(|it| *it != dead) {
+        let left = "systemctl list-units --all --plain --no-legend 'etcd-*' 'kube-*'";
+        assert_eq!(on.lab().ssh(host, left), "", "h{host}");
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::actions::ca_rotation::{MARK, RING, read_text};
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use formats::service::{self, Definition, DefinitionError, Hardening, Restart, Service};
 use planner::etcd::{
@@ -25,6 +26,9 @@ const INITIAL: &str = "ETCD_INITIAL_CLUSTER";
 const LOG: &str = "wal";
 /// How the names of its files end.
 const SEGMENT: &str = ".wal";
+/// etcd gives its clients 9 s, and then waits without a limit for a watch whose client has lost its power (`stopServers` in
+/// server/embed/etcd.go). It is not part of the stamp: systemd reads it from the unit, without a restart.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Where the keys and certificates of a cluster lie.
 pub(super) fn certificates(cluster: &str) -> String {
@@ -307,6 +311,7 @@ impl HostLayout {
     ) -> Result<[File; 2], DefinitionError> {
         let mut service = self.service(desired, version);
         service.environment.extend(initial.0);
+        service.stop_timeout = STOP_TIMEOUT;
         let definition = Definition::new(service)?;
         let file = |path: String, content: String, mode: u32| File {
             path,
@@ -332,7 +337,8 @@ impl HostLayout {
         let (name, text) = (format!("etcd-{}", self.cluster), std::str::from_utf8(text).ok()?);
         let variables = String::from_utf8_lossy(environment.unwrap_or_default());
         let definition = service::parse(&name, text, &variables).ok()?;
-        let is_released = service::render(&definition) != text;
+        let is_released =
+            service::render(&definition) != text || definition.stop_timeout != STOP_TIMEOUT;
         let mut found = Service::clone(&definition);
         let initial = found.environment.extract_if(.., |key, _| key.starts_with(INITIAL)).collect();
         let program = found.program.strip_prefix(&self.root)?.strip_prefix(&self.programs())?;
@@ -341,7 +347,8 @@ impl HostLayout {
         let address = found.arguments.iter().find_map(|it| it.strip_prefix(flag))?;
         let address = address.parse::<std::net::SocketAddr>().ok()?.ip();
         let is_whole = environment.is_some() || !service::has_secrets(&found);
-        let is_current = is_whole && found == self.service(desired, version);
+        let wanted = Service { stop_timeout: found.stop_timeout, ..self.service(desired, version) };
+        let is_current = is_whole && found == wanted;
         let settings = Settings { version, address, is_current };
         Some(UnitOnDisk { settings, is_released, initial: Initial(initial) })
     }

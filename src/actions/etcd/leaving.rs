@@ -11,6 +11,7 @@ use super::consumers::Consumers;
 use super::host_state::HostState;
 use super::layout::is_certificate;
 use crate::actions::host_state::Journal as _;
+use crate::actions::services::{remove_service, remove_service_by};
 use crate::actions::{record_name, remove_own_files};
 use crate::engine::{Answers, most_severe};
 
@@ -77,9 +78,9 @@ impl EtcdCluster<'_> {
             let name = &self.run_config.desired.name;
             let cleaned = self.fleet.some(&turn, async |key, host| {
                 let layout = &layouts[&key];
-                crate::actions::remove_service(&host, &self.run_config.renewal(layout).unit())
-                    .await?;
-                crate::actions::remove_service(&host, &layout.unit()).await?;
+                remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
+                // Its clients have nothing to finish, and its data is consistent at any time.
+                remove_service_by(&host, &layout.unit(), Action::End).await?;
                 let member =
                     observations.get(&key).and_then(|it| it.host_state.member).unwrap_or_default();
                 if data == Data::Deleted {
