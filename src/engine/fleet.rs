@@ -234,7 +234,7 @@ impl Member {
 
     fn remember<T>(&self, tried: &Result<T, HostError>) {
         *self.unreachable() = match tried {
-            Err(error @ HostError::Unreachable { .. }) => Some((Instant::now(), chain(error))),
+            Err(HostError::Unreachable { source, .. }) => Some((Instant::now(), chain(&**source))),
             _ => None,
         };
     }
@@ -337,7 +337,9 @@ mod tests {
             let answers = fleet.observe(async |_, _| Ok(())).await;
             answers.values().filter(|it| it.is_ok()).count()
         };
-        assert_eq!(answers().await, 2);
+        let reason =
+            async || chain(fleet.observe(async |_, _| Ok(())).await["b"].as_ref().unwrap_err());
+        assert_eq!(reason().await, reason().await);
         fakes[1].set_unreachable(false);
         assert_eq!(answers().await, 2);
         tokio::time::advance(LET_BE).await;

@@ -13,6 +13,11 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// A user and its key may arrive after sshd has started. A host that shows no other sign of starting has them after this.
 const SETTLED: Duration = Duration::from_secs(20);
 
+/// For how long observations skip a host that did not answer a try which took so long. Each resource would wait as long again.
+pub(super) fn skip(took: Duration) -> Duration {
+    (took * 5).min(LONGEST)
+}
+
 /// The tries of one wait.
 #[derive(Debug, Default)]
 pub(super) struct Pace {

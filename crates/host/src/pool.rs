@@ -88,6 +88,8 @@ pub enum WaitPolicy {
 
 /// While another call waits for the same host to start.
 const ONCE: Duration = Duration::from_secs(10);
+/// A try that fails sooner costs too little to be remembered.
+const SLOW: Duration = Duration::from_secs(1);
 
 /// The connections, by where they lead.
 #[derive(Debug)]
@@ -105,24 +107,33 @@ struct Slot {
     host: Option<Host>,
     /// The last login that was not let in, and when the next one may be tried, no matter who asks.
     refusal: Option<(Instant, Arc<ConnectError>)>,
+    /// The last try without an answer, and until when it also answers each [`WaitPolicy::Once`].
+    no_answer: Option<(Instant, Arc<ConnectError>)>,
 }
 
 impl Slot {
     /// Remembers a login that was not let in, so that others who ask for the host don't add to the count of its sshd.
-    fn note(&mut self, error: ConnectError, until: Instant) -> ConnectError {
-        if !matches!(error, ConnectError::Closed(_) | ConnectError::Denied(_)) {
-            return error;
-        }
-        let error = Arc::new(error);
-        let same = again(&error);
-        self.refusal = Some((until, error));
-        same
+    /// And a try without an answer, so that they don't wait for the same.
+    fn note(&mut self, error: ConnectError, until: Instant, took: Duration) -> ConnectError {
+        let (noted, until) = match error {
+            ConnectError::Closed(_) | ConnectError::Denied(_) => (&mut self.refusal, until),
+            ConnectError::NoAnswer(_) if SLOW <= took => {
+                (&mut self.no_answer, Instant::now() + pace::skip(took))
+            }
+            ConnectError::NoAnswer(_) | ConnectError::Refused(_) => return error,
+        };
+        again(&noted.insert((until, Arc::new(error))).1)
     }
 }
 
 fn again(error: &Arc<ConnectError>) -> ConnectError {
     let cause = Box::new(Arc::clone(error));
-    if error.is_transient() { ConnectError::Closed(cause) } else { ConnectError::Denied(cause) }
+    match **error {
+        ConnectError::NoAnswer(_) => ConnectError::NoAnswer(cause),
+        ConnectError::Closed(_) => ConnectError::Closed(cause),
+        ConnectError::Denied(_) => ConnectError::Denied(cause),
+        ConnectError::Refused(_) => ConnectError::Refused(cause),
+    }
 }
 
 impl Hosts {
@@ -192,6 +203,13 @@ impl Hosts {
         if let Some(host) = slot.host.as_ref().filter(|it| it.is_open()) {
             return Ok(host.clone());
         }
+        if let Some((until, error)) = &slot.no_answer
+            && wait_policy == WaitPolicy::Once
+            && Instant::now() < *until
+        {
+            return Err(unreachable(again(error)));
+        }
+        slot.no_answer = None;
         let may_wait = |until: Instant| matches!(wait_policy, WaitPolicy::Boot(by) if until < by);
         let refusal = slot.refusal.clone().filter(|(until, _)| Instant::now() < *until);
         if let Some((until, error)) = refusal {
@@ -202,6 +220,7 @@ impl Hosts {
         }
         let (began, mut pace, mut tries) = (Instant::now(), Pace::default(), 0);
         loop {
+            let since = Instant::now();
             let error = match self.open(target, wait_policy).await {
                 Ok(host) => return Ok(slot.host.insert(host).clone()),
                 Err(error) => error,
@@ -210,7 +229,7 @@ impl Hosts {
             let pause = pace.pause(&error, began.elapsed());
             let until = Instant::now() + pause.unwrap_or(pace::FIRST);
             if pause.is_none() || !may_wait(until) {
-                return Err(unreachable(slot.note(error, until)));
+                return Err(unreachable(slot.note(error, until, since.elapsed())));
             }
             if tries == 1 {
                 info!(host = %target.name, reason = %error, "waits for the host to answer");
@@ -283,5 +302,52 @@ impl Transport {
             ),
             Self::Custom(connector) => format!("custom {}", connector.key()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{DuplexStream, duplex};
+
+    use super::*;
+
+    /// Accepts connections and never answers. It has the other end of each.
+    #[derive(Debug, Default)]
+    struct Frozen(std::sync::Mutex<Vec<DuplexStream>>);
+
+    impl Connector for Frozen {
+        fn key(&self) -> String {
+            "frozen".to_owned()
+        }
+
+        fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
+            let (ours, theirs) = duplex(1 << 16);
+            self.0.lock().unwrap().push(theirs);
+            Ok(Box::new(ours))
+        }
+
+        fn host_key(&self) -> Option<String> {
+            None
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_once_for_dead_host() {
+        let (hosts, frozen) = (Hosts::new("anna".to_owned(), None), Arc::new(Frozen::default()));
+        let target =
+            Target { name: "a".parse().unwrap(), transport: Transport::Custom(frozen.clone()) };
+        let tries_after = async |wait_policy| {
+            assert!(hosts.connect(&target, wait_policy).await.unwrap_err().is_transient());
+            frozen.0.lock().unwrap().len()
+        };
+        assert_eq!(tries_after(WaitPolicy::Once).await, 1);
+        assert_eq!(tries_after(WaitPolicy::Once).await, 1);
+        assert_eq!(
+            tries_after(WaitPolicy::Boot(Instant::now())).await,
+            2,
+            "a step that needs it tries"
+        );
+        tokio::time::advance(Duration::from_secs(30)).await;
+        assert_eq!(tries_after(WaitPolicy::Once).await, 3);
     }
 }
