@@ -25,6 +25,7 @@ mod balancer;
 mod cgroup;
 #[path = "../tests/lab/claim.rs"]
 mod claim;
+mod comparison;
 #[path = "../tests/lab/control_plane.rs"]
 mod control_plane;
 #[path = "../tests/cli/directory.rs"]
@@ -54,7 +55,6 @@ mod report;
 mod run;
 #[path = "../tests/lab/secrets.rs"]
 mod secrets;
-mod turns;
 #[path = "../tests/cli/workspace.rs"]
 mod workspace;
 
@@ -66,12 +66,12 @@ use std::{env, fs, thread};
 use rustix::process::Signal;
 
 use self::balancer::load::{Lap, Load};
+use self::comparison::{Aim, Row, load, table};
 use self::endpoint::{BOTH, EndpointEnv, SERVERS};
 use self::engine::Engine;
 use self::lab::Lab;
 use self::processes::until_within;
 use self::report::{Result, outcome, report};
-use self::turns::{Aim, Row, load, table};
 
 /// The nodes with the values of the guide.
 const GUIDED: [usize; 2] = [5, 6];
@@ -117,7 +117,7 @@ impl Bench {
         let lab = Lab::with_hosts(7).ok_or("there are no hosts to measure with")?;
         let endpoint_env = EndpointEnv::on(lab, Engine::Terraform);
         endpoint_env.spec("");
-        endpoint_env.plane.on.at.apply_until_clean();
+        endpoint_env.control_plane.on.at.apply_until_clean();
         for (at, host) in GUIDED.into_iter().enumerate() {
             guided(&endpoint_env, host, at);
         }
@@ -206,7 +206,7 @@ impl Bench {
     fn lost(&self) -> Row {
         let lab = self.endpoint_env.lab();
         let laps = self.of_holders("lost", |host| lab.cut_power(host), |host| lab.start(host));
-        gap("balancer lost: no answer for", Aim::AtMost(1000.0), &laps)
+        outage("balancer lost: no answer for", Aim::AtMost(1000.0), &laps)
     }
 
     /// As for maintenance.
@@ -216,7 +216,7 @@ impl Bench {
         let act = |verb: &str, host| lab.ssh(host, &format!("systemctl {verb} {}", unit(host)));
         let laps =
             self.of_holders("moved", |it| drop(act("stop", it)), |it| drop(act("start", it)));
-        gap("balancer moved as planned: no answer for", Aim::AtMost(400.0), &laps)
+        outage("balancer moved as planned: no answer for", Aim::AtMost(400.0), &laps)
     }
 
     fn of_holders(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
@@ -304,6 +304,6 @@ fn failed(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
     row((what, "requests"), aim, laps, |it| it.failed as f64)
 }
 
-fn gap(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
-    row((what, "ms"), aim, laps, |it| ms(it.gap))
+fn outage(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
+    row((what, "ms"), aim, laps, |it| ms(it.outage))
 }

@@ -25,6 +25,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use self::binaries::binaries;
+use self::comparison::{Aim, Row, alternate, load as load_average, table, timed};
 use self::environment::{ETCD, NODES, VERSION};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::load::{Load, Reported};
@@ -35,8 +36,7 @@ use self::report::{Result, outcome, report};
     reason = "its parts name each other from the root of a program"
 )]
 use self::shared::*;
-use self::stack::{Hand, control_plane, etcd, is_ready, place};
-use self::turns::{Aim, Row, load as load_average, table, timed, turns};
+use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 
 /// How often control planes are made, and changed to the next minor.
 const PLANES: usize = 3;
@@ -64,11 +64,11 @@ fn compare() -> Result<()> {
 
 /// From members of etcd to API servers that are ready, and leaders.
 fn creations() -> Result<Vec<Row>> {
-    let [ours, engine, hand] = turns(
+    let [ours, engine, hand] = alternate(
         PLANES,
         [
             &mut || {
-                let on = place()?;
+                let on = new_environment()?;
                 on.config(&etcd(&on, &NODES, ""));
                 on.apply();
                 on.config(&[etcd(&on, &NODES, ""), control_plane(&on)].concat());
@@ -79,7 +79,7 @@ fn creations() -> Result<Vec<Row>> {
             },
             &mut apply_of_nothing,
             &mut || {
-                let on = place()?;
+                let on = new_environment()?;
                 let hand = Hand::new(&on)?;
                 hand.etcd()?;
                 timed(|| hand.control_plane())
@@ -94,7 +94,7 @@ fn creations() -> Result<Vec<Row>> {
 }
 
 fn unchanged() -> Result<Row> {
-    let on = place()?;
+    let on = new_environment()?;
     on.config(&[etcd(&on, &NODES, ""), control_plane(&on)].concat());
     on.apply();
     let what = "plan without a change, etcd and control plane";
@@ -142,7 +142,7 @@ async fn upgrade() -> Result<(Duration, Reported)> {
     let mut at = Local::new(&NODES).await.ok_or("there are no programs to measure with")?;
     let later = binaries("kubernetes", LATER).ok_or("there is no Kubernetes to change to")?;
     // Clients hold certificates against it.
-    at.spec.endpoint = format!("{}:6443", Local::place("front").address).parse()?;
+    at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse()?;
     // As users have it: more than twice what a load balancer needs to notice.
     at.spec.shutdown_delay = Duration::from_secs(5);
     Local::steps(&at.converge(false).await);

@@ -16,9 +16,9 @@
 
 #[path = "../tests/dns/bind.rs"]
 mod bind;
+mod comparison;
 mod launcher;
 mod report;
-mod turns;
 
 use std::env;
 use std::fs;
@@ -33,9 +33,9 @@ use clients::dns::{Name, Question, RecordType, Settings, Transport, ask};
 use tempfile::TempDir;
 
 use self::bind::{Bind, block_on};
+use self::comparison::{Aim, Row, load, table};
 use self::launcher::{engine_version, launched};
 use self::report::{Result, done, outcome, report};
-use self::turns::{Aim, Row, load, table};
 
 const RECORDS: usize = 1000;
 const ROUNDS: usize = 3;

@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
+use self::comparison::{Aim, Row, alternate, load, table, timed};
 use self::engine::Engine;
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::local::{Local, VERSION};
@@ -37,7 +38,6 @@ use self::report::{Result, done, outcome, report};
     reason = "its parts name each other from the root of a program"
 )]
 use self::shared::*;
-use self::turns::{Aim, Row, load, table, timed, turns};
 use self::writer::Writers;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 fn compare() -> Result<()> {
     let load = load()?;
     let mut rows = creations()?;
-    let on = place()?;
+    let on = new_environment()?;
     on.spec(&NODES, "");
     on.apply();
     rows.push(plans("plan without a change", Aim::AtMost(1000.0), || on.plan_is_empty())?);
@@ -67,17 +67,17 @@ fn compare() -> Result<()> {
     report("etcd", &table)
 }
 
-fn place() -> Result<Local> {
+fn new_environment() -> Result<Local> {
     Local::new(Engine::Terraform).ok_or_else(|| "there is no etcd to measure with".into())
 }
 
 /// From bare hosts to a cluster that takes writes on every member.
 fn creations() -> Result<Vec<Row>> {
-    let [ours, engine, hand] = turns(
+    let [ours, engine, hand] = alternate(
         CLUSTERS,
         [
             &mut || {
-                let on = place()?;
+                let on = new_environment()?;
                 on.spec(&NODES, "");
                 timed(|| {
                     apply(&on)?;
@@ -105,7 +105,7 @@ fn write_on_all_hosts(on: &Local) {
 }
 
 fn by_hand() -> Result<f64> {
-    let on = place()?;
+    let on = new_environment()?;
     let root = on.path("hosts");
     fs::create_dir(&root)?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/by-hand.sh");
@@ -121,7 +121,7 @@ fn losses(on: &Local) -> Result<Vec<Row>> {
     let writers = Writers::start(&members, &on.root("a").join("etc/etcd-prod"))?;
     let mut took = Vec::new();
     let mut quota = 1_u64 << 30;
-    let [rest, planned, killed] = turns(
+    let [rest, planned, killed] = alternate(
         LOSSES,
         [
             &mut || {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::thread;
 
+use crate::comparison::{Aim, Row, alternate, timed};
 use crate::directory::Directory;
 use crate::engine::Engine;
 use crate::report::Result;
-use crate::turns::{Aim, Row, timed, turns};
 
 /// A configuration that is nothing but the work of the engine.
 const NOTHING: &str = "resource \"terraform_data\" \"this\" {\n  input = \"x\"\n}\n";
@@ -48,7 +48,7 @@ pub(crate) fn plans(what: &'static str, aim: Aim, plan: impl Fn()) -> Result<Row
         })
     };
     let idle = || nothing.plan_is_empty();
-    let [ours, engine] = turns(PLANS, [&mut || once(&plan), &mut || once(&idle)])?;
+    let [ours, engine] = alternate(PLANS, [&mut || once(&plan), &mut || once(&idle)])?;
     Ok(Row::ms(what, aim, less(&ours, &engine), Vec::new()))
 }
 

@@ -18,6 +18,7 @@
 mod cgroup;
 #[path = "../tests/lab/claim.rs"]
 mod claim;
+mod comparison;
 #[path = "../tests/lab/host.rs"]
 mod host;
 #[path = "../tests/lab/lab.rs"]
@@ -28,7 +29,6 @@ mod openssh;
 #[path = "../tests/lab/program.rs"]
 mod program;
 mod report;
-mod turns;
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -46,10 +46,10 @@ use futures_util::future::try_join_all;
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::{Builder, Runtime};
 
+use self::comparison::{Aim, Row, alternate, load, table, timed};
 use self::lab::Lab;
 use self::openssh::OpenSsh;
 use self::report::{Result, memory, outcome, report};
-use self::turns::{Aim, Row, load, table, timed, turns};
 
 const HOSTS: usize = 5;
 /// How often everything is measured that begins with a handshake; calls; uploads.
@@ -154,21 +154,21 @@ impl<'a> Bench<'a> {
             self.peer.leave(0)?;
             took
         };
-        let place = format!(
+        let install = format!(
             "mkdir {AGENTS}.peer && cd {AGENTS}.peer && cat >new && chmod 0755 new && sync new && mv new agent"
         );
-        let [ours, theirs] = turns(
+        let [ours, theirs] = alternate(
             COLD,
             [
                 &mut || {
                     self.lab.ssh(0, &format!("rm -rf {AGENTS} {AGENTS}.peer"));
                     connect()
                 },
-                &mut || peer(&place, Some(&self.agent)),
+                &mut || peer(&install, Some(&self.agent)),
             ],
         )?;
         let first = Row::ms("first contact, agent placed", Aim::None, ours, theirs);
-        let [ours, theirs] = turns(COLD, [&mut || connect(), &mut || peer("true", None)])?;
+        let [ours, theirs] = alternate(COLD, [&mut || connect(), &mut || peer("true", None)])?;
         Ok(vec![first, Row::ms("connection to a known host", Aim::None, ours, theirs)])
     }
 
@@ -178,7 +178,7 @@ impl<'a> Bench<'a> {
         let locked = self.now(host.lock("bench", 0))?;
         let mut rows = Vec::new();
 
-        let [ours, theirs] = turns(
+        let [ours, theirs] = alternate(
             CALLS,
             [&mut || timed(|| self.now(host.facts(FactsRequest::default()))), &mut || {
                 timed(|| self.peer.run(0, "true", None))
@@ -200,14 +200,14 @@ impl<'a> Bench<'a> {
             format!("cat >{PUT}.new && sync {PUT}.new && mv {PUT}.new {PUT}"),
         );
         put(0)?;
-        let [ours, theirs] = turns(
+        let [ours, theirs] = alternate(
             CALLS,
             [&mut || put(0), &mut || timed(|| self.peer.run(0, &compare, Some(&input)))],
         )?;
         rows.push(Row::ms("call: put, unchanged", Aim::AtMost(2.0), ours, theirs));
 
         let mut number = 0_u8;
-        let [ours, theirs] = turns(
+        let [ours, theirs] = alternate(
             CALLS,
             [
                 &mut || {
@@ -227,7 +227,7 @@ impl<'a> Bench<'a> {
                 Ok(journal.sync_all()?)
             })
         };
-        let [alone] = turns(CALLS, [&mut append])?;
+        let [alone] = alternate(CALLS, [&mut append])?;
         rows.push(Row::ms("the disk alone: 200 bytes, fsync", Aim::None, alone, Vec::new()));
         Ok(rows)
     }
@@ -245,7 +245,7 @@ impl<'a> Bench<'a> {
             UNITS.join(" ")
         );
         let peers = || self.peer.run_on_all_hosts(&ask);
-        let cold = turns(
+        let cold = alternate(
             COLD,
             [&mut || timed(|| all(&no_connections())), &mut || {
                 let took = timed(peers);
@@ -254,7 +254,7 @@ impl<'a> Bench<'a> {
             }],
         )?;
         let open = no_connections();
-        let warm = turns(CALLS / 4, [&mut || timed(|| all(&open)), &mut || timed(peers)])?;
+        let warm = alternate(CALLS / 4, [&mut || timed(|| all(&open)), &mut || timed(peers)])?;
         let [ours, theirs] = cold;
         let cold =
             Row::ms("facts of five hosts, with handshakes", Aim::AtMost(1000.0), ours, theirs);
@@ -280,7 +280,7 @@ impl<'a> Bench<'a> {
             timed(|| by.run(0, &format!("cat >{UPLOADED}{and}"), Some(&file)))
         };
         let verify = format!(" && sha256sum {UPLOADED} && sync {UPLOADED}");
-        let [ours, cat, cat_aes, verified] = turns(
+        let [ours, cat, cat_aes, verified] = alternate(
             UPLOADS,
             [
                 &mut || {

@@ -49,9 +49,9 @@ pub(crate) fn install(directory: &Path, name: &str, version: &str) -> Result<()>
     let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let ty = name.rsplit('/').next().unwrap_or_default();
     for host in ["registry.terraform.io", "registry.opentofu.org"] {
-        let place = directory.join(format!("mirror/{host}/{name}/{version}/{os}_{arch}"));
-        fs::create_dir_all(&place)?;
-        fs::copy(env::current_exe()?, place.join(format!("terraform-provider-{ty}_v{version}")))?;
+        let mirror = directory.join(format!("mirror/{host}/{name}/{version}/{os}_{arch}"));
+        fs::create_dir_all(&mirror)?;
+        fs::copy(env::current_exe()?, mirror.join(format!("terraform-provider-{ty}_v{version}")))?;
     }
     let mirror = directory.join("mirror").display().to_string();
     let config =

@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use self::comparison::{Aim, Row, alternate, load, table, timed};
 use self::environment::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use self::floor::{apply, apply_of_nothing, less, machine};
 use self::report::{Result, outcome, report};
@@ -35,8 +36,9 @@ use self::report::{Result, outcome, report};
 )]
 use self::shared::*;
 use self::snapshots::SNAPSHOTS;
-use self::stack::{Hand, backup, control_plane, etcd, etcdctl, is_ready, keys, place, write};
-use self::turns::{Aim, Row, load, table, timed, turns};
+use self::stack::{
+    Hand, backup, control_plane, etcd, etcdctl, is_ready, keys, new_environment, write,
+};
 use self::writer::fill;
 
 /// How often data is restored: without API servers, and with them.
@@ -100,7 +102,7 @@ struct Sides {
 impl Sides {
     /// Clusters that run, ours with so much data.
     fn new() -> Result<Self> {
-        let on = place()?;
+        let on = new_environment()?;
         let (hand, snapshot) = (Hand::new(&on)?, on.path("snapshot.db.zst"));
         let at = Self { on, hand, snapshot, generation: Cell::new(0) };
         at.spec("", "0", "");
@@ -170,9 +172,14 @@ impl Sides {
         timed(|| self.hand.restore(&self.snapshot))
     }
 
-    fn measured(&self, what: &'static str, rounds: usize, ours: turns::Side<'_>) -> Result<Row> {
+    fn measured(
+        &self,
+        what: &'static str,
+        rounds: usize,
+        ours: comparison::Side<'_>,
+    ) -> Result<Row> {
         let [own, engine, hand] =
-            turns(rounds, [ours, &mut apply_of_nothing, &mut || self.by_hand()])?;
+            alternate(rounds, [ours, &mut apply_of_nothing, &mut || self.by_hand()])?;
         Ok(Row::ms(what, Aim::TimesPeer(1.5), less(&own, &engine), hand))
     }
 }

@@ -5,6 +5,8 @@
 pub(crate) mod agents;
 #[path = "../tests/support/binaries.rs"]
 pub(crate) mod binaries;
+#[path = "comparison.rs"]
+pub(crate) mod comparison;
 #[path = "../tests/cli/directory.rs"]
 pub(crate) mod directory;
 #[path = "../tests/cli/engine.rs"]
@@ -24,5 +26,3 @@ pub(crate) mod report;
 pub(crate) mod run;
 #[path = "stack.rs"]
 pub(crate) mod stack;
-#[path = "turns.rs"]
-pub(crate) mod turns;

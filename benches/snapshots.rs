@@ -15,12 +15,12 @@ use terraform_provider_ha::engine::Fleet;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
+use crate::comparison::{Aim, Row, alternate, timed};
 use crate::environment::{ControlPlaneEnv, NODES};
 use crate::grow;
 use crate::local_hosts::processes_of;
 use crate::report::{Result, done, memory};
-use crate::stack::{backup, etcd, etcdctl, place};
-use crate::turns::{Aim, Row, timed, turns};
+use crate::stack::{backup, etcd, etcdctl, new_environment};
 
 /// How often one is taken.
 pub(crate) const SNAPSHOTS: usize = 5;
@@ -46,7 +46,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
         let (on, fleet, runtime) = (&at.on, &mut at.fleet, &at.runtime);
         let file = on.root(NODES[0]).join(&DIRECTORY[1..]).join("it.db");
         let other = on.path("etcdctl.db");
-        turns(
+        alternate(
             SNAPSHOTS,
             [
                 &mut || {
@@ -68,7 +68,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
     // The first round does not count.
     let checks = checks.split_off(1);
     let streamed = whole.iter().zip(&checks).map(|(whole, check)| whole - check).collect();
-    let kept = at.back_up()?;
+    let snapshot = at.back_up()?;
     let memory = at.memory()?;
     at.runtime.block_on(at.fleet.release());
     Ok(vec![
@@ -77,7 +77,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
         Row::ms(
             "one of a backup: compressed and read back as well",
             Aim::None,
-            vec![kept],
+            vec![snapshot],
             Vec::new(),
         ),
         Row {
@@ -92,7 +92,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
 
 impl Taker {
     fn new() -> Result<Self> {
-        let on = place()?;
+        let on = new_environment()?;
         on.config(&[etcd(&on, &NODES[..1], ""), backup("0")].concat());
         on.apply();
         grow(&on, TAKEN)?;
@@ -131,7 +131,7 @@ async fn take(on: &ControlPlaneEnv, fleet: &mut Fleet) -> Result<()> {
     let key = |file: &str| format!("/etc/etcd-store/{file}").into();
     let request = SaveSnapshotRequest {
         member: format!("{}:2379", on.address(NODES[0])),
-        authority: key("ca.crt"),
+        ca: key("ca.crt"),
         certificate: key("server.crt"),
         key: key("server.key"),
         directory: DIRECTORY.to_owned().into(),

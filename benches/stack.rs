@@ -17,7 +17,7 @@ use crate::report::{Result, done};
 const HAND: [u8; 3] = [31, 32, 33];
 
 /// Where ours runs.
-pub(crate) fn place() -> Result<ControlPlaneEnv> {
+pub(crate) fn new_environment() -> Result<ControlPlaneEnv> {
     ControlPlaneEnv::new(Engine::Terraform)
         .ok_or_else(|| "there are no programs to measure with".into())
 }

@@ -26,6 +26,7 @@ use std::process::{Command, ExitCode};
 use serde_json::json;
 
 use self::bind::Bind;
+use self::comparison::{Aim, Row, alternate, load, table, timed};
 use self::environment::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use self::floor::{PLANS, apply_of_nothing, less, machine, plans};
 use self::published::Published;
@@ -35,8 +36,7 @@ use self::report::{Result, done, outcome, report};
     reason = "its parts name each other from the root of a program"
 )]
 use self::shared::*;
-use self::stack::{Hand, is_ready, place};
-use self::turns::{Aim, Row, load, table, timed, turns};
+use self::stack::{Hand, is_ready, new_environment};
 
 /// How often all of it is made.
 const WHOLES: usize = 3;
@@ -96,11 +96,11 @@ fn answers(on: &ControlPlaneEnv, front: &str) -> Result<()> {
 
 /// From bare hosts to an API behind two load balancers and a name, and a first snapshot.
 fn creations() -> Result<Vec<Row>> {
-    let [ours, engine, hand] = turns(
+    let [ours, engine, hand] = alternate(
         WHOLES,
         [
             &mut || {
-                let (on, bind) = (place()?, bind()?);
+                let (on, bind) = (new_environment()?, bind()?);
                 let module = module(&on, &bind);
                 timed(|| {
                     module.run_on_state("apply", &["-auto-approve"]).succeeds();
@@ -110,7 +110,7 @@ fn creations() -> Result<Vec<Row>> {
             },
             &mut apply_of_nothing,
             &mut || {
-                let (on, bind) = (place()?, bind()?);
+                let (on, bind) = (new_environment()?, bind()?);
                 let hand = Hand::new(&on)?;
                 let port = bind.server.port.to_string();
                 let fronts = fronts(&on).join(",");
@@ -127,7 +127,7 @@ fn creations() -> Result<Vec<Row>> {
 }
 
 fn unchanged() -> Result<Row> {
-    let (on, bind) = (place()?, bind()?);
+    let (on, bind) = (new_environment()?, bind()?);
     let module = module(&on, &bind);
     module.run_on_state("apply", &["-auto-approve"]).succeeds();
     let what = "plan without a change, five hosts";

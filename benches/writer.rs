@@ -91,9 +91,9 @@ impl Drop for Writers {
 }
 
 fn credentials(keys: &Path) -> Result<Credentials> {
-    let [authority, certificate, key] =
+    let [ca, certificate, key] =
         ["ca.crt", "server.crt", "server.key"].map(|it| fs::read_to_string(keys.join(it)));
-    Ok(Credentials::new(&authority?, &certificate?, &key?)?)
+    Ok(Credentials::new(&ca?, &certificate?, &key?)?)
 }
 
 struct Worker {
@@ -120,8 +120,8 @@ impl Worker {
 
     async fn work(self) {
         let mut connection = None;
-        for turn in self.number.. {
-            let member = self.members[turn % self.members.len()];
+        for round in self.number.. {
+            let member = self.members[round % self.members.len()];
             while let Ok(Ok(open)) =
                 timeout(WAIT_LIMIT, self.write(connection.take(), member)).await
             {

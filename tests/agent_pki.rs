@@ -16,7 +16,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::agents::{agent, agents_made_of};
 
-const AUTHORITY: &str = "/pki/ca";
+const CA: &str = "/pki/ca";
 const NAMES: [&str; 3] = ["etcd-a.example.test", "10.0.0.1", "fd00::1"];
 
 /// A host that is a directory, and a lock on it.
@@ -37,8 +37,8 @@ impl Lab {
         self.root.path().join(path.trim_start_matches('/'))
     }
 
-    async fn authority(&self) -> Certificate {
-        let made = self.locked.make_authority(AUTHORITY, "etcd-prod", 3652).await.unwrap();
+    async fn ca(&self) -> Certificate {
+        let made = self.locked.make_ca(CA, "etcd-prod", 3652).await.unwrap();
         Certificate::parse(made.certificate.as_bytes()).unwrap()
     }
 
@@ -76,7 +76,7 @@ fn subject() -> Subject {
 
 fn request(csr: String) -> SignRequest {
     SignRequest {
-        authority: AUTHORITY.to_owned().into(),
+        ca: CA.to_owned().into(),
         csr,
         subject: Some(subject()),
         server: true,
@@ -152,8 +152,8 @@ async fn keeps_invalid_key_secret() {
 #[tokio::test]
 async fn creates_complete_ca() {
     let lab = Lab::new().await;
-    let first = lab.authority().await;
-    assert!(first.is_authority && first.is_signed_by(&first) && first.subject_key_id.is_some());
+    let first = lab.ca().await;
+    assert!(first.is_ca && first.is_signed_by(&first) && first.subject_key_id.is_some());
     assert_eq!(first.common_names, ["etcd-prod"]);
     assert!(first.serial.len() == 16);
     let before = now() - first.not_before;
@@ -162,7 +162,7 @@ async fn creates_complete_ca() {
     assert_eq!(mode(&lab.path("/pki/ca")), 0o755);
     assert_eq!(mode(&lab.path("/pki/ca/ca.key")), 0o600);
     assert_eq!(mode(&lab.path("/pki/ca/ca.crt")), 0o644);
-    assert_eq!(lab.authority().await, first);
+    assert_eq!(lab.ca().await, first);
     let names: Vec<_> =
         fs::read_dir(lab.path("/pki")).unwrap().map(|it| it.unwrap().file_name()).collect();
     assert_eq!(names, ["ca"]);
@@ -170,18 +170,18 @@ async fn creates_complete_ca() {
     // An empty directory in the way is taken.
     fs::remove_dir_all(lab.path("/pki/ca")).unwrap();
     fs::create_dir(lab.path("/pki/ca")).unwrap();
-    let second = lab.authority().await;
+    let second = lab.ca().await;
     assert!(second.public_key != first.public_key && second.serial != first.serial);
 }
 
 #[tokio::test]
 async fn refuses_half_or_foreign_ca() {
     let lab = Lab::new().await;
-    lab.authority().await;
+    lab.ca().await;
     let files = ["/pki/ca/ca.key", "/pki/ca/ca.crt"].map(|it| lab.path(it));
     let whole = files.each_ref().map(|it| fs::read(it).unwrap());
     let printed = async || {
-        let made = refusal(lab.locked.make_authority(AUTHORITY, "etcd-prod", 3652).await);
+        let made = refusal(lab.locked.make_ca(CA, "etcd-prod", 3652).await);
         let signed = refusal(lab.issue_certificates("/pki/a.key", |_| ()).await);
         (made, signed)
     };
@@ -215,17 +215,17 @@ async fn refuses_half_or_foreign_ca() {
 #[tokio::test]
 async fn signs_requested_certificate() {
     let lab = Lab::new().await;
-    let authority = lab.authority().await;
+    let ca = lab.ca().await;
     let first = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let key = key_of(&lab.locked, "/pki/a.key").await.1.try_into().unwrap();
-    assert_eq!(due(&profile(), Some(&first), &authority, &key, now()), None);
-    assert_eq!(first.authority_key_id, authority.subject_key_id);
+    assert_eq!(due(&profile(), Some(&first), &ca, &key, now()), None);
+    assert_eq!(first.authority_key_id, ca.subject_key_id);
     // A renewal keeps the key and not the serial number.
     let second = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     assert!(second.public_key == first.public_key && second.serial != first.serial);
 
     let other = lab.issue_certificates("/pki/b.key", |_| ()).await.unwrap();
-    let reason = due(&profile(), Some(&other), &authority, &key, now());
+    let reason = due(&profile(), Some(&other), &ca, &key, now());
     assert_eq!(reason, Some(Reason::OtherKey));
     // The requests of the CSR do not count.
     let change = |it: &mut SignRequest| {
@@ -238,15 +238,15 @@ async fn signs_requested_certificate() {
         (["x".to_owned()].as_slice(), 0)
     );
     assert!(plain.dns_names.is_empty() && plain.addresses.is_empty());
-    assert!(plain.usages.iter().eq(&[Usage::Server]) && !plain.is_authority);
+    assert!(plain.usages.iter().eq(&[Usage::Server]) && !plain.is_ca);
     let long = lab.issue_certificates("/pki/a.key", |it| it.lifetime = u32::MAX).await.unwrap();
-    assert_eq!(long.not_after, authority.not_after);
+    assert_eq!(long.not_after, ca.not_after);
 }
 
 #[tokio::test]
 async fn refuses_unsafe_request() {
     let lab = Lab::new().await;
-    lab.authority().await;
+    lab.ca().await;
     let check = async |change: &dyn Fn(&mut SignRequest), expected: &str| {
         assert_eq!(refusal(lab.issue_certificates("/pki/a.key", change).await), expected);
     };
@@ -259,7 +259,7 @@ async fn refuses_unsafe_request() {
     .await;
     check(&|it| it.lifetime = 0, "a certificate lives for a second at least").await;
     check(&|it| it.subject = None, "there is no subject in the request").await;
-    check(&|it| it.authority = "/none".into(), "there is no CA in /none").await;
+    check(&|it| it.ca = "/none".into(), "there is no CA in /none").await;
     check(&named(|it| it.dns_names = vec!["a b".to_owned()]), "\"a b\" is not a DNS name").await;
     check(&named(|it| it.addresses = vec!["a".to_owned()]), "\"a\" is not an IP address").await;
     let no_csr = "the CSR is none for a key of ECDSA P-256";
@@ -279,7 +279,7 @@ async fn refuses_unsafe_request() {
 #[tokio::test]
 async fn issues_day_certificate_without_lock() {
     let lab = Lab::new().await;
-    let authority = lab.authority().await;
+    let ca = lab.ca().await;
     lab.locked.make_key("/pki/a.key", ("", "")).await.unwrap();
     let csr = lab.locked.make_csr("/pki/a.key", subject()).await.unwrap();
     let host: &Host = &lab.locked;
@@ -291,7 +291,7 @@ async fn issues_day_certificate_without_lock() {
         host.sign_for_client(request)
     };
     let signed = Certificate::parse(asked(|_| ()).await.unwrap().as_bytes()).unwrap();
-    assert!(signed.is_signed_by(&authority) && signed.usages.iter().eq(&[Usage::Client]));
+    assert!(signed.is_signed_by(&ca) && signed.usages.iter().eq(&[Usage::Client]));
     for change in [
         (|it| it.lifetime += 1) as fn(&mut SignRequest),
         |it| it.server = true,
@@ -320,7 +320,7 @@ fn tree(at: &Path) -> Vec<(std::path::PathBuf, Vec<u8>, SystemTime)> {
 #[tokio::test]
 async fn journals_without_keys() {
     let lab = Lab::new().await;
-    lab.authority().await;
+    lab.ca().await;
     lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let reported: Vec<_> =
         lab.locked.journal_entries(0).await.unwrap().into_iter().map(|it| it.what).collect();
@@ -341,16 +341,16 @@ async fn journals_without_keys() {
 #[tokio::test]
 async fn copies_ca_to_other_host() {
     let (here, there) = (Lab::new().await, Lab::new().await);
-    let authority = here.authority().await;
-    there.locked.make_directory(AUTHORITY, 0o755, ("", ""), true).await.unwrap();
+    let ca = here.ca().await;
+    there.locked.make_directory(CA, 0o755, ("", ""), true).await.unwrap();
     for (name, mode) in [("ca.key", 0o600), ("ca.crt", 0o644)] {
-        let path = format!("{AUTHORITY}/{name}");
+        let path = format!("{CA}/{name}");
         let content = here.locked.read(&path, 0).await.unwrap().content.to_vec();
         let file = File { path, content, mode, ..File::default() };
         assert!(there.locked.put(file).await.unwrap());
     }
-    assert_eq!(there.authority().await, authority);
-    assert!(there.issue_certificates("/pki/a.key", |_| ()).await.unwrap().is_signed_by(&authority));
+    assert_eq!(there.ca().await, ca);
+    assert!(there.issue_certificates("/pki/a.key", |_| ()).await.unwrap().is_signed_by(&ca));
 }
 
 /// What tests of planners with their actions rely on.
@@ -363,16 +363,16 @@ async fn matches_fake_host() {
     };
     let host = hosts.connect(&target, WaitPolicy::Once).await.unwrap();
     let locked = host.lock("etcd", 0).await.unwrap();
-    let made = locked.make_authority(AUTHORITY, "etcd-prod", 3652).await.unwrap();
+    let made = locked.make_ca(CA, "etcd-prod", 3652).await.unwrap();
     assert!(made.changed);
-    assert!(!locked.make_authority(AUTHORITY, "etcd-prod", 3652).await.unwrap().changed);
-    let authority = Certificate::parse(made.certificate.as_bytes()).unwrap();
+    assert!(!locked.make_ca(CA, "etcd-prod", 3652).await.unwrap().changed);
+    let ca = Certificate::parse(made.certificate.as_bytes()).unwrap();
     assert!(locked.make_key("/a.key", ("", "")).await.unwrap().changed);
     assert!(!locked.make_key("/a.key", ("", "")).await.unwrap().changed);
     let csr = locked.make_csr("/a.key", subject()).await.unwrap();
     let leaf = Certificate::parse(locked.sign(request(csr)).await.unwrap().as_bytes()).unwrap();
     let key = key_of(&locked, "/a.key").await.1.try_into().unwrap();
-    assert_eq!(due(&profile(), Some(&leaf), &authority, &key, now()), None);
+    assert_eq!(due(&profile(), Some(&leaf), &ca, &key, now()), None);
     assert_eq!(key_of(&locked, "/none").await.0, Kind::Absent);
     assert_eq!(key_of(&locked, "/pki/ca/ca.crt").await.0, Kind::StateUnknown);
 }
@@ -386,17 +386,17 @@ async fn matches_openssl() {
     };
     eprintln!("{}", String::from_utf8_lossy(&version.stdout).trim());
     let (lab, unmanaged) = (Lab::new().await, Lab::new().await);
-    let [authority, other] = [lab.authority().await, unmanaged.authority().await];
+    let [ca, other] = [lab.ca().await, unmanaged.ca().await];
     let leaf = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let client = lab.issue_certificates("/pki/a.key", |it| it.server = false).await.unwrap();
     for (name, certificate) in
-        [("ca", &authority), ("other", &other), ("leaf", &leaf), ("client", &client)]
+        [("ca", &ca), ("other", &other), ("leaf", &leaf), ("client", &client)]
     {
         fs::write(lab.path(name), certificate.pem()).unwrap();
     }
-    let verify = |authority: &str, purpose: &[&str], leaf: &str| {
+    let verify = |ca: &str, purpose: &[&str], leaf: &str| {
         let mut command = Command::new("openssl");
-        command.args(["verify", "-x509_strict", "-check_ss_sig", "-CAfile", authority]);
+        command.args(["verify", "-x509_strict", "-check_ss_sig", "-CAfile", ca]);
         let ended = command.args(purpose).arg(leaf).current_dir(lab.root.path()).output().unwrap();
         ended.status.success()
     };

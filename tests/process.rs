@@ -76,10 +76,10 @@ async fn adds_seventh_field_on_request() {
 
 #[tokio::test]
 async fn places_socket_on_request() {
-    let place = tempfile::tempdir().unwrap();
+    let parent = tempfile::tempdir().unwrap();
     let plugin =
-        bare().with("PLUGIN_UNIX_SOCKET_DIR", place.path().to_str().unwrap()).start().await;
-    assert!(plugin.handshake.socket.starts_with(place.path()));
+        bare().with("PLUGIN_UNIX_SOCKET_DIR", parent.path().to_str().unwrap()).start().await;
+    assert!(plugin.handshake.socket.starts_with(parent.path()));
 }
 
 #[tokio::test]

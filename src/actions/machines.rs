@@ -112,7 +112,7 @@ impl<P: SimulatedPrograms> Machines<P> {
     /// Stands for everything as it is now. None: a change is still to fail, so what comes next is another scenario.
     pub(crate) fn picture(&self) -> Option<[u8; 32]> {
         let mut state = self.state();
-        state.failure.is_none().then(|| self.moment(&mut state, "").picture())
+        state.failure.is_none().then(|| self.checkpoint(&mut state, "").picture())
     }
 
     /// From now on every moment before a change is kept.
@@ -122,7 +122,7 @@ impl<P: SimulatedPrograms> Machines<P> {
 
     /// Those that were kept, and the present one.
     pub(crate) fn checkpoints(&self) -> Vec<Checkpoint<P>> {
-        let now = self.moment(&mut self.state(), "the end");
+        let now = self.checkpoint(&mut self.state(), "the end");
         let mut checkpoints = self.state().checkpoints.take().unwrap_or_default();
         checkpoints.push(now);
         checkpoints
@@ -159,8 +159,8 @@ impl<P: SimulatedPrograms> Machines<P> {
     pub(crate) fn change(&self, what: String) -> Option<Failure> {
         let mut state = self.programs().0;
         if state.checkpoints.is_some() {
-            let moment = self.moment(&mut state, &what);
-            state.checkpoints.get_or_insert_default().push(moment);
+            let checkpoint = self.checkpoint(&mut state, &what);
+            state.checkpoints.get_or_insert_default().push(checkpoint);
         }
         let at = state.changes.len();
         let failure = state.failure.take_if(|it| it.0 == at).map(|it| it.1);
@@ -175,7 +175,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn moment(&self, state: &mut State<P>, next: &str) -> Checkpoint<P> {
+    fn checkpoint(&self, state: &mut State<P>, next: &str) -> Checkpoint<P> {
         state.programs.advance(&self.hosts, Instant::now());
         let hosts = self.hosts.iter().map(|(at, it)| (at.clone(), it.fork())).collect();
         Checkpoint { hosts, programs: state.programs.clone(), next: next.to_owned() }

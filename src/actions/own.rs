@@ -59,7 +59,7 @@ impl OwnedResource {
 
     /// Continues under the id with which a creation was begun that stopped partway. Whether it has another now: then the hosts
     /// have to be checked once more, for what is complete under that id is ours.
-    pub fn goes_on<'a>(&mut self, markers: impl IntoIterator<Item = &'a Marker>) -> bool {
+    pub fn resumes<'a>(&mut self, markers: impl IntoIterator<Item = &'a Marker>) -> bool {
         let begun = begun_before(markers).filter(|it| self.claim.id.is_none() && *it != self.id);
         let Some(id) = begun.map(str::to_owned) else { return false };
         self.claim.given = Some(id.clone());

@@ -38,7 +38,7 @@ pub enum By {
         /// Empty: none. May hold a password.
         proxy: String,
         /// PEM. Empty: those that the host trusts.
-        authorities: String,
+        ca_bundle: String,
     },
 }
 
@@ -125,9 +125,7 @@ impl Programs {
                 file = downloads.get(&located, digest, &self.route).await.map_err(failed)?;
                 Origin::Memory(&file)
             }
-            By::Host { proxy, authorities } => {
-                Origin::Url { url: &located.url, proxy, authorities }
-            }
+            By::Host { proxy, ca_bundle } => Origin::Url { url: &located.url, proxy, ca_bundle },
         };
         host.install(artifact, origin).await.map(drop).map_err(|error| match error {
             HostError::Failed { host, reason, .. } => {

@@ -44,7 +44,7 @@ impl ClientKey {
     /// next to that of the user: members of etcd would compare one with where the connection comes from.
     pub(super) fn request(
         &self,
-        authority: &str,
+        ca: &str,
         (user, group): (&str, &str),
         lifetime: Duration,
     ) -> SignRequest {
@@ -54,7 +54,7 @@ impl ClientKey {
             ..Subject::default()
         };
         SignRequest {
-            authority: authority.to_owned().into(),
+            ca: ca.to_owned().into(),
             csr: self.csr.clone(),
             subject: Some(subject),
             client: true,
@@ -124,9 +124,9 @@ pub(super) fn subject(profile: &Profile) -> Subject {
 }
 
 /// For a certificate of this profile, by the CA in this directory.
-pub(super) fn request(profile: &Profile, authority: String, csr: String) -> SignRequest {
+pub(super) fn request(profile: &Profile, ca: String, csr: String) -> SignRequest {
     SignRequest {
-        authority: authority.into(),
+        ca: ca.into(),
         csr,
         subject: Some(subject(profile)),
         server: profile.usages().contains(&Usage::Server),

@@ -258,9 +258,9 @@ async fn recovers_from_any_killed_run() {
     for (start, is_hasty) in STARTS.iter().flat_map(|it| [(it, false), (it, true)]) {
         let fleet = Fleet { is_hasty, ..Fleet::parse(start) };
         let goal = undisturbed(&fleet).await;
-        for moment in 0..40 {
+        for quarter in 0..40 {
             let mut fleet = fleet.clone();
-            let life = Duration::from_millis(250 * moment);
+            let life = Duration::from_millis(250 * quarter);
             let _ = timeout(life, converge(&mut fleet, &run_with(AMPLE, 3))).await;
             assert_eq!(end(&ample(&mut fleet).await), "done", "{start} after {life:?}");
             assert_eq!(fleet.hosts, goal, "{start} after {life:?}");
@@ -274,20 +274,20 @@ async fn stops_cleanly_when_cancelled() {
         let fleet = Fleet::parse(start);
         let goal = undisturbed(&fleet).await;
         let mut ends = std::collections::BTreeSet::new();
-        for moment in 0..40 {
+        for quarter in 0..40 {
             let mut fleet = fleet.clone();
             let run = run_with(AMPLE, 3);
             let began = Instant::now();
             let cancel = async {
-                sleep(Duration::from_millis(250 * moment)).await;
+                sleep(Duration::from_millis(250 * quarter)).await;
                 run.cancelled.cancel();
             };
             let (converged, ()) = tokio::join!(converge(&mut fleet, &run), cancel);
-            let late = began.elapsed().saturating_sub(Duration::from_millis(250 * moment));
-            assert!(late <= Duration::from_millis(1_200), "{start} {moment}: {late:?} late");
+            let late = began.elapsed().saturating_sub(Duration::from_millis(250 * quarter));
+            assert!(late <= Duration::from_millis(1_200), "{start} {quarter}: {late:?} late");
             let calls = fleet.transcript.iter().filter(|it| it.ends_with(" …")).count();
-            assert_eq!(converged.steps.len(), calls, "{start} {moment}: a step was cut");
-            assert_eq!(converged.observed.as_ref(), Some(&fleet.hosts), "{start} {moment}");
+            assert_eq!(converged.steps.len(), calls, "{start} {quarter}: a step was cut");
+            assert_eq!(converged.observed.as_ref(), Some(&fleet.hosts), "{start} {quarter}");
             let expected = match steps(&converged).last() {
                 None => "it was stopped before its first step".to_owned(),
                 Some(step) => format!("it was stopped after this step: {step}"),
@@ -299,7 +299,7 @@ async fn stops_cleanly_when_cancelled() {
             );
             ends.insert(end(&converged));
             assert_eq!(end(&ample(&mut fleet).await), "done");
-            assert_eq!(fleet.hosts, goal, "{start} {moment}");
+            assert_eq!(fleet.hosts, goal, "{start} {quarter}");
         }
         // Before the first step, after each of the others, and not at all.
         assert!(3 <= ends.len(), "{ends:?}");

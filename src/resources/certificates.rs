@@ -73,10 +73,10 @@ pub(super) fn errors(model: &Value<CertificatesModel>) -> Diagnostics {
             refuse(&why, at, "Leave it out, or write it as clients will ask for it.");
         }
     }
-    if let (Value::Known(leaf), Value::Known(authority)) = (validity, ca_validity) {
+    if let (Value::Known(leaf), Value::Known(ca)) = (validity, ca_validity) {
         let detail = match () {
-            () if *authority < DAY => "A CA lives for at least `24h`.",
-            () if authority < leaf => "No certificate outlives the CA that signs it.",
+            () if *ca < DAY => "A CA lives for at least `24h`.",
+            () if ca < leaf => "No certificate outlives the CA that signs it.",
             () => return errors,
         };
         let error = Diagnostic::error("The CA would end too early", detail);

@@ -75,12 +75,12 @@ struct Last {
 fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
     let mut errors = ranges::check_change(prior, planned);
     errors.extend(rotations::check_change(prior, planned));
-    errors.extend(other_authority(prior, planned));
+    errors.extend(other_ca(prior, planned));
     errors
 }
 
 /// The data of another cluster, or of one that began again, is not what the API servers know.
-fn other_authority(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Diagnostic> {
+fn other_ca(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Diagnostic> {
     let (was, is) = (prior.etcd.known()?, planned.etcd.known()?);
     let (before, after) = (was.ca_certificate.known()?, is.ca_certificate.known()?);
     let is_same = before == after || issuers(before).iter().any(|it| issuers(after).contains(it));

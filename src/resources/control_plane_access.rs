@@ -63,8 +63,8 @@ pub(super) fn open(
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, at, "name")?.and_then(|it| it.parse().ok());
     let name: ClusterName = name.ok_or_else(|| wrong("name", "It has no name."))?;
-    let authority = known(&model.ca_certificate, at, "ca_certificate")?;
-    let authority = authority.cloned().unwrap_or_default();
+    let ca = known(&model.ca_certificate, at, "ca_certificate")?;
+    let ca = ca.cloned().unwrap_or_default();
     let port = *known(&model.port, at, "port")?.ok_or_else(|| wrong("port", "It has no port."))?;
     let (mut nodes, mut targets) = (BTreeMap::new(), BTreeMap::new());
     for (key, host) in known(&model.hosts, at, "hosts")?.into_iter().flatten() {
@@ -78,7 +78,7 @@ pub(super) fn open(
         );
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
-    Ok((Access { name, authority, nodes }, fleet))
+    Ok((Access { name, ca, nodes }, fleet))
 }
 
 /// The API of the control plane in the attribute `control_plane`. Nothing is contacted.

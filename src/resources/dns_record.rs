@@ -87,12 +87,12 @@ impl Resource for DnsRecord {
 
     async fn read(&self, client: &Client, object: Object<Self>, context: &Context) -> Read<Self> {
         let Object { mut state, .. } = object;
-        let kept = |state, diag: Diagnostic| {
+        let retained = |state, diag: Diagnostic| {
             Read::Present(Applied { state, private: (), diags: diag.into() })
         };
         let (key, settings) = match ready(client, &state) {
             Ok(ready) => ready,
-            Err(Unresolved::Unknown(unknown)) => return kept(state, unknown.warning()),
+            Err(Unresolved::Unknown(unknown)) => return retained(state, unknown.warning()),
             Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
         };
         let observation =
@@ -102,7 +102,7 @@ impl Resource for DnsRecord {
             Err(failed) if failed.is_transient() => {
                 let summary = "A DNS record cannot be checked";
                 let detail = format!("{key}: {failed}. What is stored is kept.");
-                return kept(state, explain(Diagnostic::warning(summary, detail), &failed));
+                return retained(state, explain(Diagnostic::warning(summary, detail), &failed));
             }
             Err(failed) => {
                 let summary = "A DNS record cannot be read";
@@ -121,7 +121,7 @@ impl Resource for DnsRecord {
                 "{key}: {server} shows {observed}, but the first server does not answer, and others may lag behind. What is stored is kept."
             );
             let hint = "Check why the first server does not answer, then plan again.";
-            return kept(before, Diagnostic::warning(summary, detail).hint(hint));
+            return retained(before, Diagnostic::warning(summary, detail).hint(hint));
         }
         if is_gone {
             return Read::Gone;

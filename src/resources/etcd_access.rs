@@ -61,8 +61,8 @@ pub(super) fn open(
     let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
     let name = known(&model.name, at, "name")?.and_then(|it| it.parse().ok());
     let name: ClusterName = name.ok_or_else(|| wrong("name", "It has no name."))?;
-    let authority = known(&model.ca_certificate, at, "ca_certificate")?;
-    let authority = authority.cloned().unwrap_or_default();
+    let ca = known(&model.ca_certificate, at, "ca_certificate")?;
+    let ca = ca.cloned().unwrap_or_default();
     let endpoints =
         known(&model.endpoints, at, "endpoints")?.map(Vec::as_slice).unwrap_or_default();
     let hosts = known(&model.hosts, at, "hosts")?;
@@ -83,7 +83,7 @@ pub(super) fn open(
     }
     let lock = format!("{KIND}-{name}");
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &lock);
-    Ok((Access { name, authority, members }, fleet))
+    Ok((Access { name, ca, members }, fleet))
 }
 
 /// Of a URL for clients.

@@ -86,7 +86,7 @@ fn access(
     };
     Access {
         name: run_config.desired.name.clone(),
-        authority: state.ca_certificate.or_default(),
+        ca: state.ca_certificate.or_default(),
         members: layouts.iter().map(client).collect(),
     }
 }

@@ -88,25 +88,25 @@ impl DataSource for EtcdSnapshots {
     fn validate(&self, config: &EtcdSnapshotsModel) -> Diagnostics {
         let mut found = Diagnostics::new();
         let is_two = |one: bool, other: bool| one && other;
-        let mut say = |summary: &str, detail: &str, at: &str| {
+        let mut report = |summary: &str, detail: &str, at: &str| {
             found.push(Diagnostic::error(summary, detail).at(Path::root(at)));
         };
         if is_two(config.cluster.is_null(), config.host.is_null()) {
-            say("`cluster` or `host` is missing", "Set `cluster` or `host`.", "cluster");
+            report("`cluster` or `host` is missing", "Set `cluster` or `host`.", "cluster");
         }
         if is_two(config.cluster.is_known(), config.host.is_known()) {
-            say(
+            report(
                 "`cluster` and `host` exclude each other",
                 "Set `cluster` or `host`, not both.",
                 "host",
             );
         }
         if is_two(config.store.is_null(), config.directory.is_null()) {
-            say("`store` or `directory` is missing", "Set `store` or `directory`.", "directory");
+            report("`store` or `directory` is missing", "Set `store` or `directory`.", "directory");
         }
         if is_two(config.store.is_known(), config.directory.is_known()) {
             let detail = "Set `store` or `directory`, not both.";
-            say("`store` and `directory` exclude each other", detail, "directory");
+            report("`store` and `directory` exclude each other", detail, "directory");
         }
         found
     }

@@ -206,7 +206,7 @@ impl Terraform {
 
 impl Terraform {
     /// An apply, and an import where it asks for one: it was complete, and only the state did not know it.
-    pub(super) async fn goes_on(
+    pub(super) async fn resume(
         &mut self,
         machines: &impl SimulatedHosts,
         config: Option<&Json>,

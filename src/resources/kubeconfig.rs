@@ -70,7 +70,7 @@ pub(super) async fn credentials(
 pub(super) fn file(
     name: &str,
     endpoint: &str,
-    authority: &str,
+    ca: &str,
     (user, credentials): (&str, &Credentials),
 ) -> String {
     // JSON is YAML, and escapes whatever a name holds.
@@ -100,7 +100,7 @@ users:
     client-certificate-data: {}
     client-key-data: {}
 ",
-        base64(authority),
+        base64(ca),
         base64(&credentials.certificate),
         base64(&credentials.key),
     )

@@ -73,15 +73,14 @@ impl Ephemeral for Kubeconfig {
         let access = model.control_plane.or_default();
         let endpoint = model.endpoint.known().cloned();
         let endpoint = endpoint.unwrap_or_else(|| access.endpoint.or_default());
-        let authority = access.ca_certificate.or_default();
-        let kubeconfig =
-            file(&access.name.or_default(), &endpoint, &authority, (&user, &credentials));
+        let ca = access.ca_certificate.or_default();
+        let kubeconfig = file(&access.name.or_default(), &endpoint, &ca, (&user, &credentials));
         model.user = Value::Known(user);
         model.groups = Value::Known(BTreeSet::from([group.to_owned()]));
         model.ttl = Value::Known(ttl);
         model.kubeconfig = Value::Known(Secret::new(kubeconfig));
         model.host = Value::Known(format!("https://{endpoint}"));
-        model.cluster_ca_certificate = Value::Known(authority);
+        model.cluster_ca_certificate = Value::Known(ca);
         model.client_certificate = Value::Known(credentials.certificate);
         model.client_key = Value::Known(Secret::new(credentials.key));
         model.expires_at = Value::Known(timestamp(credentials.expires));

@@ -156,8 +156,8 @@ impl Resource for KubeconfigFile {
             Ok(Writer::This | Writer::Successor) => Deleted::Gone(Diagnostics::new()),
             Ok(Writer::User) => {
                 let detail = format!("{text} was edited, and may hold what is of use to you.");
-                let kept = Diagnostic::warning("The kubeconfig was left where it is", detail);
-                Deleted::Gone(kept.hint("Remove it when you do not need it any more.").into())
+                let warning = Diagnostic::warning("The kubeconfig was left where it is", detail);
+                Deleted::Gone(warning.hint("Remove it when you do not need it any more.").into())
             }
             Err(err) => {
                 let diags = unusable("The kubeconfig was not removed", &text, &err).into();
@@ -242,9 +242,9 @@ fn put_new(path: &FilePath, text: &[u8], planned: &KubeconfigFileModel) -> io::R
 
 fn text(model: &KubeconfigFileModel, credentials: &Credentials) -> String {
     let access = model.control_plane.or_default();
-    let [name, endpoint, authority] =
+    let [name, endpoint, ca] =
         [&access.name, &access.endpoint, &access.ca_certificate].map(Value::or_default);
-    file(&name, &endpoint, &authority, (&model.user.or_default(), credentials))
+    file(&name, &endpoint, &ca, (&model.user.or_default(), credentials))
 }
 
 /// Whether the file has to be made again.
@@ -261,13 +261,13 @@ fn is_rewritten(before: &KubeconfigFileModel, planned: &KubeconfigFileModel) -> 
 }
 
 /// What an apply would repair. All times are seconds since 1970.
-fn drift(path: &str, kept: &PrivateState, is_edited: bool, now: i64) -> Vec<String> {
+fn drift(path: &str, private: &PrivateState, is_edited: bool, now: i64) -> Vec<String> {
     let mut found = Vec::new();
     if is_edited {
         found.push(format!("{path} was edited"));
     }
-    if kept.until - now <= (kept.until - kept.since) / 3 {
-        let until = OffsetDateTime::from_unix_timestamp(kept.until).map(timestamp);
+    if private.until - now <= (private.until - private.since) / 3 {
+        let until = OffsetDateTime::from_unix_timestamp(private.until).map(timestamp);
         found.push(format!("{path} expires on {}", until.unwrap_or_default()));
     }
     found
@@ -294,9 +294,9 @@ async fn write(
         }
         diag
     })?;
-    let kept = PrivateState::of(text.as_bytes(), &credentials);
+    let private = PrivateState::of(text.as_bytes(), &credentials);
     let expires_at = Value::Known(timestamp(credentials.expires));
-    Ok((KubeconfigFileModel { id: planned.path.clone(), expires_at, ..planned }, kept))
+    Ok((KubeconfigFileModel { id: planned.path.clone(), expires_at, ..planned }, private))
 }
 
 fn unusable(summary: &str, path: &str, err: &io::Error) -> Diagnostic {
@@ -418,10 +418,10 @@ mod tests {
 
     #[test]
     fn renews_in_last_third() {
-        let kept = PrivateState { digest: String::new(), since: 0, until: 900 };
-        assert_eq!(drift("config", &kept, false, 599), [""; 0]);
+        let private = PrivateState { digest: String::new(), since: 0, until: 900 };
+        assert_eq!(drift("config", &private, false, 599), [""; 0]);
         let expires = "config expires on 1970-01-01T00:15:00Z";
-        assert_eq!(drift("config", &kept, false, 600), [expires]);
-        assert_eq!(drift("config", &kept, true, 0), ["config was edited"]);
+        assert_eq!(drift("config", &private, false, 600), [expires]);
+        assert_eq!(drift("config", &private, true, 0), ["config was edited"]);
     }
 }

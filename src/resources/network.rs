@@ -6,7 +6,7 @@ use planner::name::Name;
 use tfplugin::diagnostics::Diagnostic;
 
 use crate::actions::{OwnedResource, former_key};
-use crate::engine::preflight::{NetworkFaults, NetworkNeeds};
+use crate::engine::preflight::{NetworkErrors, NetworkNeeds};
 use crate::engine::{Fleet, Stopped};
 
 /// Checks the ways from and to hosts that are `added`, or are other machines than before. What runs already may need a repair,
@@ -34,7 +34,7 @@ pub(super) async fn check_network<HostLayout>(
 }
 
 /// All in one, or none of nothing.
-pub(super) fn warning(errors: &NetworkFaults) -> Option<Diagnostic> {
+pub(super) fn warning(errors: &NetworkErrors) -> Option<Diagnostic> {
     let closed = errors.closed.iter().map(ToString::to_string);
     let differences = errors.differences.iter().map(|it| format!("{it}."));
     let detail = closed.chain(differences).collect::<Vec<_>>().join("\n\n");

@@ -66,10 +66,9 @@ impl Ephemeral for NodeJoin {
             "write_files": [{ "path": FILE, "permissions": "0600", "content": it.discovery_file }],
             "runcmd": [["kubeadm", "join", "--discovery-file", FILE], ["rm", FILE]],
         });
-        let authorities =
-            Certificate::parse_all(session.access.authority.as_bytes()).unwrap_or_default();
+        let cas = Certificate::parse_all(session.access.ca.as_bytes()).unwrap_or_default();
         model.ca_certificate_hash =
-            authorities.first().map(|it| format!("sha256:{}", hex(&it.public_key))).into();
+            cas.first().map(|it| format!("sha256:{}", hex(&it.public_key))).into();
         model.ttl = Value::Known(ttl);
         model.token = Value::Known(Secret::new(it.token));
         model.discovery_file = Value::Known(Secret::new(it.discovery_file));

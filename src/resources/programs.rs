@@ -22,7 +22,7 @@ pub(super) fn programs(client: &Client, project: Project) -> Result<Programs, Un
     Ok(Programs {
         source: source(settings, project)?,
         by: by(settings),
-        route: Route { proxy, authorities: settings.ca_certificate.clone() },
+        route: Route { proxy, ca_bundle: settings.ca_certificate.clone() },
     })
 }
 
@@ -70,7 +70,7 @@ fn by(settings: &Artifacts) -> By {
         (None, FetchFrom::Provider) => By::Here(Downloads::default()),
         (None, FetchFrom::Host) => By::Host {
             proxy: settings.proxy.clone().unwrap_or_default(),
-            authorities: settings.ca_certificate.clone().unwrap_or_default(),
+            ca_bundle: settings.ca_certificate.clone().unwrap_or_default(),
         },
     }
 }

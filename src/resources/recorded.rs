@@ -20,12 +20,13 @@ pub(super) fn applied<M: Model>(model: &M) -> Map<String, Json> {
 }
 
 fn object_of(attributes: &[Attribute], object: &BTreeMap<String, Datum>) -> Map<String, Json> {
-    let kept = attributes.iter().filter(|it| it.rules.is_configurable() && !it.rules.write_only);
+    let retained =
+        attributes.iter().filter(|it| it.rules.is_configurable() && !it.rules.write_only);
     let entry = |it: &Attribute| {
         let value = object.get(it.name).unwrap_or(&Datum::Null);
         (it.name.to_owned(), value_of(value, it.nested()))
     };
-    kept.map(entry).collect()
+    retained.map(entry).collect()
 }
 
 /// A value with everything in it; of objects that are `nested` only what is configured.

@@ -310,8 +310,8 @@ async fn keeps_stamp_of_etcd() {
     let machines = Machines::new(&["192.0.2.1"]);
     Terraform::new(resource, provider).apply(&machines, Some(&config)).await.unwrap();
     let found = machines.host("192.0.2.1").contents();
-    let notes = found.iter().find(|it| it.starts_with("etcd_cluster-prod.notes")).unwrap();
-    let (_, stamp) = notes.split_once("stamp").unwrap();
+    let host_state = found.iter().find(|it| it.starts_with("etcd_cluster-prod.notes")).unwrap();
+    let (_, stamp) = host_state.split_once("stamp").unwrap();
     let stamp: String = stamp.chars().filter(char::is_ascii_hexdigit).take(32).collect();
     assert_eq!(stamp, "6a800965d64e72f348edd8b809b24b74");
 }

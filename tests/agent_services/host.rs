@@ -17,7 +17,7 @@ use crate::agent_client::Agent;
 pub(crate) const UNIT: &str = "a.service";
 pub(crate) const LONG: Duration = Duration::from_secs(20);
 /// More than a program is watched after its start.
-pub(crate) const MOMENT: Duration = Duration::from_millis(200);
+pub(crate) const BRIEFLY: Duration = Duration::from_millis(200);
 
 /// A host in a directory. Whatever still runs on it is killed at the end of the test.
 pub(crate) struct Host {

@@ -70,9 +70,9 @@ async fn raises_pause_after_crashes() {
     assert!(!unit.stale);
     let logs = host.logs().await;
     let starts: Vec<u64> = logs.lines().filter_map(|it| it.parse().ok()).collect();
-    let gaps: Vec<_> = starts.windows(2).map(|it| it[1] - it[0]).collect();
+    let intervals: Vec<_> = starts.windows(2).map(|it| it[1] - it[0]).collect();
     // Each run takes 150 ms.
-    assert!(gaps[0] >= 240 && gaps[1] >= 340 && gaps[2] >= 540, "{gaps:?}");
+    assert!(intervals[0] >= 240 && intervals[1] >= 340 && intervals[2] >= 540, "{intervals:?}");
     assert!(logs.contains("ha-agent: a.service has ended: exit status 7\n"), "{logs}");
     let unit = host.until(|it| it.sub == "auto-restart").await;
     assert_eq!((words(&unit).as_str(), unit.process), ("loaded activating auto-restart", 0));

@@ -9,7 +9,7 @@ use formats::service::{Restart, Start};
 use tonic::Code;
 
 use crate::agent_client::Agent;
-use crate::agent_services::host::{Host, LONG, MOMENT, UNIT, words};
+use crate::agent_services::host::{BRIEFLY, Host, LONG, UNIT, words};
 
 #[tokio::test]
 async fn starts_service_once() {
@@ -91,7 +91,7 @@ fn notifies_as_service() {
     let Ok(address) = std::env::var("NOTIFY_SOCKET") else { return };
     let name = address.strip_prefix('@').unwrap();
     let address = SocketAddr::from_abstract_name(name).unwrap();
-    std::thread::sleep(2 * MOMENT);
+    std::thread::sleep(2 * BRIEFLY);
     UnixDatagram::unbound().unwrap().send_to_addr(b"READY=1", &address).unwrap();
     std::thread::sleep(30 * LONG);
 }
@@ -110,7 +110,7 @@ async fn waits_for_notification_below_long_root() {
     });
     let began = Instant::now();
     assert_eq!(words(&host.act(Action::Start).await.unwrap()), "loaded active running");
-    assert!(began.elapsed() >= 2 * MOMENT);
+    assert!(began.elapsed() >= 2 * BRIEFLY);
     host.act(Action::Stop).await.unwrap();
     assert_eq!(host.words().await, "loaded inactive dead");
 

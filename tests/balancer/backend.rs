@@ -26,15 +26,10 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// A user of servers of others, by what is in PEM.
-    pub(crate) fn user(
-        authority: &[u8],
-        certificate: &[u8],
-        key: &[u8],
-        path: &'static str,
-    ) -> Self {
+    pub(crate) fn user(ca: &[u8], certificate: &[u8], key: &[u8], path: &'static str) -> Self {
         let certificate = CertificateDer::from_pem_slice(certificate).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
-        let builder = trusting(CertificateDer::pem_slice_iter(authority).flatten());
+        let builder = trusting(CertificateDer::pem_slice_iter(ca).flatten());
         let config = builder.with_client_auth_cert(vec![certificate], key).unwrap();
         Self { config: Arc::new(config), path, reconnects: true }
     }
@@ -45,10 +40,10 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 fn trusting(
-    authorities: impl IntoIterator<Item = CertificateDer<'static>>,
+    cas: impl IntoIterator<Item = CertificateDer<'static>>,
 ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(authorities);
+    roots.add_parsable_certificates(cas);
     let config = ClientConfig::builder_with_provider(provider());
     config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots)
 }

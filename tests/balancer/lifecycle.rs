@@ -53,13 +53,17 @@ fn creates_changes_repairs_and_destroys(on: &Workspace) {
     } else {
         Client::connect(on.front("lb1"), &on.trust).unwrap()
     };
-    let kept = client.ask().unwrap_or(first);
-    let rest: Vec<_> = ["cp1", "cp2", "cp3"].into_iter().filter(|it| *it != kept).collect();
+    let retained = client.ask().unwrap_or(first);
+    let rest: Vec<_> = ["cp1", "cp2", "cp3"].into_iter().filter(|it| *it != retained).collect();
     on.spec(&["lb1", "lb2"], &rest, "");
     on.apply_until_clean();
-    assert_eq!(client.ask().as_deref(), Some(kept.as_str()), "the connection was cut");
+    assert_eq!(client.ask().as_deref(), Some(retained.as_str()), "the connection was cut");
     for _ in 0..6 {
-        assert_ne!(ask(on.front("lb1"), &on.trust), Some(kept.clone()), "it still gets new ones");
+        assert_ne!(
+            ask(on.front("lb1"), &on.trust),
+            Some(retained.clone()),
+            "it still gets new ones"
+        );
     }
 
     // Anything else is a reload, in which no connection is lost either.

@@ -45,9 +45,9 @@ fn changes_type_of_dynamic_attribute(at: &Workspace) {
         "null",
     ];
     // Each thing has one of the values, and then the next one.
-    for turn in 0..2 {
+    for round in 0..2 {
         let mut things = String::new();
-        for (index, value) in values.iter().cycle().skip(turn).take(values.len()).enumerate() {
+        for (index, value) in values.iter().cycle().skip(round).take(values.len()).enumerate() {
             things += &thing(&format!("d{index}"), &format!("anything = {value}"));
         }
         at.config(&things);

@@ -28,7 +28,7 @@ fn creates_changes_repairs_and_destroys_control_plane() {
     assert_eq!(state["api_servers"]["b"], format!("{}:6443", on.address("b")));
     assert_eq!(state["access"]["id"], state["id"]);
 
-    objects_are_the_same_everywhere(&on);
+    objects_match_on_all_nodes(&on);
     only_health_is_for_everybody(&on);
     controllers_work(&on);
     an_argument_restarts_its_component_alone(&on);
@@ -48,7 +48,7 @@ fn creates_changes_repairs_and_destroys_control_plane() {
     }
 }
 
-fn objects_are_the_same_everywhere(on: &ControlPlaneEnv) {
+fn objects_match_on_all_nodes(on: &ControlPlaneEnv) {
     on.kubectl("a", &["create", "configmap", "fruit", "--from-literal=name=apple"]);
     for node in NODES {
         let read = ["get", "configmap", "fruit", "-o", "jsonpath={.data.name}"];

@@ -21,7 +21,7 @@ const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0
 const WORD: [&str; 5] = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
 
 impl ControlPlaneEnv {
-    fn spec_kept(&self, recipients: &[&str], from: &str) {
+    fn spec_with_bundle(&self, recipients: &[&str], from: &str) {
         let them: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
         let more = format!("recovery_recipients = [{}]\n  {from}", them.join(", "));
         self.spec(&NODES, &more, "");
@@ -90,9 +90,9 @@ fn opened(text: &str, identity: &str) -> Bundle {
 #[test]
 fn recovers_lost_nodes_from_bundle() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    on.spec_kept(&[], "");
+    on.spec_with_bundle(&[], "");
     on.plan().prints("`recovery_recipients` is empty");
-    on.spec_kept(&[RECIPIENT], "");
+    on.spec_with_bundle(&[RECIPIENT], "");
     on.apply_until_clean();
     on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
     let account = ["get", "serviceaccount", "default", "-o", "name"];
@@ -100,9 +100,9 @@ fn recovers_lost_nodes_from_bundle() {
     let token = on.kubectl("b", &["create", "token", "default"]);
 
     // The bundle holds what is on the nodes, and nothing else.
-    let kept = on.bundle();
-    fs::write(on.path("kept.age"), &kept).unwrap();
-    let bundle = opened(&kept, IDENTITY);
+    let bundles = on.bundle();
+    fs::write(on.path("kept.age"), &bundles).unwrap();
+    let bundle = opened(&bundles, IDENTITY);
     let files: Vec<_> = bundle.files.keys().map(String::as_str).collect();
     let keys = ["ca/ca.key", "front-proxy-ca/ca.key", "sa.key", "secretbox.key"];
     let certificates = ["ca/ca.crt", "front-proxy-ca/ca.crt"];
@@ -118,7 +118,7 @@ fn recovers_lost_nodes_from_bundle() {
 
     // Another reader: nothing restarts.
     let before = NODES.map(|it| on.components(it));
-    on.spec_kept(&[RECIPIENT, OTHER_RECIPIENT], "");
+    on.spec_with_bundle(&[RECIPIENT, OTHER_RECIPIENT], "");
     on.plan().prints("seal the keys in a recovery bundle, and keep it on a, b");
     on.apply_until_clean();
     assert_eq!(opened(&on.bundle(), OTHER_IDENTITY).files, bundle.files);
@@ -138,7 +138,7 @@ fn recovers_lost_nodes_from_bundle() {
     plan(IDENTITY).succeeds().prints(hint).prints("a destroy continues with what is left");
     on.with_identity("apply", &["plan"], IDENTITY).fails().prints(hint);
     let from = format!("recover_from = file({:?})", on.path("kept.age"));
-    on.spec_kept(&[RECIPIENT], &from);
+    on.spec_with_bundle(&[RECIPIENT], &from);
     let wrong = plan(OTHER_IDENTITY).fails();
     wrong.prints("it is not encrypted to this identity").prints("recover_from");
     assert_eq!(left(), untouched);
@@ -164,9 +164,9 @@ fn recovers_lost_nodes_from_bundle() {
         rebuild(&on, node);
     }
     on.forget("ha_control_plane.this");
-    on.spec_kept(&[RECIPIENT], "");
+    on.spec_with_bundle(&[RECIPIENT], "");
     on.apply_fails().prints("etcd holds objects below /registry");
-    on.spec_kept(&[RECIPIENT], &from);
+    on.spec_with_bundle(&[RECIPIENT], &from);
     let run = on.with_identity("apply", &["-auto-approve"], IDENTITY).succeeds();
     on.reported_no_secret(&secrets, &run);
     on.plan_is_empty();

@@ -7,7 +7,7 @@ for_each_engine![
     refuses_foreign_record_with_import_command,
     overwrites_foreign_record_on_request,
     adopts_matching_record_with_warning,
-    refuses_record_beside_alias,
+    refuses_record_next_to_alias,
     keeps_record_changed_after_plan,
 ];
 
@@ -43,7 +43,7 @@ fn adopts_matching_record_with_warning(at: &Workspace) {
     assert_eq!(bind.shows("api", "A"), "-");
 }
 
-fn refuses_record_beside_alias(at: &Workspace) {
+fn refuses_record_next_to_alias(at: &Workspace) {
     let Some((at, bind)) = Workspace::with_bind(at.engine) else { return };
     bind.put("api", "CNAME", 60, &["web.example.test."]);
     at.record("records = [\"10.0.0.1\"]");

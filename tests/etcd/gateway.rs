@@ -188,11 +188,11 @@ fn copy(mut from: &TcpStream, mut into: &TcpStream, may: impl Fn(usize) -> bool)
     let mut buffer = vec![0; 64 << 10];
     let mut step = || -> io::Result<bool> {
         let read = from.read(&mut buffer)?;
-        let goes_on = read > 0 && may(read);
-        if goes_on {
+        let resume = read > 0 && may(read);
+        if resume {
             into.write_all(&buffer[..read])?;
         }
-        Ok(goes_on)
+        Ok(resume)
     };
     while step().unwrap_or(false) {}
     let _ = from.shutdown(Shutdown::Both);

@@ -99,8 +99,8 @@ fn adds_and_removes_members(on: &Local) {
     assert!(!on.root("a").join("etc/etcd-prod").exists());
 
     on.destroy().prints("The data of the etcd cluster was kept");
-    let kept = fs::read_dir(on.root("c").join("var/lib/etcd")).unwrap().count();
-    assert_eq!(kept, 1);
+    let retained = fs::read_dir(on.root("c").join("var/lib/etcd")).unwrap().count();
+    assert_eq!(retained, 1);
 }
 
 /// Stops or wakes the members of these nodes. They do not notice, and neither does a service manager.

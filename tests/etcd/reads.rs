@@ -98,11 +98,12 @@ fn reads_status_and_connects(on: &Local) {
     }
 
     // Neither an observation nor a signature takes a lock or writes anything, and the journal has nothing to report.
-    let kept = || ["etc", "var/lib/ha", "var/lib/ha-agent"].map(|it| tree(&on.root("a").join(it)));
+    let retained =
+        || ["etc", "var/lib/ha", "var/lib/ha-agent"].map(|it| tree(&on.root("a").join(it)));
     let held = hold(on, "a");
-    let before = kept();
+    let before = retained();
     on.apply_with(&with);
-    for (before, after) in before.iter().zip(kept()) {
+    for (before, after) in before.iter().zip(retained()) {
         for (before, after) in before.iter().zip(after) {
             assert!(*before == after, "{} was written", after.0.display());
         }

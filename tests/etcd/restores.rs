@@ -166,13 +166,13 @@ fn restores_deleted_keys(on: &Local) {
 
     // From this machine, and once more: revisions never come again.
     let before = revision(on, "b");
-    let kept = on.path(newest.file_name().unwrap().to_str().unwrap());
-    fs::write(&kept, &whole).unwrap();
-    let given_up = format!("file = \"{}\", discard_current_data = true", kept.display());
+    let retained = on.path(newest.file_name().unwrap().to_str().unwrap());
+    fs::write(&retained, &whole).unwrap();
+    let given_up = format!("file = \"{}\", discard_current_data = true", retained.display());
     spec(on, "1", &restore(2, &given_up));
     on.apply_fails().prints("which describes it");
     let manifest = newest.with_extension("").with_extension("json");
-    let manifest_file = kept.with_extension("").with_extension("json");
+    let manifest_file = retained.with_extension("").with_extension("json");
     let text = fs::read_to_string(&manifest).unwrap();
     fs::write(
         &manifest_file,
@@ -201,10 +201,10 @@ fn restores_two_then_all_hosts(on: &Local) {
     on.etcdctl("a", &["put", "later", "pear"]);
     let holder = ABC.into_iter().find(|it| !stored(on, it).is_empty()).unwrap();
     let newest = stored(on, holder).pop().unwrap();
-    let kept = on.path(newest.file_name().unwrap().to_str().unwrap());
-    fs::copy(&newest, &kept).unwrap();
+    let retained = on.path(newest.file_name().unwrap().to_str().unwrap());
+    fs::copy(&newest, &retained).unwrap();
     let json = |it: &PathBuf| it.with_extension("").with_extension("json");
-    fs::copy(json(&newest), json(&kept)).unwrap();
+    fs::copy(json(&newest), json(&retained)).unwrap();
 
     // Two are gone: what the third has is all there is.
     wipe(on, "a");
@@ -222,7 +222,7 @@ fn restores_two_then_all_hosts(on: &Local) {
     for node in ABC {
         wipe(on, node);
     }
-    spec(on, "1", &restore(2, &format!("file = \"{}\"", kept.display())));
+    spec(on, "1", &restore(2, &format!("file = \"{}\"", retained.display())));
     on.apply();
     on.plan_is_empty();
     for node in ABC {

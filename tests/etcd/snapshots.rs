@@ -64,7 +64,7 @@ pub(crate) fn holds_one(on: &Local, node: &str) {
     assert_eq!(facts.version, Some((3, 6)));
     assert_eq!(facts.size, reported["totalSize"].as_u64().unwrap());
     assert!(129 <= facts.changes, "{facts:?}");
-    each_fault_is_found(&whole, &facts);
+    each_error_is_found(&whole, &facts);
 }
 
 fn status(on: &Local, file: &Path) -> Value {
@@ -83,7 +83,7 @@ fn read(pages: &[u8]) -> Result<Facts, String> {
 
 /// With the digest that the member made, any change is seen. With a digest made after the change, as a member with a
 /// damaged disk would, the pages must tell; of a byte that no restore reads they do not.
-fn each_fault_is_found(whole: &[u8], facts: &Facts) {
+fn each_error_is_found(whole: &[u8], facts: &Facts) {
     let body = whole.len() - DIGEST;
     let mut found = 0;
     for error in 0..FAULTS {

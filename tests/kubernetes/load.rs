@@ -72,7 +72,7 @@ impl Load {
         let backends: Arc<Vec<_>> = Arc::new(access.nodes.values().map(backend).collect());
         let follow = follow(Arc::clone(&backends), Arc::clone(&absence));
         tokio::spawn(ends.clone().run_until_cancelled_owned(follow));
-        let listener = TcpListener::bind((Local::place("front").address, 0)).await.unwrap();
+        let listener = TcpListener::bind((Local::placement("front").address, 0)).await.unwrap();
         let front = listener.local_addr().unwrap();
         tokio::spawn(ends.clone().run_until_cancelled_owned(balance(listener, backends)));
         let credentials = at.credentials().await;
@@ -86,7 +86,7 @@ impl Load {
     }
 
     /// Continues until so many requests more were answered: what was changed may have been quick.
-    pub(crate) async fn goes_on(&self, more: usize) {
+    pub(crate) async fn await_answers(&self, more: usize) {
         let until = self.answered.load(Ordering::Relaxed) + more;
         while self.answered.load(Ordering::Relaxed) < until {
             sleep(PAUSE).await;
@@ -165,8 +165,8 @@ async fn balance(listener: TcpListener, backends: Arc<Vec<Backend>>) {
         next += 1;
         let backends = Arc::clone(&backends);
         tokio::spawn(async move {
-            let turn = (0..backends.len()).map(|it| &backends[(next + it) % backends.len()]);
-            for backend in turn.filter(|it| it.is_ready.load(Ordering::Relaxed)) {
+            let candidates = (0..backends.len()).map(|it| &backends[(next + it) % backends.len()]);
+            for backend in candidates.filter(|it| it.is_ready.load(Ordering::Relaxed)) {
                 // One that refuses has only just gone.
                 if let Ok(mut server) = TcpStream::connect(backend.at).await {
                     let _ = copy_bidirectional(&mut client, &mut server).await;

@@ -68,7 +68,7 @@ impl Local {
         let hosts = Arc::new(Hosts::new("a test".to_owned(), agents));
         let nowhere = etcd::Access {
             name: "prod".parse().unwrap(),
-            authority: String::new(),
+            ca: String::new(),
             members: BTreeMap::new(),
         };
         let directory = tempfile::tempdir().unwrap();
@@ -93,7 +93,7 @@ impl Local {
     }
 
     /// One of its own for each test process, below those of other tests.
-    pub(crate) fn place(node: &str) -> Placement {
+    pub(crate) fn placement(node: &str) -> Placement {
         let [.., high, low] = std::process::id().to_be_bytes();
         let number = NAMES.iter().position(|it| *it == node).unwrap() + 10;
         let address = format!("127.{}.{low}.{number}", 128 | (high & 63)).parse().unwrap();
@@ -113,7 +113,7 @@ impl Local {
             Project::Containerd => unreachable!("a control plane has none"),
             Project::Kubernetes => self.programs.clone(),
         };
-        let route = Route { proxy: Proxy::Direct, authorities: None };
+        let route = Route { proxy: Proxy::Direct, ca_bundle: None };
         Arc::new(Programs {
             source: Source::upstream(project),
             by: By::Directory(directory),
@@ -122,16 +122,16 @@ impl Local {
     }
 
     pub(crate) fn spec_nodes(&mut self, nodes: &[&str]) {
-        let node = |it: &&str| (it.parse().unwrap(), Self::place(it));
+        let node = |it: &&str| (it.parse().unwrap(), Self::placement(it));
         self.spec.nodes = nodes.iter().map(node).collect();
     }
 
     async fn start_etcd(&mut self) {
-        let place = Self::place("etcd");
+        let placement = Self::placement("etcd");
         let desired = etcd_domain::Desired::new(etcd_domain::Spec {
             name: "prod".parse().unwrap(),
             version: ETCD.parse().unwrap(),
-            members: BTreeMap::from([("etcd".parse().unwrap(), place)]),
+            members: BTreeMap::from([("etcd".parse().unwrap(), placement)]),
             ports: etcd_domain::Ports { client: 2379, peer: 2380, metrics: 2381 },
             data_dir: "/var/lib/etcd/prod".parse().unwrap(),
             wal_dir: None,
@@ -171,7 +171,7 @@ impl Local {
             &desired,
             "etcd".parse().unwrap(),
             "etcd".parse().unwrap(),
-            place,
+            placement,
             root.to_str().unwrap(),
         );
         let layouts = BTreeMap::from([("etcd".to_owned(), layout.unwrap())]);
@@ -181,10 +181,10 @@ impl Local {
         let mut world = EtcdCluster::new(&mut fleet, run_config, layouts, false);
         let done = converge(&mut world, &run(false)).await;
         assert!(done.stopped.is_none(), "{:?}", done.stopped);
-        let authority = world.observations()["etcd"].authority().unwrap();
+        let ca = world.observations()["etcd"].ca().unwrap();
         fleet.release().await;
-        let client = std::net::SocketAddr::new(place.address, 2379);
-        self.etcd.authority = authority;
+        let client = std::net::SocketAddr::new(placement.address, 2379);
+        self.etcd.ca = ca;
         self.etcd.members = BTreeMap::from([("etcd".to_owned(), client)]);
         self.spec.etcd.endpoints = vec![format!("https://{client}").parse().unwrap()];
     }
@@ -236,7 +236,7 @@ impl Local {
                 &run_config.desired,
                 node.parse().unwrap(),
                 node.parse().unwrap(),
-                Self::place(&node),
+                Self::placement(&node),
                 root.to_str().unwrap(),
             );
             layouts.insert(key.clone(), layout.unwrap());
@@ -300,12 +300,12 @@ impl Local {
 
     pub(crate) async fn access(&self) -> Access {
         let (run_config, _, observations) = self.observations().await;
-        let socket = |(name, place): (&planner::name::Name, &Placement)| {
-            (name.to_string(), run_config.desired.socket(*place))
+        let socket = |(name, placement): (&planner::name::Name, &Placement)| {
+            (name.to_string(), run_config.desired.socket(*placement))
         };
         Access {
             name: run_config.desired.name.clone(),
-            authority: observations.values().find_map(HostObservation::authority).unwrap(),
+            ca: observations.values().find_map(HostObservation::ca).unwrap(),
             nodes: run_config.desired.nodes.iter().map(socket).collect(),
         }
     }
@@ -316,7 +316,7 @@ impl Local {
         let (fleet, access) = (self.fleet(targets), self.access().await);
         let user = ("a test", ADMINISTRATORS);
         let issued = issue(&fleet, &access, user, Duration::from_mins(10)).await.unwrap();
-        Credentials::new(&access.authority, &issued.certificate, &issued.key).unwrap()
+        Credentials::new(&access.ca, &issued.certificate, &issued.key).unwrap()
     }
 
     pub(crate) async fn status(&self) -> Report {
@@ -339,7 +339,7 @@ impl Local {
 
     /// Where the API server of a node answers.
     pub(crate) fn url(node: &str, path: &str) -> String {
-        format!("https://{}:6443{path}", Self::place(node).address)
+        format!("https://{}:6443{path}", Self::placement(node).address)
     }
 
     /// All that runs on a host dies, also what would start it again, and what connects to it.

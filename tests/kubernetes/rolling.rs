@@ -21,7 +21,7 @@ const OTHER: &str = "203.0.113.9";
 /// Three nodes behind the load balancer.
 async fn served() -> Option<Local> {
     let mut at = Local::new(&NODES).await?;
-    at.spec.endpoint = format!("{}:6443", Local::place("front").address).parse().unwrap();
+    at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse().unwrap();
     // More than twice what the load balancer needs to notice.
     at.spec.shutdown_delay = Duration::from_secs(3);
     let done = at.converge(false).await;
@@ -46,7 +46,7 @@ async fn serves_during_change_of_arguments_and_certificates() {
     let done = at.converge(false).await;
     assert_eq!(restarts(&Local::steps(&done)), 0);
     until_all_are_called(&at, OTHER).await;
-    load.goes_on(50).await;
+    load.await_answers(50).await;
     load.end().await.is_flawless(50);
     assert_eq!(at.processes(), before, "nothing restarts");
     assert_eq!(at.drift().await, Vec::<String>::new());
@@ -70,7 +70,7 @@ fn expire(at: &Local, node: &str) {
     let read = |file: &str| fs::read_to_string(pki.join(file)).unwrap();
     let key = |file: &str| KeyPair::from_pem(&read(file)).unwrap();
     let issuer = Issuer::from_ca_cert_pem(&read("ca/ca.crt"), key("ca/ca.key")).unwrap();
-    let mut params = CertificateParams::new([Local::place(node).address.to_string()]).unwrap();
+    let mut params = CertificateParams::new([Local::placement(node).address.to_string()]).unwrap();
     let now = OffsetDateTime::from(SystemTime::now());
     let days = time::Duration::days;
     (params.not_before, params.not_after) = (now - days(2), now - days(1));

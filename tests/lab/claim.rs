@@ -25,8 +25,8 @@ impl Claim {
     /// Cleans what dead predecessors left under `home`, then takes the first free name.
     pub(crate) fn new(home: &Path) -> Result<Self, String> {
         fs::create_dir_all(home).map_err(|err| format!("{}: {err}", home.display()))?;
-        let turn = lock_file(&home.join("lock"))?;
-        turn.lock().map_err(|err| format!("cannot lock {}: {err}", home.display()))?;
+        let all = lock_file(&home.join("lock"))?;
+        all.lock().map_err(|err| format!("cannot lock {}: {err}", home.display()))?;
 
         clean_the_dead(home)?;
         for number in 0..MOST_LABS {

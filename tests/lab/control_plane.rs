@@ -27,9 +27,9 @@ impl ControlPlaneEnv {
 
     /// With the programs of Kubernetes next to those of etcd.
     pub(crate) fn on(on: Cluster) -> Self {
-        let plane = Self { on };
-        plane.offer(VERSION);
-        plane
+        let control_plane = Self { on };
+        control_plane.offer(VERSION);
+        control_plane
     }
 
     /// Programs of this version of Kubernetes from now on: their names do not have it.

@@ -19,7 +19,7 @@ const UP: Duration = Duration::from_mins(3);
 
 impl ControlPlaneEnv {
     /// A member and a node on each host, as the machines are now, and `number` of snapshots that were asked for.
-    fn spec_all(&self, number: u32, cluster: &str, plane: &str) {
+    fn spec_all(&self, number: u32, cluster: &str, control_plane: &str) {
         let element = |host: usize| {
             let (address, key) = (self.on.lab.address(host), self.on.host_key(host));
             format!("    h{host} = {{ host = {{ address = \"{address}\", {key} }} }}\n")
@@ -33,7 +33,7 @@ impl ControlPlaneEnv {
              triggers = {{ it = \"{number}\" }}\n}}\n\
              resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
              endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
-             recovery_recipients = [\"{RECIPIENT}\"]\n  {plane}\n  nodes = {{\n{hosts}  }}\n}}\n\
+             recovery_recipients = [\"{RECIPIENT}\"]\n  {control_plane}\n  nodes = {{\n{hosts}  }}\n}}\n\
              resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  \
              path = \"{}\"\n}}\n",
             self.on.at.path("kubeconfig").display()
@@ -92,8 +92,8 @@ fn reads_secrets_on_rebuilt_hosts() {
     let snapshot = on.take_along();
     let state = on.on.at.stored_of("ha_control_plane", "this").unwrap();
     let bundle = state["attributes"]["recovery_bundle"].as_str().unwrap();
-    let kept = on.on.at.path("kept.age");
-    fs::write(&kept, bundle).unwrap();
+    let retained = on.on.at.path("kept.age");
+    fs::write(&retained, bundle).unwrap();
 
     for host in ALL {
         on.on.lab.cut_power(host);
@@ -101,7 +101,7 @@ fn reads_secrets_on_rebuilt_hosts() {
     }
     on.on.at.environment.push(("HA_RECOVERY_IDENTITY".to_owned(), IDENTITY.into()));
     let restore = format!("restore = {{ generation = 1, file = \"{snapshot}\" }}");
-    on.spec_all(1, &restore, &format!("recover_from = file(\"{}\")", kept.display()));
+    on.spec_all(1, &restore, &format!("recover_from = file(\"{}\")", retained.display()));
     on.on.at.apply_until_clean();
     for host in ALL {
         // In base64: its key is on the nodes again.

@@ -17,7 +17,7 @@ use crate::processes::until;
 fn omits_failed_load_balancer_from_record() {
     let (Some(lab), Some(bind)) = (Lab::with_hosts(3), Bind::start()) else { return };
     let on = EndpointEnv::on(lab, Engine::Terraform);
-    let (lab, at) = (on.lab(), &on.plane.on.at);
+    let (lab, at) = (on.lab(), &on.control_plane.on.at);
     let [node, first, second] = [0, 1, 2].map(|it| lab.address(it));
     let dns = format!(
         "provider \"ha\" {{\n  dns = {{ rfc2136 = {{ servers = [\"{}\"], key_name = \"ha\", key_secret = \"{}\" }} }}\n}}\n",
@@ -54,7 +54,7 @@ resource "ha_kubeconfig_file" "admin" {{
 
     // The worst case for a client: it has both addresses, and the one that fails comes first.
     let home = lab.hosts[0].root().join("root");
-    fs::copy(on.plane.on.artifacts().join("kubectl"), home.join("kubectl")).unwrap();
+    fs::copy(on.control_plane.on.artifacts().join("kubectl"), home.join("kubectl")).unwrap();
     fs::copy(at.path("kubeconfig"), home.join("kubeconfig")).unwrap();
     lab.ssh(0, &format!("printf '%s api.example.test\\n' {first} {second} >>/etc/hosts"));
     let measure = |what: &str| {

@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::backend::Caller;
-use crate::balancer::faults::{FOUND, TAKEN_OVER, during};
+use crate::balancer::faults::{FAILOVER, FOUND, during};
 use crate::balancer::load::Load;
 use crate::cgroup;
 use crate::control_plane::{ControlPlaneEnv, VERSION};
@@ -29,7 +29,7 @@ pub(crate) const BOTH: [usize; 2] = [3, 4];
 const UP: Duration = Duration::from_mins(2);
 
 pub(crate) struct EndpointEnv {
-    pub(crate) plane: ControlPlaneEnv,
+    pub(crate) control_plane: ControlPlaneEnv,
 }
 
 impl EndpointEnv {
@@ -40,11 +40,11 @@ impl EndpointEnv {
 
     pub(crate) fn on(lab: Lab, engine: Engine) -> Self {
         let key = format!("private_key_file = \"{}\"", lab.key().display());
-        Self { plane: ControlPlaneEnv::on(Cluster::on(lab, engine, "root", &key)) }
+        Self { control_plane: ControlPlaneEnv::on(Cluster::on(lab, engine, "root", &key)) }
     }
 
     pub(crate) fn lab(&self) -> &Lab {
-        &self.plane.on.lab
+        &self.control_plane.on.lab
     }
 
     /// `more` are arguments of the control plane.
@@ -55,8 +55,9 @@ impl EndpointEnv {
         };
         let servers: String = SERVERS.iter().map(element).collect();
         let balancers: String = BALANCERS.iter().map(element).collect();
-        let (virtual_ip, path) = (self.lab().virtual_ip(), self.plane.on.at.path("kubeconfig"));
-        self.plane.on.at.config(&format!(
+        let (virtual_ip, path) =
+            (self.lab().virtual_ip(), self.control_plane.on.at.path("kubeconfig"));
+        self.control_plane.on.at.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  members = {{\n{servers}  }}\n}}\n\
              resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
@@ -79,15 +80,15 @@ impl EndpointEnv {
 
     /// The client that has the kubeconfig.
     pub(crate) fn caller(&self) -> Caller {
-        let text = fs::read_to_string(self.plane.on.at.path("kubeconfig")).unwrap();
+        let text = fs::read_to_string(self.control_plane.on.at.path("kubeconfig")).unwrap();
         let data = |name: &str| {
             let line = text.lines().find_map(|it| it.trim().strip_prefix(name)).unwrap();
             BASE64_STANDARD.decode(line.trim()).unwrap()
         };
-        let [authority, certificate, key] =
+        let [ca, certificate, key] =
             ["certificate-authority-data:", "client-certificate-data:", "client-key-data:"]
                 .map(data);
-        Caller::user(&authority, &certificate, &key, "/api/v1/namespaces/default")
+        Caller::user(&ca, &certificate, &key, "/api/v1/namespaces/default")
     }
 
     pub(crate) fn holder(&self, hosts: &[usize]) -> usize {
@@ -128,7 +129,7 @@ impl EndpointEnv {
     #[track_caller]
     pub(crate) fn until_all_are_up_for(&self, balancers: &[usize]) {
         for (_, host) in SERVERS {
-            self.plane.until_ready(host);
+            self.control_plane.until_ready(host);
         }
         let is_so = || balancers.iter().all(|it| self.up(*it) == SERVERS.len()).then_some(());
         until_within(UP, "every API server is given connections", is_so);
@@ -147,7 +148,7 @@ impl EndpointEnv {
 fn serves_clients_through_load_balancer() {
     let Some(on) = EndpointEnv::new(Engine::Terraform) else { return };
     on.spec("");
-    on.plane.on.at.apply_until_clean();
+    on.control_plane.on.at.apply_until_clean();
     on.until_all_are_up();
     let load = Load::start(on.to(), &on.caller());
     load.runs_on();
@@ -163,7 +164,7 @@ fn serves_clients_through_load_balancer() {
         on.signal(1, Signal::KILL);
         on.until_all_are_up();
     });
-    assert!(lap.failed <= 4 && lap.gap < FOUND, "{lap:?}");
+    assert!(lap.failed <= 4 && lap.outage < FOUND, "{lap:?}");
     let lap = during(&load, "an API server is frozen", || on.signal(2, Signal::STOP));
     assert!(lap.failed <= 6 && !lap.has_waited() && lap.until < FOUND, "{lap:?}");
     on.signal(2, Signal::CONT);
@@ -172,10 +173,10 @@ fn serves_clients_through_load_balancer() {
     // All of them, one at a time, by an apply.
     on.spec("api_server = { extra_args = [\"--v=1\"] }");
     let lap = during(&load, "an apply restarts every API server", || {
-        on.plane.on.at.apply().prints("restart kube-apiserver on c");
+        on.control_plane.on.at.apply().prints("restart kube-apiserver on c");
     });
     assert!(lap.failed <= SERVERS.len(), "{lap:?}");
-    on.plane.on.at.plan_is_empty();
+    on.control_plane.on.at.plan_is_empty();
 
     let holder = on.holder(&BOTH);
     let standby = BOTH.into_iter().find(|it| *it != holder).unwrap();
@@ -183,11 +184,11 @@ fn serves_clients_through_load_balancer() {
         on.lab().cut_power(holder);
         assert_eq!(on.holder(&[standby]), standby);
     });
-    assert!(lap.gap < TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < FAILOVER, "{lap:?}");
     on.lab().start(holder);
     on.until_all_are_up();
     assert_eq!(on.holder(&BOTH), standby, "who comes back moves nothing");
     drop(load);
-    on.plane.on.at.plan_is_empty();
-    on.plane.on.at.destroy();
+    on.control_plane.on.at.plan_is_empty();
+    on.control_plane.on.at.destroy();
 }

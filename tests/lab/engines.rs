@@ -43,7 +43,7 @@ impl Comparison {
             }}"#,
             self.addresses[1]
         );
-        let at = &self.on.plane.on.at;
+        let at = &self.on.control_plane.on.at;
         fs::write(at.path("other.tf"), other).unwrap();
         let this = format!("resource \"ha_load_balancer\" \"this\" {{ {timeouts} }}");
         fs::write(at.path("this_override.tf"), this).unwrap();
@@ -62,10 +62,13 @@ impl Comparison {
         loads.iter().for_each(Load::runs_on);
         let laps = [0, 1].map(|it| loads[it].lap(&began[it]));
         let cell = |it: &Lap| {
-            format!("{} failed, the last after {:.1?}, pause {:.1?}", it.failed, it.until, it.gap)
+            format!(
+                "{} failed, the last after {:.1?}, pause {:.1?}",
+                it.failed, it.until, it.outage
+            )
         };
         eprintln!("| {what} | {} | {} |", cell(&laps[0]), cell(&laps[1]));
-        assert!(laps.iter().all(|it| it.gap < 2 * WINDOW), "{laps:?}");
+        assert!(laps.iter().all(|it| it.outage < 2 * WINDOW), "{laps:?}");
         laps
     }
 

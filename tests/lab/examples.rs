@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use crate::balancer::faults::{FOUND, TAKEN_OVER, during};
+use crate::balancer::faults::{FAILOVER, FOUND, during};
 use crate::balancer::load::Load;
 use crate::bind::Bind;
 use crate::endpoint::EndpointEnv;
@@ -25,7 +25,7 @@ pub(crate) fn example<'a>(
     dir: &'a str,
     hosts: &[(&str, usize)],
 ) -> Published<'a> {
-    let cluster = &on.plane.on;
+    let cluster = &on.control_plane.on;
     let provider = env!("CARGO_BIN_EXE_terraform-provider-ha");
     cluster.at.overrides(std::path::Path::new(provider).parent().unwrap());
     let mut it = Published::new(&cluster.at, dir, &cluster.artifacts());
@@ -64,14 +64,14 @@ fn runs_ssh_example_on_five_hosts() {
     assert_eq!(bind.shows("api", "A"), format!("30: {virtual_ip}"));
 
     // Another host in the place of one, while clients write to etcd and ask the API.
-    let client = Client::start(&on.plane.on, &ALL);
+    let client = Client::start(&on.control_plane.on, &ALL);
     let load = Load::start(on.to(), &on.caller());
     load.runs_on();
     members(&mut example, &["a", "b", "lb1"]);
     let began = Instant::now();
     let lap = during(&load, "lb1 takes the place of c", || drop(example.apply_until_clean()));
-    assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
-    assert!(on.plane.on.members(0).contains_key("lb1"));
+    assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
+    assert!(on.control_plane.on.members(0).contains_key("lb1"));
     eprintln!("{:?}: {:?}", began.elapsed(), client.lap());
     drop(load);
     eprintln!("{} writes", client.end());
@@ -124,7 +124,7 @@ fn create_and_fail_over(on: &EndpointEnv) -> (Published<'_>, Load, usize) {
         on.holder(&others);
     });
     // Once the address has moved, an answer may still wait for the API server that is gone.
-    assert!(lap.gap < TAKEN_OVER + FOUND, "{lap:?}");
+    assert!(lap.outage < FAILOVER + FOUND, "{lap:?}");
     (example, load, holder)
 }
 
@@ -179,11 +179,11 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     });
 
     let lap = during(&load, "another host takes its place", || replace(&on, &mut example, holder));
-    assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
 
     example.variables.insert("load_balancer_engine", "nginx".to_owned());
     let lap = during(&load, "Nginx replaces HAProxy", || drop(example.apply_until_clean()));
-    assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
     on.lab().ssh(3, "systemctl is-active nginx-stacked");
     drop(load);
     example.run_on_state("destroy", &["-auto-approve"]).succeeds();

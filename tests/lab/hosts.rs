@@ -259,8 +259,8 @@ fn fills_disk() {
     lab.ssh(0, "echo something >/var/lib/elsewhere");
     lab.free(0, "/var/lib/data");
     lab.ssh(0, write);
-    let elsewhere = lab.ssh_as("root", 0, "mountpoint /var/lib");
-    assert!(!elsewhere.status.success(), "only what was asked for is a file system");
+    let other_address = lab.ssh_as("root", 0, "mountpoint /var/lib");
+    assert!(!other_address.status.success(), "only what was asked for is a file system");
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn cleans_up_at_end() {
 }
 
 /// A lab in a process of its own: its name, and the directory.
-fn lab_elsewhere() -> (Child, String, String) {
+fn lab_of_other_process() -> (Child, String, String) {
     let mut child = Command::new(env::current_exe().unwrap())
         .args(["--ignored", "--exact", "--nocapture", "hosts::starts_lab_for_other_test"])
         .stdin(Stdio::piped())
@@ -346,7 +346,7 @@ fn starts_lab_for_other_test() {
 #[test]
 fn cleans_up_killed_labs() {
     let Some(own) = Lab::with_plain_hosts(1) else { return };
-    let (mut killed, name, directory) = lab_elsewhere();
+    let (mut killed, name, directory) = lab_of_other_process();
     assert_ne!(name, own.name());
     killed.kill().unwrap();
     killed.wait().unwrap();
@@ -354,7 +354,7 @@ fn cleans_up_killed_labs() {
     assert!(left.iter().any(|it| it.starts_with("process")), "{left:?}");
 
     // The next one takes the name again, so its own traces are recognised by their age.
-    let (mut next, next_name, _) = lab_elsewhere();
+    let (mut next, next_name, _) = lab_of_other_process();
     let now = traces(&name, Path::new(&directory));
     assert_eq!(next_name, name);
     let is_old = |it: &&String| it.starts_with("process") && left.contains(it);

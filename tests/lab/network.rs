@@ -43,21 +43,21 @@ pub(crate) fn port(machine: &str) -> String {
 pub(crate) fn drop_some(lab: &str, percent: u8, from: End, to: End) {
     let share =
         if percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
-    for (chain, ports) in ways(lab, from, to) {
+    for (chain, ports) in rules(lab, from, to) {
         run("nft", &[&format!("add rule bridge {lab} {chain} {ports} {share}drop")]).unwrap();
     }
 }
 
 /// Drops what goes to a TCP port on the one way.
 pub(crate) fn drop_port(lab: &str, port: u16, from: End, to: End) {
-    for (chain, ports) in ways(lab, from, to) {
+    for (chain, ports) in rules(lab, from, to) {
         let rule = format!("{chain} {ports} ether type ip tcp dport {port} drop");
         run("nft", &[&format!("add rule bridge {lab} {rule}")]).unwrap();
     }
 }
 
 /// Where such packets pass, and how they are distinguished from others.
-fn ways(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
+fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     let port = |host| port(&format!("{lab}-h{host}"));
     let enters = |host| format!("iifname {}", port(host));
     let leaves = |host| format!("oifname {}", port(host));

@@ -40,8 +40,8 @@ impl Timeline<'_> {
         self.rows.push(format!(
             "| {what} | {} s | {} ms | {} ms | {} of {} |",
             began.elapsed().as_secs(),
-            etcd.gap.as_millis(),
-            api.gap.as_millis(),
+            etcd.outage.as_millis(),
+            api.outage.as_millis(),
             api.failed,
             api.failed + api.answered
         ));
@@ -62,7 +62,7 @@ fn keeps_every_acknowledged_write() {
     example.plan_is_empty();
     let plan = began.elapsed();
 
-    let client = Client::start(&on.plane.on, &ALL);
+    let client = Client::start(&on.control_plane.on, &ALL);
     let load = Load::start(on.to(), &on.caller());
     load.runs_on();
     let mut timeline = Timeline { client, load: &load, rows: Vec::new() };
@@ -80,12 +80,12 @@ fn keeps_every_acknowledged_write() {
     });
     members(&mut example, &other);
     timeline.during("lb1 takes its place", || drop(example.apply_until_clean()));
-    assert!(on.plane.on.members(0).contains_key("lb1"));
+    assert!(on.control_plane.on.members(0).contains_key("lb1"));
     on.lab().rebuild(2);
     members(&mut example, &three);
     timeline.during("c is another machine, and Terraform is killed", || {
         let apply = example.command_on_state("apply", &["-auto-approve"]);
-        let running = during_command(&on.plane.on.at, apply, "learner");
+        let running = during_command(&on.control_plane.on.at, apply, "learner");
         kill_engine(&running);
         assert!(!running.end_within(LIMIT).status.success());
     });
@@ -97,7 +97,7 @@ fn keeps_every_acknowledged_write() {
         });
         example.plan_is_empty();
     });
-    assert!(on.plane.on.members(0).contains_key("c"));
+    assert!(on.control_plane.on.members(0).contains_key("c"));
 
     let holder = on.holder(&BALANCERS);
     let standby = BALANCERS.into_iter().find(|it| *it != holder).unwrap();
@@ -110,15 +110,15 @@ fn keeps_every_acknowledged_write() {
         example.plan_is_empty();
     });
 
-    on.plane.offer(NEXT);
+    on.control_plane.offer(NEXT);
     example.variables.insert("kubernetes_version", NEXT.to_owned());
     timeline.during("Kubernetes goes to the next minor", || {
         example.apply_until_clean().prints("restart kube-apiserver on");
     });
     for host in [0, 1, 2] {
-        let started = on.plane.shown(host, "kube-apiserver", "ExecStart");
+        let started = on.control_plane.shown(host, "kube-apiserver", "ExecStart");
         assert!(started.contains(&format!("/{NEXT}/")), "{started}");
-        assert_eq!(on.plane.status(host, "/readyz"), "200");
+        assert_eq!(on.control_plane.status(host, "/readyz"), "200");
     }
 
     // What only the lost ones have acknowledged would be lost with them: so no client writes any more.

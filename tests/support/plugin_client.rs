@@ -167,10 +167,10 @@ impl Launch {
             command.env_remove(name);
         }
         // The socket of a plugin that is killed goes with this.
-        let place = TempDir::with_prefix("plugin-").unwrap();
+        let parent = TempDir::with_prefix("plugin-").unwrap();
         let mut child = command
             .args(&self.arguments)
-            .env("TMPDIR", place.path())
+            .env("TMPDIR", parent.path())
             .envs(self.environment)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -188,7 +188,7 @@ impl Launch {
             Some(stderr)
         };
         let identity = self.identity;
-        Process { child, stdout, log, _unread: unread, identity, _place: place }
+        Process { child, stdout, log, _unread: unread, identity, _place: parent }
     }
 
     /// Starts the process and reads the handshake line.

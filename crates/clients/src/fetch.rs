@@ -183,7 +183,7 @@ mod tests {
     /// Gives these answers, one to each connection, the last one again and again. Reports what came of it and how many
     /// were asked for.
     async fn answers(texts: &[&str]) -> (Result<String, FetchError>, usize) {
-        let route = Route { proxy: Proxy::Direct, authorities: None };
+        let route = Route { proxy: Proxy::Direct, ca_bundle: None };
         asked(texts, async |url| text_with(&url, &route, &[Duration::from_millis(1); 2]).await)
             .await
     }
@@ -243,14 +243,14 @@ mod tests {
         let (done, asked) = answers(&[&long]).await;
         assert!(matches!(done, Err(FetchError::NoText { .. })), "{done:?}");
         assert_eq!(asked, 1);
-        let route = Route { proxy: Proxy::Direct, authorities: None };
+        let route = Route { proxy: Proxy::Direct, ca_bundle: None };
         let done = text("file:///etc/passwd", &route).await;
         assert!(matches!(done, Err(FetchError::Url)));
     }
 
     #[tokio::test]
     async fn verifies_downloaded_file() {
-        let route = Route { proxy: Proxy::Direct, authorities: None };
+        let route = Route { proxy: Proxy::Direct, ca_bundle: None };
         let check = async |texts: &[&str], content: &str| {
             let digest: [u8; 32] = Sha256::digest(content);
             let pauses = [Duration::from_millis(1); 2];

@@ -24,7 +24,7 @@ pub struct Route {
     /// Who stands between.
     pub proxy: Proxy,
     /// PEM of the only CAs that are trusted. Absent: those of the system.
-    pub authorities: Option<String>,
+    pub ca_bundle: Option<String>,
 }
 
 /// Who stands between.
@@ -46,7 +46,7 @@ pub enum RouteError {
     Proxy,
     /// Text that holds something else, or nothing.
     #[error("the CA certificates are not PEM")]
-    Authorities,
+    CaBundle,
     /// The back end lacks what TLS needs.
     #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),
@@ -76,7 +76,7 @@ impl fmt::Debug for Proxy {
 /// # Errors
 /// The route makes no sense. No server is asked yet.
 pub fn client(tls: CryptoProvider, route: &Route, stall: Duration) -> Result<Client, RouteError> {
-    let roots = match &route.authorities {
+    let roots = match &route.ca_bundle {
         Some(only) => given(RootCertStore::empty(), only)?,
         None => of_system(),
     };
@@ -89,11 +89,11 @@ pub fn client(tls: CryptoProvider, route: &Route, stall: Duration) -> Result<Cli
 /// They are no certificates, or the proxy is not a URL.
 pub fn service(
     tls: CryptoProvider,
-    authorities: Option<&str>,
+    ca_bundle: Option<&str>,
     proxy: &Proxy,
     stall: Duration,
 ) -> Result<Client, RouteError> {
-    let roots = authorities.map_or_else(|| Ok(of_system()), |it| given(of_system(), it))?;
+    let roots = ca_bundle.map_or_else(|| Ok(of_system()), |it| given(of_system(), it))?;
     build(tls, roots, proxy, stall)
 }
 
@@ -155,10 +155,10 @@ fn of_system() -> RootCertStore {
 fn given(mut roots: RootCertStore, pem: &str) -> Result<RootCertStore, RouteError> {
     let before = roots.len();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|_| RouteError::Authorities)?;
-        roots.add(certificate).map_err(|_| RouteError::Authorities)?;
+        let certificate = certificate.map_err(|_| RouteError::CaBundle)?;
+        roots.add(certificate).map_err(|_| RouteError::CaBundle)?;
     }
-    if roots.len() == before { Err(RouteError::Authorities) } else { Ok(roots) }
+    if roots.len() == before { Err(RouteError::CaBundle) } else { Ok(roots) }
 }
 
 #[cfg(test)]
@@ -195,8 +195,8 @@ mod tests {
             }
         });
         for tls in backends() {
-            let get = async |authorities: Option<String>| {
-                let route = Route { proxy: Proxy::Direct, authorities };
+            let get = async |ca_bundle: Option<String>| {
+                let route = Route { proxy: Proxy::Direct, ca_bundle };
                 let client = client(tls.clone(), &route, CONNECT_LIMIT).unwrap();
                 client.get(&url).send().await?.text().await
             };
@@ -205,12 +205,12 @@ mod tests {
             get(Some(other.cert.pem())).await.unwrap_err();
             get(None).await.unwrap_err();
             let other_ca = made.cert.pem();
-            let service = |authorities: &str| {
-                service(tls.clone(), Some(authorities), &Proxy::Direct, CONNECT_LIMIT)
+            let service = |ca_bundle: &str| {
+                service(tls.clone(), Some(ca_bundle), &Proxy::Direct, CONNECT_LIMIT)
             };
             let client = service(&other_ca).unwrap();
             assert_eq!(client.get(&url).send().await.unwrap().text().await.unwrap(), "x");
-            assert!(matches!(service(""), Err(RouteError::Authorities)));
+            assert!(matches!(service(""), Err(RouteError::CaBundle)));
         }
         server.abort();
     }
@@ -239,9 +239,9 @@ mod tests {
 
     #[test]
     fn hides_password_of_proxy() {
-        let route = |proxy: &str, authorities: Option<&str>| Route {
+        let route = |proxy: &str, ca_bundle: Option<&str>| Route {
             proxy: Proxy::At(proxy.to_owned()),
-            authorities: authorities.map(str::to_owned),
+            ca_bundle: ca_bundle.map(str::to_owned),
         };
         assert_eq!(
             format!("{:?}", route("http://me:secret@a", None)),
@@ -255,7 +255,7 @@ mod tests {
         for pem in ["", "secret", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"]
         {
             let failure = client(backend(), &route("http://a", Some(pem)), CONNECT_LIMIT);
-            assert!(matches!(failure, Err(RouteError::Authorities)), "{pem}");
+            assert!(matches!(failure, Err(RouteError::CaBundle)), "{pem}");
         }
     }
 }

@@ -37,7 +37,8 @@ pub struct Checks {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     /// A file of the host with the CAs that are trusted.
-    pub authority: String,
+    #[serde(rename = "authority")]
+    pub ca: String,
     /// The name in the certificate of every backend.
     pub server_name: String,
     /// Its path.
@@ -215,7 +216,7 @@ mod tests {
     #[test]
     fn reads_own_checks() {
         let page = Page {
-            authority: "/etc/ca.crt".to_owned(),
+            ca: "/etc/ca.crt".to_owned(),
             server_name: "kubernetes".to_owned(),
             path: "/readyz".to_owned(),
         };

@@ -16,7 +16,7 @@ const HEADER: &str = "# Written by terraform-provider-ha.";
 
 /// The directory of binaries that services of this host run, if it is another one than the agent was given. To write their units
 /// again would restart all of them.
-pub(super) fn elsewhere(root: &Root) -> Result<Option<String>, AgentError> {
+pub(super) fn other_directory(root: &Root) -> Result<Option<String>, AgentError> {
     // There is one for each host in a directory.
     if root.is_own() {
         return Ok(None);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_service_that_runs_elsewhere() {
+    fn finds_service_in_other_directory() {
         let units = tempfile::tempdir().unwrap();
         let unit = format!("{HEADER}\nExecStart=\"/opt/ha/bin/etcd/3.6.16/etcd\"\n");
         fs::write(units.path().join("etcd-prod.service"), unit).unwrap();

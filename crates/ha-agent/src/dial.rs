@@ -23,11 +23,11 @@ const MOST: usize = 64;
 
 /// Dials all of them at the same time.
 pub(super) async fn dial(host: &Arc<Host>, request: DialRequest) -> Result<DialReply, AgentError> {
-    let DialRequest { targets, authority, certificate, key } = request;
-    let known = if authority.is_empty() {
+    let DialRequest { targets, ca, certificate, key } = request;
+    let known = if ca.is_empty() {
         None
     } else {
-        let read = move |it: &Host| credentials(&it.root, [&authority, &certificate, &key]);
+        let read = move |it: &Host| credentials(&it.root, [&ca, &certificate, &key]);
         Some(host.blocking(read).await?)
     };
     reach_all(targets, known, LIMIT).await

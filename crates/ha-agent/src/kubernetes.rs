@@ -19,7 +19,7 @@ pub(super) async fn bind(
     mut request: BindAdministratorsRequest,
 ) -> Result<BindAdministratorsReply, AgentError> {
     let claim = request.claim.take();
-    let authority = HostPath::parse(&request.authority)?;
+    let ca = HostPath::parse(&request.ca)?;
     let invalid = |it: NameError| AgentError::Invalid(it.to_string());
     let bindings = [
         Binding::administrators(&request.group).map_err(invalid)?,
@@ -29,7 +29,7 @@ pub(super) async fn bind(
     let journaled =
         JournaledChange::new(format!("let {group:?} administrate through {server}"), &request);
     let at = Arc::clone(host);
-    let work = async move { through(&at, &server, authority, &bindings).await };
+    let work = async move { through(&at, &server, ca, &bindings).await };
     let changed = host.change(claim, journaled, work).await?;
     Ok(BindAdministratorsReply { changed })
 }
@@ -37,14 +37,13 @@ pub(super) async fn bind(
 async fn through(
     host: &Arc<Host>,
     server: &str,
-    authority: HostPath,
+    ca: HostPath,
     bindings: &[Binding],
 ) -> Result<bool, AgentError> {
     let explain = |error: CallError| {
         AgentError::failed(format!("give rights through {server}"))(std::io::Error::other(error))
     };
-    let credentials =
-        host.blocking(move |it| pki::of_masters(&it.root, &authority, clock::now())).await?;
+    let credentials = host.blocking(move |it| pki::of_masters(&it.root, &ca, clock::now())).await?;
     let (stream, address) = forward::connect(server).await?;
     let api = Api::open(stream, address.ip(), &credentials).await.map_err(explain)?;
     let mut changed = false;

@@ -25,7 +25,7 @@ use super::files::owner::Owner;
 pub(super) const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// Of each output so much is kept.
-const KEPT: usize = 1 << 20;
+const MOST_OUTPUT: usize = 1 << 20;
 /// How often a file that is busy is tried again.
 const BUSY: usize = 100;
 
@@ -207,16 +207,16 @@ async fn keep(
     (until, written): (&[u8], &Notify),
 ) -> (Vec<u8>, bool) {
     let Some(mut stream) = stream else { return (Vec::new(), false) };
-    let mut kept = Vec::new();
-    let mut first = (&mut stream).take(KEPT as u64);
+    let mut retained = Vec::new();
+    let mut first = (&mut stream).take(MOST_OUTPUT as u64);
     // What was read before an error is worth more than the error.
-    while let Ok(1..) = first.read_buf(&mut kept).await {
-        if !until.is_empty() && kept.windows(until.len()).any(|it| it == until) {
+    while let Ok(1..) = first.read_buf(&mut retained).await {
+        if !until.is_empty() && retained.windows(until.len()).any(|it| it == until) {
             written.notify_one();
         }
     }
     let more = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
-    (kept, more.is_ok_and(|it| it > 0))
+    (retained, more.is_ok_and(|it| it > 0))
 }
 
 /// A program in a directory of ours: a regular file that only its owner, root or ourselves, can have written.
@@ -329,6 +329,6 @@ mod tests {
     #[tokio::test]
     async fn truncates_endless_output() {
         let ended = run(call("head", &["-c", "3000000", "/dev/zero"], b"")).await.unwrap();
-        assert_eq!((ended.stdout.len(), ended.truncated), (KEPT, true));
+        assert_eq!((ended.stdout.len(), ended.truncated), (MOST_OUTPUT, true));
     }
 }

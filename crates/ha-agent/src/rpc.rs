@@ -67,13 +67,13 @@ impl Agent for Rpc {
         }
         *self.caller.lock().unwrap_or_else(PoisonError::into_inner) = caller;
         self.host.life.beat();
-        let elsewhere = self.host.blocking(|it| binaries::elsewhere(&it.root)).await?;
+        let other_directory = self.host.blocking(|it| binaries::other_directory(&it.root)).await?;
         answer(HelloReply {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: FORMAT,
             process: std::process::id(),
             user: rustix::process::geteuid().as_raw(),
-            elsewhere: elsewhere.unwrap_or_default(),
+            other_directory: other_directory.unwrap_or_default(),
         })
     }
 
@@ -215,20 +215,17 @@ impl Agent for Rpc {
         answer(self.host.blocking(move |it| pki::make_csr(&it.root, &request)).await?)
     }
 
-    async fn make_authority(
-        &self,
-        request: Request<MakeAuthorityRequest>,
-    ) -> Answer<MakeAuthorityReply> {
+    async fn make_ca(&self, request: Request<MakeCaRequest>) -> Answer<MakeCaReply> {
         let mut request = request.into_inner();
         let (claim, path) = (request.claim.take(), HostPath::parse(&request.directory)?);
         let journaled = JournaledChange::new(format!("make a CA in {path}"), &request);
-        let work = move |root: &Root| pki::make_authority(root, &path, &request, clock::now());
+        let work = move |root: &Root| pki::make_ca(root, &path, &request, clock::now());
         answer(self.host.change_files(claim, journaled, work).await?)
     }
 
     async fn sign(&self, request: Request<SignRequest>) -> Answer<SignReply> {
         let mut request = request.into_inner();
-        let (claim, path) = (request.claim.take(), HostPath::parse(&request.authority)?);
+        let (claim, path) = (request.claim.take(), HostPath::parse(&request.ca)?);
         let name = request.subject.as_ref().map_or("", |it| &it.common_name);
         let journaled =
             JournaledChange::new(format!("sign a certificate for {name:?} with {path}"), &request);
@@ -273,11 +270,11 @@ impl Agent for Rpc {
         answer(backup::forget(&self.host, request.into_inner()).await?)
     }
 
-    async fn stage_snapshot(
+    async fn unpack_snapshot(
         &self,
-        request: Request<StageSnapshotRequest>,
-    ) -> Answer<StageSnapshotReply> {
-        answer(restore::stage(&self.host, request.into_inner()).await?)
+        request: Request<UnpackSnapshotRequest>,
+    ) -> Answer<UnpackSnapshotReply> {
+        answer(restore::unpack_snapshot(&self.host, request.into_inner()).await?)
     }
 
     async fn put_snapshot(
@@ -416,20 +413,19 @@ mod tests {
         let root = Arc::new(Root::open(Some(dir.path())).unwrap());
         let rpc = Rpc::new(Arc::new(Host { root, locks: Locks::default(), life: Life::new() }));
         let sign = |server, lifetime| {
-            let authority = "/ca".into();
+            let ca = "/ca".into();
             let request =
-                SignRequest { authority, server, client: true, lifetime, ..SignRequest::default() };
+                SignRequest { ca, server, client: true, lifetime, ..SignRequest::default() };
             rpc.sign(Request::new(request))
         };
         let key = MakeKeyRequest { path: "/a.key".into(), ..MakeKeyRequest::default() };
-        let authority =
-            MakeAuthorityRequest { directory: "/ca".into(), ..MakeAuthorityRequest::default() };
+        let ca = MakeCaRequest { directory: "/ca".into(), ..MakeCaRequest::default() };
         let record = PutRecordRequest { record: Some(Record::default()), claim: None };
         let refusals = [
             refusal(sign(true, 60).await),
             refusal(sign(false, 25 * 3600).await),
             refusal(rpc.make_key(Request::new(key)).await),
-            refusal(rpc.make_authority(Request::new(authority)).await),
+            refusal(rpc.make_ca(Request::new(ca)).await),
             refusal(rpc.put_record(Request::new(record)).await),
             refusal(rpc.remove_record(Request::new(RemoveRecordRequest::default())).await),
             refusal(rpc.append_journal(Request::new(AppendJournalRequest::default())).await),

@@ -56,7 +56,7 @@ pub(super) async fn save(
     let at = Arc::clone(host);
     let work = async move {
         if request.database.is_empty() {
-            bring(&at, request, into, name).await
+            download(&at, request, into, name).await
         } else {
             copy(&at, request, into, name).await
         }
@@ -64,7 +64,7 @@ pub(super) async fn save(
     host.change(claim, journaled, work).await
 }
 
-async fn bring(
+async fn download(
     host: &Arc<Host>,
     request: SaveSnapshotRequest,
     into: HostPath,
@@ -73,8 +73,8 @@ async fn bring(
     let (keep, revision, member) = (request.keep, request.revision, request.member.clone());
     let explain = |error| unasked(&member, error);
     let credentials = host.blocking(move |it| {
-        let SaveSnapshotRequest { authority, certificate, key, .. } = &request;
-        credentials(&it.root, [authority, certificate, key])
+        let SaveSnapshotRequest { ca, certificate, key, .. } = &request;
+        credentials(&it.root, [ca, certificate, key])
     });
     let credentials = credentials.await?;
     let (stream, address) = forward::connect(&member).await?;
@@ -85,10 +85,10 @@ async fn bring(
     let (sender, parts) = mpsc::channel(WAITING);
     let sending = send(&api, &member, sender, Some(host.life.ending()));
     let filling = host.blocking(move |_| saving.fill(parts, keep, revision));
-    let (sent, kept) = tokio::join!(sending, filling);
+    let (sent, retained) = tokio::join!(sending, filling);
     // What broke off on its way is damaged too. A disk that is full is not the member's fault.
     sent?;
-    kept
+    retained
 }
 
 /// A snapshot is the database, followed by its digest.
@@ -111,8 +111,8 @@ async fn copy(
         send_file(file, &sender).map_err(AgentError::failed(format!("read {path}")))
     });
     let filling = host.blocking(move |_| saving.fill(parts, request.keep, request.revision));
-    let (sent, kept) = tokio::join!(sending, filling);
-    sent.and(kept)
+    let (sent, retained) = tokio::join!(sending, filling);
+    sent.and(retained)
 }
 
 /// Ends early if the receiver does, which reports why. Blocks.
@@ -154,8 +154,8 @@ pub(super) async fn send(
 /// The CAs to trust, what to show, and its key: files in PEM.
 pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials, AgentError> {
     let read = |path| read_pem(root, path);
-    let [authority, certificate, key] = paths;
-    Credentials::new(&read(authority)?, &read(certificate)?, &read(key)?)
+    let [ca, certificate, key] = paths;
+    Credentials::new(&read(ca)?, &read(certificate)?, &read(key)?)
         .map_err(|it| AgentError::Refused(format!("there is nothing to ask the member with: {it}")))
 }
 
@@ -242,8 +242,8 @@ impl Saving {
         }
         others.sort();
         others.reverse();
-        let kept = usize::try_from(keep).unwrap_or(usize::MAX).saturating_sub(1);
-        for (.., name) in others.into_iter().skip(kept) {
+        let retained = usize::try_from(keep).unwrap_or(usize::MAX).saturating_sub(1);
+        for (.., name) in others.into_iter().skip(retained) {
             unlinkat(&self.directory, &name, AtFlags::empty())?;
         }
         Ok(())
@@ -298,7 +298,7 @@ mod tests {
         saved.map_err(|it| tonic::Status::from(it).message().to_owned())
     }
 
-    fn kept(dir: &TempDir) -> Vec<String> {
+    fn retained(dir: &TempDir) -> Vec<String> {
         let entries = fs::read_dir(dir.path().join("ha/snapshots")).unwrap();
         let mut names: Vec<_> =
             entries.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
@@ -323,7 +323,7 @@ mod tests {
             change(&mut data);
             let printed = save(&dir, "b", &data, 4096).unwrap_err();
             assert_eq!(printed, format!("the snapshot is damaged, and was not kept: {expected}"));
-            assert_eq!(kept(&dir), ["a.db"]);
+            assert_eq!(retained(&dir), ["a.db"]);
         };
         check(|it| it[77] ^= 1, "its digest does not match");
         check(|it| it.truncate(3000), "3000 bytes are not pages with a digest at the end");
@@ -350,9 +350,9 @@ mod tests {
             fs::write(dir.path().join("ha/snapshots/.ha-agent-left.part"), "half").unwrap();
             fs::write(dir.path().join("ha/snapshots/other"), "precious").unwrap();
         }
-        assert_eq!(kept(&dir), [".ha-agent-left.part", "b.db", "c.db", "other"]);
+        assert_eq!(retained(&dir), [".ha-agent-left.part", "b.db", "c.db", "other"]);
         save(&dir, "c", &whole(3), 4096).unwrap();
-        assert_eq!(kept(&dir), ["b.db", "c.db", "other"]);
+        assert_eq!(retained(&dir), ["b.db", "c.db", "other"]);
         assert_eq!(fs::read(dir.path().join("ha/snapshots/c.db")).unwrap(), whole(3));
     }
 
@@ -361,6 +361,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let printed = save(&dir, "a", &whole(1), u64::MAX / 2).unwrap_err();
         assert!(printed.starts_with("no space for a snapshot in /ha/snapshots: "), "{printed}");
-        assert!(kept(&dir).is_empty());
+        assert!(retained(&dir).is_empty());
     }
 }

@@ -37,7 +37,7 @@ pub enum Origin<'a> {
         /// Empty: none. May hold a password.
         proxy: &'a str,
         /// PEM. Empty: those that the host trusts.
-        authorities: &'a str,
+        ca_bundle: &'a str,
     },
     /// A file of this machine, which is uploaded.
     File(&'a Path),
@@ -52,13 +52,13 @@ impl Locked {
     /// It cannot be had, or is not what it should be. Then nothing was installed.
     pub async fn install(&self, artifact: Artifact, from: Origin<'_>) -> Result<bool, HostError> {
         match from {
-            Origin::Url { url, proxy, authorities } => {
+            Origin::Url { url, proxy, ca_bundle } => {
                 let request = FetchArtifactRequest {
                     claim: self.claim(),
                     artifact: Some(artifact),
                     url: url.to_owned(),
                     proxy: proxy.to_owned(),
-                    authorities: authorities.to_owned(),
+                    ca_bundle: ca_bundle.to_owned(),
                 };
                 self.fetch(request).await
             }

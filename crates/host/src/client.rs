@@ -116,8 +116,8 @@ impl Host {
                 format!("the agent {version} speaks format {theirs}, and this provider {FORMAT}");
             return Err(ConnectError::Refused(text.into()));
         }
-        if !printed.elsewhere.is_empty() {
-            let directory = InstallDirectory::of(&printed.elsewhere);
+        if !printed.other_directory.is_empty() {
+            let directory = InstallDirectory::of(&printed.other_directory);
             let text = format!(
                 "its services run binaries from {directory}, and a host keeps its directory: set `install_directory` of the \
                  provider block to {directory:?}, or destroy what it runs first"
@@ -244,8 +244,8 @@ impl Host {
         files: [String; 3],
     ) -> Result<Vec<Dialled>, HostError> {
         let targets = targets.iter().map(ToString::to_string).collect();
-        let [authority, certificate, key] = files.map(Into::into);
-        self.dials(DialRequest { targets, authority, certificate, key }).await
+        let [ca, certificate, key] = files.map(Into::into);
+        self.dials(DialRequest { targets, ca, certificate, key }).await
     }
 
     async fn dials(&self, request: DialRequest) -> Result<Vec<Dialled>, HostError> {

@@ -1,8 +1,7 @@
 //! Keys, requests and certificates on a host. No private key comes back.
 
 use super::messages::{
-    MakeAuthorityReply, MakeAuthorityRequest, MakeCsrRequest, MakeKeyReply, MakeKeyRequest,
-    SignRequest, Subject,
+    MakeCaReply, MakeCaRequest, MakeCsrRequest, MakeKeyReply, MakeKeyRequest, SignRequest, Subject,
 };
 use super::{Host, HostError, Locked};
 
@@ -54,20 +53,20 @@ impl Locked {
     ///
     /// # Errors
     /// Half of one is there, or something else.
-    pub async fn make_authority(
+    pub async fn make_ca(
         &self,
         directory: &str,
         common_name: &str,
         days: u32,
-    ) -> Result<MakeAuthorityReply, HostError> {
-        let request = MakeAuthorityRequest {
+    ) -> Result<MakeCaReply, HostError> {
+        let request = MakeCaRequest {
             claim: self.claim(),
             directory: directory.to_owned().into(),
             common_name: common_name.to_owned(),
             days,
         };
         let call = format!("make a CA in {directory}");
-        self.call(call, async |mut it| it.make_authority(request).await).await
+        self.call(call, async |mut it| it.make_ca(request).await).await
     }
 
     /// Signs with a CA of this host; the claim is added. The certificate in PEM.

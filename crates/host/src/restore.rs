@@ -14,7 +14,7 @@ use sha256::Sha256;
 use super::messages::put_snapshot_request::Message;
 use super::messages::{
     PrepareMemberRequest, PutSnapshotOpen, PutSnapshotRequest, ReadSnapshotRequest,
-    StageSnapshotReply, StageSnapshotRequest, SwitchMemberRequest,
+    SwitchMemberRequest, UnpackSnapshotReply, UnpackSnapshotRequest,
 };
 use super::{Host, HostError, Locked};
 
@@ -36,14 +36,14 @@ impl Locked {
     ///
     /// # Errors
     /// It is not what it should be. Then nothing was kept.
-    pub async fn stage_snapshot(
+    pub async fn unpack_snapshot(
         &self,
-        request: StageSnapshotRequest,
-    ) -> Result<StageSnapshotReply, HostError> {
+        request: UnpackSnapshotRequest,
+    ) -> Result<UnpackSnapshotReply, HostError> {
         let path = String::from_utf8_lossy(&request.path).into_owned();
-        let request = StageSnapshotRequest { claim: self.claim(), ..request };
+        let request = UnpackSnapshotRequest { claim: self.claim(), ..request };
         let call = format!("prove the snapshot {path}");
-        self.call(call, async |mut it| it.stage_snapshot(request).await).await
+        self.call(call, async |mut it| it.unpack_snapshot(request).await).await
     }
 
     /// Brings a file of this SHA-256 and size to a path of the host. Whether it was not there.

@@ -157,7 +157,7 @@ impl HostLayout {
                 name: self.key.to_string(),
                 rank: self.rank,
                 endpoint: self.endpoint.to_string(),
-                authority: at.authority,
+                ca: at.ca,
                 certificate: at.certificate,
                 key: at.key,
             },

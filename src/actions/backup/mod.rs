@@ -64,7 +64,7 @@ impl<'a> Backups<'a> {
     async fn observe_hosts(&mut self) {
         self.observe_once().await;
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
-        if self.run_config.own.goes_on(markers) {
+        if self.run_config.own.resumes(markers) {
             self.observe_once().await;
         }
     }

@@ -38,7 +38,7 @@ pub(super) struct Wanted {
     /// Where a process has to listen from its start, for it gets the socket then. None: it binds itself.
     pub(super) listens: Option<Vec<SocketAddr>>,
     /// The CAs that checks trust.
-    pub(super) authority: Option<File>,
+    pub(super) ca: Option<File>,
     /// The file of the proxy.
     pub(super) config: File,
     /// That of keepalived.
@@ -57,7 +57,7 @@ pub(super) struct Wanted {
 
 impl Wanted {
     pub(super) fn files(&self) -> impl Iterator<Item = &File> {
-        let some = self.authority.iter().chain([&self.config]).chain(&self.vrrp);
+        let some = self.ca.iter().chain([&self.config]).chain(&self.vrrp);
         some.chain(&self.units).chain(&self.hook)
     }
 
@@ -178,10 +178,8 @@ impl HostLayout {
             Some(file(path, service::render_inline(&definition)))
         };
         let proxy = proxy(desired, &self.placement, versions, &self.reported);
-        let authority = match &desired.check.protocol {
-            Protocol::Https { authority, .. } => {
-                Some(file(self.files.authority(authority), authority.pem().to_owned()))
-            }
+        let ca = match &desired.check.protocol {
+            Protocol::Https { ca, .. } => Some(file(self.files.ca(ca), ca.pem().to_owned())),
             Protocol::Tcp => None,
         };
         let services = proxy_services(desired, &self.reported).into_iter();
@@ -207,7 +205,7 @@ impl HostLayout {
         Some(Wanted {
             proxy,
             listens,
-            authority,
+            ca,
             config,
             vrrp,
             units,

@@ -122,15 +122,15 @@ impl<'a> Balancer<'a> {
     async fn observe_hosts(&mut self) {
         self.observe_once().await;
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
-        if self.run_config.own.goes_on(markers) {
+        if self.run_config.own.resumes(markers) {
             self.observe_once().await;
         }
         self.judge_silence();
-        self.find_faults().await;
+        self.check_network().await;
     }
 
     /// Asks keepalived why no node holds the virtual IP, where that stays so.
-    async fn find_faults(&mut self) {
+    async fn check_network(&mut self) {
         self.faults.clear();
         let facts = || self.observations.values().map(|it| &it.facts);
         if facts().any(|it| it.holds) || !facts().any(Facts::takes_part) {

@@ -135,7 +135,7 @@ pub(super) async fn observe(
         let reason = "no unit file can hold these settings";
         return Err(incomplete(reason.to_owned()));
     };
-    let authority = match &wanted.authority {
+    let ca = match &wanted.ca {
         Some(file) => {
             let files = vec![file.path.clone().into()];
             host.facts(FactsRequest { files, ..FactsRequest::default() }).await?.files.clone()
@@ -145,7 +145,7 @@ pub(super) async fn observe(
     let all: BTreeMap<String, &messages::File> = facts
         .files
         .iter()
-        .chain(&authority)
+        .chain(&ca)
         .map(|it| (String::from_utf8_lossy(&it.path).into_owned(), it))
         .collect();
     if let Some((path, it)) = all.iter().find(|(_, it)| it.kind() == file::Kind::StateUnknown) {

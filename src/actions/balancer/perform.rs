@@ -241,8 +241,8 @@ async fn write(it: &At) -> Result<(), HostError> {
     let (host, wanted) = (&it.host, &it.observation.wanted);
     host.make_directory(it.layout.files().directory(), 0o755, ("", ""), true).await?;
     // No configuration that is there names it, unless it is the same.
-    if let Some(authority) = &wanted.authority {
-        host.put(authority.clone()).await?;
+    if let Some(ca) = &wanted.ca {
+        host.put(ca.clone()).await?;
     }
     let (engine, reported) = (it.layout.engine(), it.layout.reported().proxy(it.layout.engine()));
     match engine {

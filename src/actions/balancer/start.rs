@@ -14,7 +14,7 @@ use super::perform::At;
 use crate::actions::{remove_service, stamp_path};
 
 /// A process that becomes ready does so within a second; a check of a backend may hold the first observation up.
-const COMES_UP: Duration = Duration::from_secs(8);
+const STARTUP: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The unit of the distribution.
@@ -49,7 +49,7 @@ pub(super) async fn act(it: &At, engine: Engine, action: Action) -> Result<(), H
     {
         record_open_files(it).await?;
     }
-    let until = Instant::now() + COMES_UP;
+    let until = Instant::now() + STARTUP;
     while Instant::now() < until {
         let is_ready = if is_specified {
             is_new(it).await

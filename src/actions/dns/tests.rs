@@ -99,13 +99,13 @@ async fn keeps_foreign_set() {
         ..Case::of(API, "api A 60 10.0.0.9", "10.0.0.1/30", "10.0.0.2/30")
     };
     changed.check().await;
-    let kept = Case {
+    let retained = Case {
         ends: "it was changed outside Terraform meanwhile",
         asked: &["10.0.0.2: remove A", PROBE, "A?", PROBE],
         holds: "api A 60 10.0.0.9",
         ..Case::of(API, "api A 60 10.0.0.9", "-", "10.0.0.2/30")
     };
-    kept.check().await;
+    retained.check().await;
 }
 
 #[tokio::test]
@@ -220,7 +220,7 @@ async fn ignores_wildcard_answers() {
 }
 
 #[tokio::test]
-async fn refuses_record_beside_alias() {
+async fn refuses_record_next_to_alias() {
     let at_alias = Case {
         ends: "the name is an alias (CNAME) of web.example.test",
         asked: &[CREATE, "A?", PROBE],

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use planner::etcd::ClusterName;
 
-use super::layout::authority;
+use super::layout::ca;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
 use crate::engine::Fleet;
@@ -17,7 +17,7 @@ pub struct Access {
     /// Part of its paths.
     pub name: ClusterName,
     /// Its CA, PEM.
-    pub authority: String,
+    pub ca: String,
     /// Where clients reach each member, by its name.
     pub members: BTreeMap<String, SocketAddr>,
 }
@@ -32,8 +32,7 @@ pub async fn issue(
     user: &str,
     lifetime: Duration,
 ) -> Result<Issued, BTreeMap<String, String>> {
-    let directory = authority(access.name.as_str());
-    let issuer =
-        Issuer { of: "the cluster", certificate: &access.authority, directory: &directory };
+    let directory = ca(access.name.as_str());
+    let issuer = Issuer { of: "the cluster", certificate: &access.ca, directory: &directory };
     issuer.issue(fleet, (user, ""), lifetime).await
 }

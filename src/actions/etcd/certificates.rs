@@ -32,10 +32,10 @@ pub(super) fn desired(
     let spec = |(key, layout): (&String, &HostLayout)| {
         let runs = observations.get(key).and_then(HostObservation::listens);
         let leaves = run_config.leaves(layout, runs).map_err(|it| it.to_string())?;
-        Ok((key.clone(), Spec { holds_authority: true, leaves }))
+        Ok((key.clone(), Spec { holds_ca: true, leaves }))
     };
     let hosts = wanted.map(spec).collect::<Result<_, String>>()?;
-    Desired::new(run_config.authority(), hosts).map_err(|it| it.to_string())
+    Desired::new(run_config.ca(), hosts).map_err(|it| it.to_string())
 }
 
 pub(super) fn observed(
@@ -82,18 +82,18 @@ impl EtcdCluster<'_> {
 
     async fn make(&mut self, desired: &Desired, step: &Step) -> Result<(), HostError> {
         let layouts = &self.layouts;
-        let days = u32::try_from(desired.authority().lifetime.whole_days()).unwrap_or(u32::MAX);
+        let days = u32::try_from(desired.ca().lifetime.whole_days()).unwrap_or(u32::MAX);
         match step {
-            Step::MakeAuthority { on } => {
-                let name = &desired.authority().common_name;
+            Step::MakeCa { on } => {
+                let name = &desired.ca().common_name;
                 let made = self.fleet.one(on, async |key, host| {
                     let layout = &layouts[&key];
                     make_directory_at(&host, layout).await?;
-                    host.make_authority(&layout.authority(), name, days).await
+                    host.make_ca(&layout.ca(), name, days).await
                 });
                 made.await.map(drop)
             }
-            Step::CopyAuthority { from, to } => self.copy(from, to, &["key", "crt"]).await,
+            Step::CopyCa { from, to } => self.copy(from, to, &["key", "crt"]).await,
             Step::Trust { from, to } => self.copy(from, to, &["crt"]).await,
             Step::MakeKeys(leaves) => {
                 let made = self
@@ -119,7 +119,7 @@ impl EtcdCluster<'_> {
         let read = self.fleet.one(from, async |key, host| {
             let mut contents = Vec::new();
             for part in parts {
-                let path = format!("{}/ca.{part}", layouts[&key].authority());
+                let path = format!("{}/ca.{part}", layouts[&key].ca());
                 contents.push(host.read(&path, 1 << 16).await?.content);
             }
             Ok(contents)
@@ -129,9 +129,9 @@ impl EtcdCluster<'_> {
         let put = self.fleet.some(&to, async |key, host| {
             let layout = &layouts[&key];
             make_directory_at(&host, layout).await?;
-            host.make_directory(&layout.authority(), 0o755, ("", ""), false).await?;
+            host.make_directory(&layout.ca(), 0o755, ("", ""), false).await?;
             for (part, content) in parts.iter().zip(&contents) {
-                let path = format!("{}/ca.{part}", layout.authority());
+                let path = format!("{}/ca.{part}", layout.ca());
                 let mode = if *part == "key" { 0o600 } else { 0o644 };
                 let content = content.to_vec();
                 host.put(File { path, content, mode, ..File::default() }).await?;
@@ -157,7 +157,7 @@ impl EtcdCluster<'_> {
                     let Some(profile) = profile(leaf) else { continue };
                     let csr =
                         host.make_csr(&layouts[&key].key(&leaf.name), subject(profile)).await?;
-                    requests.push((leaf.clone(), request(profile, layouts[by].authority(), csr)));
+                    requests.push((leaf.clone(), request(profile, layouts[by].ca(), csr)));
                 }
                 Ok(requests)
             })
@@ -190,7 +190,7 @@ impl EtcdCluster<'_> {
         let (layouts, observations) = (&self.layouts, &self.observations);
         let wanted = observations.keys().filter(|it| !is_former(it)).cloned().collect();
         let put = self.fleet.some(&wanted, async |key, host| {
-            let Some(pem) = observations[&key].authority() else { return Ok(()) };
+            let Some(pem) = observations[&key].ca() else { return Ok(()) };
             let path = layouts[&key].certificate("ca");
             let content = pem.into_bytes();
             if observations[&key].ca_rotation.ring.revision == 0 {
@@ -217,7 +217,7 @@ fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
 
 /// What the planner sees of the certificates of one host.
 pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certificates {
-    let Pair { key: Found::Is(_), certificate: Found::Is(authority) } = &seen.authority else {
+    let Pair { key: Found::Is(_), certificate: Found::Is(ca) } = &seen.ca else {
         return Certificates::Missing;
     };
     let mut worst = Certificates::Good;
@@ -227,7 +227,7 @@ pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certifica
         else {
             return Certificates::Missing;
         };
-        match pki::due(profile, Some(leaf), authority, key, now()) {
+        match pki::due(profile, Some(leaf), ca, key, now()) {
             Some(Reason::RenewalDue(_)) if worst == Certificates::Good => {
                 worst = Certificates::Due;
             }

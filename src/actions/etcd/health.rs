@@ -44,7 +44,7 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
 /// his health says none of that: it is asked to those alone who have a certificate. None when no voter tells in time.
 pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     let issued = issue(fleet, access, "provider", LIFETIME).await.ok()?;
-    let credentials = Credentials::new(&access.authority, &issued.certificate, &issued.key).ok()?;
+    let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()?;
     let asked = fleet.first(async |key, host| {
         let client = access.members[&key];
         let stream = host.forward(&client.to_string()).await?;

@@ -43,14 +43,14 @@ pub(super) fn is_certificate(name: &str) -> bool {
 }
 
 /// The directory of its CA.
-pub(in crate::actions) fn authority(cluster: &str) -> String {
+pub(in crate::actions) fn ca(cluster: &str) -> String {
     format!("{}/ca", certificates(cluster))
 }
 
 /// What a client on a host of a cluster asks its member with, as paths of the host.
 pub(in crate::actions) struct ClientFiles {
     /// The CAs to trust.
-    pub(in crate::actions) authority: String,
+    pub(in crate::actions) ca: String,
     /// What the member itself shows.
     pub(in crate::actions) certificate: String,
     /// Its key.
@@ -61,11 +61,7 @@ pub(in crate::actions) struct ClientFiles {
 pub(in crate::actions) fn client_files(cluster: &str) -> ClientFiles {
     let file = |name: &str, end| format!("{}/{name}.{end}", certificates(cluster));
     let leaf = super::run_config::SERVER;
-    ClientFiles {
-        authority: file("ca", "crt"),
-        certificate: file(leaf, "crt"),
-        key: file(leaf, "key"),
-    }
+    ClientFiles { ca: file("ca", "crt"), certificate: file(leaf, "crt"), key: file(leaf, "key") }
 }
 
 /// A host of the cluster.
@@ -219,8 +215,8 @@ impl HostLayout {
     }
 
     /// The directory of the CA.
-    pub(super) fn authority(&self) -> String {
-        authority(&self.cluster)
+    pub(super) fn ca(&self) -> String {
+        ca(&self.cluster)
     }
 
     pub(super) fn data_dir(&self) -> &str {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use host::HostError;
 use host::messages::service_request::Action;
-use planner::etcd::kept;
+use planner::etcd::state_directory;
 
 use super::EtcdCluster;
 use super::consumers::Consumers;
@@ -72,11 +72,11 @@ impl EtcdCluster<'_> {
         data: Data,
     ) -> Result<(), HostError> {
         let mut done = Answers::new();
-        for turn in self.leader_last(keys) {
+        for batch in self.leader_last(keys) {
             let (layouts, observations, claim) =
                 (&self.layouts, &self.observations, &self.run_config.own.claim);
             let name = &self.run_config.desired.name;
-            let cleaned = self.fleet.some(&turn, async |key, host| {
+            let cleaned = self.fleet.some(&batch, async |key, host| {
                 let layout = &layouts[&key];
                 remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
                 // Its clients have nothing to finish, and its data is consistent at any time.
@@ -84,7 +84,7 @@ impl EtcdCluster<'_> {
                 let member =
                     observations.get(&key).and_then(|it| it.host_state.member).unwrap_or_default();
                 if data == Data::Deleted {
-                    host.remove(&kept(name), true).await?;
+                    host.remove(&state_directory(name), true).await?;
                 }
                 for path in layout.data_dirs() {
                     if data == Data::Deleted {

@@ -98,17 +98,17 @@ impl EtcdCluster<'_> {
     async fn sign_for_us(&mut self) -> Result<Option<Credentials>, HostError> {
         let signer = self.observations.iter().find(|(_, it)| it.signs());
         let Some((key, observation)) = signer else { return Ok(None) };
-        let (layout, authority) = (&self.layouts[key], observation.authority().unwrap_or_default());
+        let (layout, ca) = (&self.layouts[key], observation.ca().unwrap_or_default());
         let failed = |reason: String| HostError::Failed {
             host: layout.host.clone(),
             call: "make a certificate for the provider".to_owned(),
             reason,
         };
         let own = ClientKey::new().map_err(failed)?;
-        let request = own.request(&layout.authority(), ("provider", ""), LIFETIME);
+        let request = own.request(&layout.ca(), ("provider", ""), LIFETIME);
         let made = self.fleet.one(key, async |_, host| host.sign(request.clone()).await);
         let certificate = made.await?.unwrap_or_default();
-        Credentials::new(&authority, &certificate, &own.key())
+        Credentials::new(&ca, &certificate, &own.key())
             .map(Some)
             .map_err(|it| failed(it.to_string()))
     }

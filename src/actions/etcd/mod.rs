@@ -46,7 +46,7 @@ pub(super) use self::consumers::Consumers;
 pub use self::fit::{network_needs, preflight};
 pub use self::health::{ask_cluster, ask_health, health_issues, is_full};
 pub use self::layout::HostLayout;
-pub(super) use self::layout::{authority, client_files};
+pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
 pub use self::observation::HostObservation;
 pub use self::restore::{Reach, Restore, RestoreRequest, Source};
@@ -109,7 +109,7 @@ impl<'a> EtcdCluster<'a> {
     async fn observe_hosts(&mut self) {
         self.observe_once().await;
         let markers = self.observations.values().filter_map(|it| it.marker.as_ref());
-        if self.run_config.own.goes_on(markers) {
+        if self.run_config.own.resumes(markers) {
             self.observe_once().await;
         }
     }

@@ -83,8 +83,8 @@ impl HostObservation {
     }
 
     /// The certificate of the CA in PEM, where there is one.
-    pub fn authority(&self) -> Option<String> {
-        match &self.pki.authority.certificate {
+    pub fn ca(&self) -> Option<String> {
+        match &self.pki.ca.certificate {
             Found::Is(it) => self.ca_rotation.published().or_else(|| Some(it.pem())),
             _ => None,
         }
@@ -102,7 +102,7 @@ impl HostObservation {
 
     /// Whether it can sign.
     pub(super) fn signs(&self) -> bool {
-        self.authority().is_some() && matches!(self.pki.authority.key, Found::Is(_))
+        self.ca().is_some() && matches!(self.pki.ca.key, Found::Is(_))
     }
 
     /// The cluster whose data is there.
@@ -227,7 +227,7 @@ pub(super) async fn observe(
         async { host.records(&[&names[0], &names[1], &names[2]]).await },
         async { host.read(&layout.unit_path(), 1 << 20).await },
         async { host.read(&layout.environment_path(), 1 << 20).await },
-        certificate(format!("{}/ca.crt", layout.authority())),
+        certificate(format!("{}/ca.crt", layout.ca())),
         certificate(layout.certificate("ca")),
         certificate(layout.certificate(SERVER)),
         certificate(layout.certificate(PEER)),
@@ -244,8 +244,7 @@ pub(super) async fn observe(
         return Err(incomplete("its notes about the member cannot be read".to_owned()));
     };
     let pki = pairs(&facts.keys, [ca, server, peer]);
-    let has_copy =
-        matches!((&copy, &pki.authority.certificate), (Found::Is(a), Found::Is(b)) if a == b);
+    let has_copy = matches!((&copy, &pki.ca.certificate), (Found::Is(a), Found::Is(b)) if a == b);
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
     let environment = is_there.then_some(&environment.content[..]);
     let read = layout.read_unit(&run_config.desired, &unit.content, environment);
@@ -316,8 +315,8 @@ fn request(layout: &HostLayout) -> FactsRequest {
     let [in_place, next_to, inside] = layout.marks();
     let files =
         [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
-    let keys = [format!("{}/ca.key", layout.authority()), layout.key(SERVER), layout.key(PEER)]
-        .map(Into::into);
+    let keys =
+        [format!("{}/ca.key", layout.ca()), layout.key(SERVER), layout.key(PEER)].map(Into::into);
     FactsRequest {
         disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
         units: vec![layout.unit()],
@@ -339,10 +338,10 @@ fn judge_unit(read: Option<&UnitOnDisk>, facts: &FactsReply) -> (Option<Settings
 /// The keys come in the order of the certificates: of the CA, for clients, for members.
 fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificate>; 3]) -> Seen {
     let mut keys = keys.iter().map(found_key);
-    let [authority, server, peer] =
+    let [ca, server, peer] =
         certificates.map(|certificate| Pair { key: keys.next().unwrap_or_default(), certificate });
     let leaves = BTreeMap::from([(SERVER.to_owned(), server), (PEER.to_owned(), peer)]);
-    Seen { authority, leaves }
+    Seen { ca, leaves }
 }
 
 /// Why something that was asked for is not known.

@@ -243,14 +243,14 @@ impl EtcdCluster<'_> {
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
             make_directories(&host, layout).await?;
-            let kept = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
+            let retained = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
             let initial = match &initial {
                 Some(initial) => initial.clone(),
                 // An administrator has removed the file. With data there nothing reads it.
-                None if kept == Initial::default() && existing => {
+                None if retained == Initial::default() && existing => {
                     Initial::new(desired, &token, &BTreeMap::new(), false)
                 }
-                None => kept,
+                None => retained,
             };
             let files = layout.unit_files(desired, version, initial);
             let files = files.map_err(|err| HostError::Failed {

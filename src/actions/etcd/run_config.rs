@@ -59,13 +59,11 @@ impl RunConfig {
         let settings = lifetime.map(|lifetime| renewal::Settings {
             lock: record_name(&self.own.claim),
             lifetime,
-            certificates: [SERVER, PEER]
-                .map(|it| (layout.certificate(it), layout.authority()))
-                .into(),
+            certificates: [SERVER, PEER].map(|it| (layout.certificate(it), layout.ca())).into(),
             endpoints: vec![(layout.placement.address, self.desired.ports.client).into()],
             credentials: [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)],
             approver: None,
-            signs_with: Some(layout.authority()),
+            signs_with: Some(layout.ca()),
         });
         let of = format!("etcd-{}", self.desired.name);
         Renewal { of, root: &layout.root, binaries: &layout.binaries, settings }
@@ -97,8 +95,8 @@ impl RunConfig {
         leaves.into_iter().map(|(name, cn)| Ok((name.to_owned(), leaf(cn)?))).collect()
     }
 
-    pub(super) fn authority(&self) -> pki::Authority {
+    pub(super) fn ca(&self) -> pki::CaSpec {
         let common_name = format!("etcd-{}", self.desired.name);
-        pki::Authority { common_name, lifetime: self.certificates.ca_validity }
+        pki::CaSpec { common_name, lifetime: self.certificates.ca_validity }
     }
 }

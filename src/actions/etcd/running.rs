@@ -28,11 +28,11 @@ impl EtcdCluster<'_> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let has_data =
             |it: &String| self.observations.get(it).is_some_and(|it| it.facts.data.is_some());
-        let turns = turns(keys, has_data);
+        let batches = batches(keys, has_data);
         let mut done = Answers::new();
-        for (number, turn) in turns.iter().enumerate() {
-            let is_last = number + 1 == turns.len();
-            let started = self.fleet.some(turn, async |key, host| {
+        for (number, batch) in batches.iter().enumerate() {
+            let is_last = number + 1 == batches.len();
+            let started = self.fleet.some(batch, async |key, host| {
                 let layout = &layouts[&key];
                 host.service(Action::Enable, &layout.unit()).await?;
                 host.service(action, &layout.unit()).await?;
@@ -71,9 +71,9 @@ impl EtcdCluster<'_> {
 
     /// Stops the members of these hosts; nor do they start when their hosts do.
     pub(super) async fn stop(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        for turn in self.leader_last(keys) {
+        for batch in self.leader_last(keys) {
             let layouts = &self.layouts;
-            let stopped = self.fleet.some(&turn, async |key, host| {
+            let stopped = self.fleet.some(&batch, async |key, host| {
                 let unit = layouts[&key].unit();
                 host.service(Action::Disable, &unit).await?;
                 host.service(Action::Stop, &unit).await
@@ -94,11 +94,11 @@ impl EtcdCluster<'_> {
 
 /// Which of these members start at the same time. One with data compares it with that of the others before it answers any of
 /// them: started at the same time, all would wait for all until they give up.
-fn turns(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<BTreeSet<String>> {
+fn batches(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<BTreeSet<String>> {
     let (one_by_one, at_once): (BTreeSet<_>, BTreeSet<_>) =
         keys.iter().cloned().partition(has_data);
-    let turns = one_by_one.into_iter().map(|it| BTreeSet::from([it])).chain([at_once]);
-    turns.filter(|it| !it.is_empty()).collect()
+    let batches = one_by_one.into_iter().map(|it| BTreeSet::from([it])).chain([at_once]);
+    batches.filter(|it| !it.is_empty()).collect()
 }
 
 /// Returns when the member on this host, whose metrics are at this address, says how it is, well or not; from then on it answers
@@ -125,7 +125,7 @@ mod tests {
     fn starts_members_with_data_one_by_one() {
         let check = |keys: &str, with_data: &str, expected: &[&str]| {
             let keys = keys.chars().map(String::from).collect();
-            let found = turns(&keys, |it| with_data.contains(it));
+            let found = batches(&keys, |it| with_data.contains(it));
             let found: Vec<String> = found.into_iter().map(|it| it.into_iter().collect()).collect();
             assert_eq!(found, expected);
         };

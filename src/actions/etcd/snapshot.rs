@@ -36,7 +36,7 @@ impl EtcdCluster<'_> {
             let address = observations[&key].listens().unwrap_or(layout.placement.address);
             let request = SaveSnapshotRequest {
                 member: SocketAddr::new(address, desired.ports.client).to_string(),
-                authority: layout.certificate("ca").into(),
+                ca: layout.certificate("ca").into(),
                 certificate: layout.certificate(SERVER).into(),
                 key: layout.key(SERVER).into(),
                 directory: directory.to_owned().into(),

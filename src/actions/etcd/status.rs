@@ -88,7 +88,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
     let issued = timeout_at(by, issue(fleet, access, "provider", LIFETIME)).await;
     let credentials = match issued {
         Ok(Ok(it)) => {
-            Credentials::new(&access.authority, &it.certificate, &it.key).map_err(|it| chain(&it))
+            Credentials::new(&access.ca, &it.certificate, &it.key).map_err(|it| chain(&it))
         }
         Ok(Err(_)) => Err("no host signs a certificate to ask it with".to_owned()),
         Err(_) => Err("no host has signed a certificate in time".to_owned()),

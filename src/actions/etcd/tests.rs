@@ -55,7 +55,7 @@ fn run_config() -> RunConfig {
         id: Some("1".to_owned()),
         given: None,
     };
-    let route = Route { proxy: Proxy::Direct, authorities: None };
+    let route = Route { proxy: Proxy::Direct, ca_bundle: None };
     RunConfig {
         called: "etcd-prod".parse().unwrap(),
         desired: desired(),
@@ -119,7 +119,7 @@ async fn reads_in_three_round_trips() {
 }
 
 #[test]
-fn requires_way_to_data_of_new_member() {
+fn requires_route_to_data_of_new_member() {
     let run_config = run_config();
     let (name, placement) = run_config.desired.members.iter().next().unwrap();
     let passages = |is_local, is_new| {

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 pub use planner::kubernetes::ADMINISTRATORS;
-use planner::kubernetes::Authority;
+use planner::kubernetes::CaKind;
 use planner::name::ClusterName;
 use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
 
-use super::layout::authority;
+use super::layout::ca;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
 use crate::engine::Fleet;
@@ -21,7 +21,7 @@ pub struct Access {
     /// Part of its paths.
     pub name: ClusterName,
     /// Its CA, PEM.
-    pub authority: String,
+    pub ca: String,
     /// Where the API server of each node listens, by its name.
     pub nodes: BTreeMap<String, SocketAddr>,
 }
@@ -29,7 +29,7 @@ pub struct Access {
 impl Access {
     /// The CAs without those above them, whose other clients a kubelet must not accept.
     pub(super) fn trusted(&self) -> String {
-        issuers(&self.authority).iter().map(Certificate::pem).collect()
+        issuers(&self.ca).iter().map(Certificate::pem).collect()
     }
 }
 
@@ -44,8 +44,8 @@ pub async fn issue(
     client_subject: (&str, &str),
     lifetime: Duration,
 ) -> Result<Issued, BTreeMap<String, String>> {
-    let directory = authority(&access.name, Authority::Cluster);
+    let directory = ca(&access.name, CaKind::Cluster);
     let of = "the control plane";
-    let issuer = Issuer { of, certificate: &access.authority, directory: &directory };
+    let issuer = Issuer { of, certificate: &access.ca, directory: &directory };
     issuer.issue(fleet, client_subject, lifetime).await
 }

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::messages::SignRequest;
 use host::{File, HostError, Locked};
 use planner::Next;
-use planner::kubernetes::{API_SERVER_LEAVES, Authority, Component};
+use planner::kubernetes::{API_SERVER_LEAVES, CaKind, Component};
 use planner::name::Name;
 use planner::pki::{self, Desired, Found, Leaf, Pair, Seen, Spec, Step};
 
 use super::layout::user;
 use super::observation::now;
-use super::recovery::put_authority;
+use super::recovery::put_ca;
 use super::{ControlPlane, HostLayout, HostObservation, RunConfig};
 use crate::actions::ca_rotation::{self, Rotates};
 use crate::actions::is_former;
@@ -24,7 +24,7 @@ const MOST_STEPS: usize = 12;
 /// Who holds the CA of etcd: all of its hosts, which have keys of fleets of their own.
 const ETCD: &str = "etcd";
 
-const ALL: [Authority; 3] = [Authority::Cluster, Authority::FrontProxy, Authority::Etcd];
+const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
 
 /// What these hosts are to have of a CA.
 ///
@@ -32,19 +32,19 @@ const ALL: [Authority; 3] = [Authority::Cluster, Authority::FrontProxy, Authorit
 /// What no certificate can say, in words.
 fn desired(
     run_config: &RunConfig,
-    which: Authority,
+    which: CaKind,
     layouts: &BTreeMap<String, HostLayout>,
     keys: &BTreeSet<String>,
 ) -> Result<Desired, String> {
     let spec = |(key, layout): (&String, &HostLayout)| {
         let leaves = which.leaves(&run_config.desired, &run_config.certificates, layout.placement);
         let leaves = leaves.map_err(|it| it.to_string())?;
-        Ok((key.clone(), Spec { holds_authority: which != Authority::Etcd, leaves }))
+        Ok((key.clone(), Spec { holds_ca: which != CaKind::Etcd, leaves }))
     };
     let wanted = layouts.iter().filter(|(key, _)| keys.contains(*key));
     let mut hosts = wanted.map(spec).collect::<Result<BTreeMap<_, _>, String>>()?;
-    if which == Authority::Etcd {
-        hosts.insert(ETCD.to_owned(), Spec { holds_authority: true, ..Spec::default() });
+    if which == CaKind::Etcd {
+        hosts.insert(ETCD.to_owned(), Spec { holds_ca: true, ..Spec::default() });
     }
     Desired::new(which.made(&run_config.certificates), hosts).map_err(|it| it.to_string())
 }
@@ -52,7 +52,7 @@ fn desired(
 /// What is on these hosts and on those that are ours. `keys`: what is on them is checked, whosever they are.
 fn observed(
     run_config: &RunConfig,
-    which: Authority,
+    which: CaKind,
     layouts: &BTreeMap<String, HostLayout>,
     observations: &BTreeMap<String, HostObservation>,
     keys: &BTreeSet<String>,
@@ -66,12 +66,11 @@ fn observed(
     };
     let mut hosts: BTreeMap<_, _> =
         layouts.keys().filter_map(|it| Some((it.clone(), seen(it)?))).collect();
-    if which == Authority::Etcd {
+    if which == CaKind::Etcd {
         // Its hosts are asked when they have to sign.
-        let authority = run_config.etcd_signer();
-        let pair =
-            authority.map(|it| Pair { key: Found::Is(it.public_key), certificate: Found::Is(it) });
-        let seen = Seen { authority: pair.unwrap_or_default(), ..Seen::default() };
+        let ca = run_config.etcd_signer();
+        let pair = ca.map(|it| Pair { key: Found::Is(it.public_key), certificate: Found::Is(it) });
+        let seen = Seen { ca: pair.unwrap_or_default(), ..Seen::default() };
         hosts.insert(ETCD.to_owned(), Some(seen));
     }
     pki::Observed { now: now(), hosts }
@@ -158,11 +157,7 @@ impl ControlPlane<'_> {
         most_severe(made.await).map(drop)
     }
 
-    async fn advance(
-        &mut self,
-        which: Authority,
-        keys: &BTreeSet<String>,
-    ) -> Result<(), HostError> {
+    async fn advance(&mut self, which: CaKind, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let refused = |called, reason: String| {
             let call = "certify".to_owned();
             HostError::Failed { host: called, call, reason }
@@ -185,21 +180,21 @@ impl ControlPlane<'_> {
 
     async fn make(
         &mut self,
-        which: Authority,
+        which: CaKind,
         desired: &Desired,
         step: &Step,
     ) -> Result<(), HostError> {
         let layouts = &self.layouts;
-        let days = u32::try_from(desired.authority().lifetime.whole_days()).unwrap_or(u32::MAX);
+        let days = u32::try_from(desired.ca().lifetime.whole_days()).unwrap_or(u32::MAX);
         match step {
-            Step::MakeAuthority { on } => {
-                let name = &desired.authority().common_name;
+            Step::MakeCa { on } => {
+                let name = &desired.ca().common_name;
                 let made = self.fleet.one(on, async |key, host| {
-                    host.make_authority(&layouts[&key].authority(which), name, days).await
+                    host.make_ca(&layouts[&key].ca(which), name, days).await
                 });
                 made.await.map(drop)
             }
-            Step::CopyAuthority { from, to } => self.copy(which, from, to).await,
+            Step::CopyCa { from, to } => self.copy(which, from, to).await,
             Step::Trust { to, .. } => self.trust(to).await,
             Step::MakeKeys(leaves) => {
                 let keys = hosts(leaves);
@@ -218,28 +213,27 @@ impl ControlPlane<'_> {
     }
 
     /// Through memory alone; the key goes first.
-    async fn copy(&mut self, which: Authority, from: &str, to: &[String]) -> Result<(), HostError> {
+    async fn copy(&mut self, which: CaKind, from: &str, to: &[String]) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let read = self.fleet.one(from, async |key, host| {
-            let own = layouts[&key].authority(which);
+            let own = layouts[&key].ca(which);
             let part = async |it: &str| host.read(&format!("{own}/ca.{it}"), 1 << 16).await;
             Ok((part("key").await?.content.to_vec(), part("crt").await?.content.to_vec()))
         });
         let contents = read.await?.unwrap_or_default();
         let to = to.iter().cloned().collect();
         let put = self.fleet.some(&to, async |key, host| {
-            put_authority(&host, &layouts[&key], which, contents.clone()).await
+            put_ca(&host, &layouts[&key], which, contents.clone()).await
         });
         most_severe(put.await).map(drop)
     }
 
     /// The CA of etcd, whose key stays with it.
     async fn trust(&mut self, to: &[String]) -> Result<(), HostError> {
-        let (layouts, authority) =
-            (&self.layouts, self.run_config.etcd.authority.clone().into_bytes());
+        let (layouts, ca) = (&self.layouts, self.run_config.etcd.ca.clone().into_bytes());
         let to = to.iter().cloned().collect();
         let put = self.fleet.some(&to, async |key, host| {
-            let (path, content) = (layouts[&key].pki("etcd/ca.crt"), authority.clone());
+            let (path, content) = (layouts[&key].pki("etcd/ca.crt"), ca.clone());
             host.put(File { path, content, mode: 0o644, ..File::default() }).await.map(drop)
         });
         most_severe(put.await).map(drop)
@@ -247,14 +241,14 @@ impl ControlPlane<'_> {
 
     async fn sign(
         &mut self,
-        which: Authority,
+        which: CaKind,
         desired: &Desired,
         by: &str,
         leaves: &[Leaf],
     ) -> Result<(), HostError> {
         let layouts = &self.layouts;
-        let signer = match layouts.get(by).filter(|_| which != Authority::Etcd) {
-            Some(layout) => layout.authority(which),
+        let signer = match layouts.get(by).filter(|_| which != CaKind::Etcd) {
+            Some(layout) => layout.ca(which),
             None => self.run_config.etcd_signer_directory(),
         };
         let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
@@ -271,7 +265,7 @@ impl ControlPlane<'_> {
         });
         let asked: Vec<_> = most_severe(asked.await)?.into_values().flatten().collect();
         let (leaves_of, requests): (Vec<Leaf>, Vec<SignRequest>) = asked.into_iter().unzip();
-        let made = if which == Authority::Etcd {
+        let made = if which == CaKind::Etcd {
             self.sign_for_etcd(&requests).await?
         } else {
             let by_it = self.fleet.one(by, async |_, host| sign_all(&host, &requests).await);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clients::kubernetes::{Api, Binding, CallError, Credentials, is_healthy};
 use host::{Host, HostError};
 use planner::host::Unit;
-use planner::kubernetes::{Authority, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders};
+use planner::kubernetes::{CaKind, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::access::{ADMINISTRATORS, Access, issue};
@@ -126,17 +126,17 @@ impl ControlPlane<'_> {
         let Some((key, observation)) = self.observations.iter().find(|(_, it)| it.signs()) else {
             return Ok(None);
         };
-        let (layout, authority) = (&self.layouts[key], observation.authority().unwrap_or_default());
+        let (layout, ca) = (&self.layouts[key], observation.ca().unwrap_or_default());
         let failed = |reason: String| HostError::Failed {
             host: layout.host.clone(),
             call: "make a certificate for the provider".to_owned(),
             reason,
         };
         let own = ClientKey::new().map_err(failed)?;
-        let request = own.request(&layout.authority(Authority::Cluster), PROVIDER, LIFETIME);
+        let request = own.request(&layout.ca(CaKind::Cluster), PROVIDER, LIFETIME);
         let made = self.fleet.one(key, async |_, host| host.sign(request.clone()).await);
         let certificate = made.await?.unwrap_or_default();
-        Credentials::new(&authority, &certificate, &own.key())
+        Credentials::new(&ca, &certificate, &own.key())
             .map(Some)
             .map_err(|it| failed(it.to_string()))
     }
@@ -336,7 +336,7 @@ pub async fn ask_health(
     access: &Access,
 ) -> BTreeMap<String, Health> {
     let Ok(issued) = issue(fleet, access, PROVIDER, BRIEF).await else { return BTreeMap::new() };
-    let credentials = Credentials::new(&access.authority, &issued.certificate, &issued.key);
+    let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
     let Ok(credentials) = credentials else { return BTreeMap::new() };
     let credentials = &credentials;
     let answers = fleet.observe(async |key, host| {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use host::{File, HostError};
-use planner::kubernetes::{Authority, Component, Encryption, EncryptionKey, KeysId};
+use planner::kubernetes::{CaKind, Component, Encryption, EncryptionKey, KeysId};
 use planner::pki::{Digest, Found, Seen};
 use rcgen::KeyPair;
 use sha256::{Sha256, hex};
@@ -34,28 +34,28 @@ impl Copies {
 
     pub(super) fn of(
         raw: &Raw<'_>,
-        pki: &BTreeMap<Authority, Seen>,
-        authorities: &BTreeMap<Authority, Vec<u8>>,
+        pki: &BTreeMap<CaKind, Seen>,
+        cas: &BTreeMap<CaKind, Vec<u8>>,
     ) -> Self {
-        let is_copy = |file: &str, of: Authority| {
-            let own = authorities.get(&of).map(|it| Sha256::digest(it).to_vec());
+        let is_copy = |file: &str, of: CaKind| {
+            let own = cas.get(&of).map(|it| Sha256::digest(it).to_vec());
             own.as_deref() == raw.digest(&raw.layout.pki(file)) && own.is_some()
         };
         let [accounts, theirs, signer] = Self::KEYS.map(|it| raw.key(&raw.layout.pki(it)));
-        let authority = pki.get(&Authority::Cluster).map(|it| &it.authority.key);
-        let is_right = is_copy("ca.crt", Authority::Cluster)
-            && is_copy("front-proxy-ca.crt", Authority::FrontProxy)
+        let ca = pki.get(&CaKind::Cluster).map(|it| &it.ca.key);
+        let is_right = is_copy("ca.crt", CaKind::Cluster)
+            && is_copy("front-proxy-ca.crt", CaKind::FrontProxy)
             && Self::is_of_etcd(raw)
             && matches!(accounts, Found::Is(_))
             && accounts == theirs
-            && authority == Some(&signer)
+            && ca == Some(&signer)
             && raw.digest(&raw.layout.pki("sa.pub")).is_some();
         Self { is_right }
     }
 
     /// Whether what is there is the CA of etcd.
     pub(super) fn is_of_etcd(raw: &Raw<'_>) -> bool {
-        let own = Sha256::digest(&raw.run_config.etcd.authority);
+        let own = Sha256::digest(&raw.run_config.etcd.ca);
         raw.digest(&raw.layout.pki("etcd/ca.crt")) == Some(&own[..])
     }
 
@@ -72,16 +72,16 @@ pub(super) fn secret(content: &[u8]) -> Option<EncryptionKey> {
 /// Stands for all keys that nodes share. None: one of them is not there.
 pub(super) fn keys_id(
     raw: &Raw<'_>,
-    pki: &BTreeMap<Authority, Seen>,
+    pki: &BTreeMap<CaKind, Seen>,
     key: Option<&EncryptionKey>,
 ) -> Option<KeysId> {
-    let mut authorities = BTreeMap::new();
-    for which in Authority::OWN {
-        let pair = &pki.get(&which)?.authority;
+    let mut cas = BTreeMap::new();
+    for which in CaKind::OWN {
+        let pair = &pki.get(&which)?.ca;
         let (Found::Is(digest), Found::Is(_)) = (&pair.key, &pair.certificate) else {
             return None;
         };
-        authorities.insert(
+        cas.insert(
             which,
             raw.ca_rotation.ring.cas.get(which.file()).map_or(*digest, |it| it.identity),
         );
@@ -91,12 +91,12 @@ pub(super) fn keys_id(
         Encryption::Secretbox | Encryption::Kms => Some(key?),
         Encryption::None => None,
     };
-    Some(Shared { authorities, accounts, secret }.id())
+    Some(Shared { cas, accounts, secret }.id())
 }
 
 /// All keys that nodes share: digests of the public halves, and the one that has none.
 pub(super) struct Shared<'a> {
-    pub(super) authorities: BTreeMap<Authority, Digest>,
+    pub(super) cas: BTreeMap<CaKind, Digest>,
     pub(super) accounts: Digest,
     /// None: Secrets are not encrypted.
     pub(super) secret: Option<&'a EncryptionKey>,
@@ -105,8 +105,8 @@ pub(super) struct Shared<'a> {
 impl Shared<'_> {
     pub(super) fn id(&self) -> KeysId {
         let mut all = Sha256::new();
-        for which in Authority::OWN {
-            all.update(self.authorities.get(&which).unwrap_or(&[0; 32]));
+        for which in CaKind::OWN {
+            all.update(self.cas.get(&which).unwrap_or(&[0; 32]));
         }
         all.update(self.accounts);
         if let Some(secret) = self.secret {
@@ -128,7 +128,7 @@ impl ControlPlane<'_> {
         let public = public_half(&accounts).map_err(|reason| self.no_keys(reason))?;
         let (layouts, observations) = (&self.layouts, &self.observations);
         let signers = self.fleet.some(keys, async |key, host| {
-            let path = format!("{}/ca.key", layouts[&key].authority(Authority::Cluster));
+            let path = format!("{}/ca.key", layouts[&key].ca(CaKind::Cluster));
             Ok(host.read(&path, 1 << 16).await?.content)
         });
         let signers = most_severe(signers.await)?;
@@ -149,10 +149,10 @@ impl ControlPlane<'_> {
                 own("controller-manager/sa.key", &accounts, manager),
                 own("controller-manager/ca.key", &signers[&key], manager),
                 open("sa.pub", public.as_bytes()),
-                open("etcd/ca.crt", self.run_config.etcd.authority.as_bytes()),
+                open("etcd/ca.crt", self.run_config.etcd.ca.as_bytes()),
             ];
-            let authorities = observations.get(&key).map(|it| &it.authorities);
-            for (which, content) in authorities.into_iter().flatten() {
+            let cas = observations.get(&key).map(|it| &it.cas);
+            for (which, content) in cas.into_iter().flatten() {
                 files.push(open(&format!("{}.crt", which.file()), content));
             }
             let content = secret.as_ref().map(|it| format!("{}\n", it.base64()));

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::host::Placement;
 use planner::kubernetes::{
-    Authority, Component, ConfigFile, Desired, Keyring, Layout, Version, files, is_secret_file,
+    CaKind, Component, ConfigFile, Desired, Keyring, Layout, Version, files, is_secret_file,
     read_at_start, service,
 };
 use planner::name::{ClusterName, DirPath, Name, TextError};
@@ -19,7 +19,7 @@ use host::{File, HostError, HostName};
 const UNITS: &str = "/etc/systemd/system";
 
 /// The directory of a CA on every host: as a whole, which only the agent reads. Components have copies next to it.
-pub(super) fn authority(name: &ClusterName, which: Authority) -> String {
+pub(super) fn ca(name: &ClusterName, which: CaKind) -> String {
     format!("{}/pki/{}", dir(name), which.file())
 }
 
@@ -180,8 +180,8 @@ impl HostLayout {
     }
 
     /// The directory of a CA.
-    pub(super) fn authority(&self, which: Authority) -> String {
-        authority(&self.control_plane, which)
+    pub(super) fn ca(&self, which: CaKind) -> String {
+        ca(&self.control_plane, which)
     }
 
     /// What ran before is here, under the names of its files.
@@ -190,7 +190,7 @@ impl HostLayout {
     }
 
     /// Where a copy of what ran before is.
-    pub(super) fn kept(&self, path: &str) -> String {
+    pub(super) fn last_good(&self, path: &str) -> String {
         let file = path.rsplit('/').next().unwrap_or_default();
         format!("{}/{file}", self.previous())
     }

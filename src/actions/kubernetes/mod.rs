@@ -108,7 +108,7 @@ impl<'a> ControlPlane<'a> {
     async fn observe_hosts(&mut self) {
         self.observe_once().await;
         let markers = self.observations.values().filter_map(HostObservation::marker);
-        if self.run_config.own.goes_on(markers) {
+        if self.run_config.own.resumes(markers) {
             self.observe_once().await;
         }
     }

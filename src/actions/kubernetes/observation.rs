@@ -12,7 +12,7 @@ use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::host::{MachineId, Owner};
 use planner::kubernetes::{
-    Authority, Component, Desired, EncryptionKey, Facts, Keyring, Part, Settings, StoredBundle,
+    CaKind, Component, Desired, EncryptionKey, Facts, Keyring, Part, Settings, StoredBundle,
     UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::pki::{Found, Pair, Seen};
@@ -32,22 +32,22 @@ use crate::actions::renewal::Change;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// Every leaf of a node.
-pub(super) const LEAVES: [(&str, Authority); 6] = [
-    ("apiserver", Authority::Cluster),
-    ("apiserver-kubelet-client", Authority::Cluster),
-    ("controller-manager", Authority::Cluster),
-    ("scheduler", Authority::Cluster),
-    ("front-proxy-client", Authority::FrontProxy),
-    ("apiserver-etcd-client", Authority::Etcd),
+pub(super) const LEAVES: [(&str, CaKind); 6] = [
+    ("apiserver", CaKind::Cluster),
+    ("apiserver-kubelet-client", CaKind::Cluster),
+    ("controller-manager", CaKind::Cluster),
+    ("scheduler", CaKind::Cluster),
+    ("front-proxy-client", CaKind::FrontProxy),
+    ("apiserver-etcd-client", CaKind::Etcd),
 ];
 
 /// A host that answered completely.
 #[derive(Clone, Debug)]
 pub struct HostObservation {
     pub(super) facts: Facts,
-    pub(super) pki: BTreeMap<Authority, Seen>,
+    pub(super) pki: BTreeMap<CaKind, Seen>,
     /// The certificates of the two own CAs in PEM, as they lie there.
-    pub(super) authorities: BTreeMap<Authority, Vec<u8>>,
+    pub(super) cas: BTreeMap<CaKind, Vec<u8>>,
     /// The keys that Secrets are encrypted with, and those that rotations have made.
     pub(super) keyring: Keyring,
     /// Whether the key of service accounts is there.
@@ -93,8 +93,8 @@ impl HostObservation {
     }
 
     /// The certificate of the control plane's CA in PEM, where there is one.
-    pub fn authority(&self) -> Option<String> {
-        let text = self.authorities.get(&Authority::Cluster)?;
+    pub fn ca(&self) -> Option<String> {
+        let text = self.cas.get(&CaKind::Cluster)?;
         self.ca_rotation.published().or_else(|| String::from_utf8(text.clone()).ok())
     }
 
@@ -139,7 +139,7 @@ impl HostObservation {
 
     /// Whether it can sign for clients of the API.
     pub(super) fn signs(&self) -> bool {
-        let pair = self.pki.get(&Authority::Cluster).map(|it| &it.authority);
+        let pair = self.pki.get(&CaKind::Cluster).map(|it| &it.ca);
         self.is_ours()
             && matches!(pair, Some(Pair { key: Found::Is(_), certificate: Found::Is(_) }))
     }
@@ -218,7 +218,7 @@ pub(super) async fn observe(
     layout: &HostLayout,
     run_config: &RunConfig,
 ) -> Result<HostObservation, HostError> {
-    let own = Authority::OWN.map(|it| format!("{}/ca.crt", layout.authority(it)));
+    let own = CaKind::OWN.map(|it| format!("{}/ca.crt", layout.ca(it)));
     let leaves = LEAVES.map(|(leaf, _)| layout.pki(&format!("{leaf}.crt")));
     let units = Component::ALL
         .iter()
@@ -286,7 +286,7 @@ fn request(layout: &HostLayout, run_config: &RunConfig) -> Result<FactsRequest, 
         )?;
         files.extend(wanted.all().map(|it| it.path.clone()));
     }
-    let own = Authority::OWN.map(|it| format!("{}/ca.key", layout.authority(it)));
+    let own = CaKind::OWN.map(|it| format!("{}/ca.key", layout.ca(it)));
     let keys = Copies::KEYS.map(|it| layout.pki(it));
     let leaves = LEAVES.map(|(leaf, _)| layout.pki(&format!("{leaf}.key")));
     let keys = own.into_iter().chain(keys).chain(leaves);
@@ -306,16 +306,16 @@ fn assemble(
     renewal: Change,
 ) -> Result<HostObservation, HostError> {
     let (layout, run_config) = (raw.layout, raw.run_config);
-    let all = [Authority::Cluster, Authority::FrontProxy, Authority::Etcd];
+    let all = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
     let pki: BTreeMap<_, _> = all.into_iter().map(|it| (it, raw.seen(it))).collect();
-    let authorities = Authority::OWN.into_iter().filter_map(|it| {
-        let content = raw.content(&format!("{}/ca.crt", layout.authority(it)))?;
+    let cas = CaKind::OWN.into_iter().filter_map(|it| {
+        let content = raw.content(&format!("{}/ca.crt", layout.ca(it)))?;
         let rotated = raw.ca_rotation.ring.cas.get(it.file());
         Some((it, rotated.map_or_else(|| content.to_vec(), |it| it.trusted().into_bytes())))
     });
-    let authorities: BTreeMap<_, _> = authorities.collect();
+    let cas: BTreeMap<_, _> = cas.collect();
     let keyring = raw.keyring()?;
-    let copies = Copies::of(raw, &pki, &authorities);
+    let copies = Copies::of(raw, &pki, &cas);
     let keys = keys_id(raw, &pki, keyring.first.as_ref());
     let recorded = Recorded::of(records, &run_config.own.claim);
     let (mut parts, mut on_disk, mut edited) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
@@ -357,7 +357,7 @@ fn assemble(
     Ok(HostObservation {
         facts,
         pki,
-        authorities,
+        cas,
         keyring,
         has_accounts: matches!(accounts, Found::Is(_)),
         encryption: (layout.encryption(), raw.encryption()),

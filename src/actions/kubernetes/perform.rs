@@ -6,7 +6,7 @@ use host::HostError;
 use host::messages::BindAdministratorsRequest;
 use host::messages::service_request::Action;
 use planner::artifacts::{self, Release};
-use planner::kubernetes::{Authority, Component, Data, KUBELET_CLIENT, Step, Version};
+use planner::kubernetes::{CaKind, Component, Data, KUBELET_CLIENT, Step, Version};
 use planner::name::Name;
 
 use super::ControlPlane;
@@ -165,7 +165,7 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             host.bind_administrators(BindAdministratorsRequest {
                 server: layout.socket(desired, Component::ApiServer).to_string(),
-                authority: layout.authority(Authority::Cluster).into(),
+                ca: layout.ca(CaKind::Cluster).into(),
                 group: ADMINISTRATORS.to_owned(),
                 kubelet_client: KUBELET_CLIENT.to_owned(),
                 ..BindAdministratorsRequest::default()

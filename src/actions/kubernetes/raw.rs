@@ -8,7 +8,7 @@ use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::host::{Certificates, Unit};
 use planner::kubernetes::{
-    Authority, Component, Desired, Keyring, Part, Settings, Version, has_version, is_secret_file,
+    CaKind, Component, Desired, Keyring, Part, Settings, Version, has_version, is_secret_file,
     settings,
 };
 use planner::pki::{self, Found, Pair, Reason, Seen};
@@ -107,9 +107,9 @@ impl Raw<'_> {
     }
 
     /// What is seen for the planner of certificates.
-    pub(super) fn seen(&self, which: Authority) -> Seen {
-        let own = self.layout.authority(which);
-        let authority = if which == Authority::Etcd {
+    pub(super) fn seen(&self, which: CaKind) -> Seen {
+        let own = self.layout.ca(which);
+        let ca = if which == CaKind::Etcd {
             // Another one than that of the cluster is no CA of ours.
             let ours = self.run_config.etcd_signer().map(Found::Is).unwrap_or_default();
             let is_there = Copies::is_of_etcd(self);
@@ -119,13 +119,13 @@ impl Raw<'_> {
             Pair { key: self.key(&key), certificate: self.certificate(&certificate) }
         };
         let of = LEAVES.iter().filter(|it| it.1 == which);
-        let pair = |(leaf, _): &(&str, Authority)| {
+        let pair = |(leaf, _): &(&str, CaKind)| {
             let [key, certificate] =
                 ["key", "crt"].map(|it| self.layout.pki(&format!("{leaf}.{it}")));
             let pair = Pair { key: self.key(&key), certificate: self.certificate(&certificate) };
             ((*leaf).to_owned(), pair)
         };
-        Seen { authority, leaves: of.map(pair).collect() }
+        Seen { ca, leaves: of.map(pair).collect() }
     }
 
     /// What a component is to have in this version.
@@ -243,17 +243,17 @@ impl Raw<'_> {
     }
 
     /// The leaves, and the copies of keys and CAs that components read.
-    pub(super) fn judge(&self, seen: &BTreeMap<Authority, Seen>, copies: Copies) -> Certificates {
+    pub(super) fn judge(&self, seen: &BTreeMap<CaKind, Seen>, copies: Copies) -> Certificates {
         let mut worst = if copies.are_right() && self.ca_rotation.is_synced {
             Certificates::Good
         } else {
             Certificates::Missing
         };
         for (which, seen) in seen {
-            let Found::Is(authority) = &seen.authority.certificate else {
+            let Found::Is(ca) = &seen.ca.certificate else {
                 return Certificates::Missing;
             };
-            if *which != Authority::Etcd && !matches!(seen.authority.key, Found::Is(_)) {
+            if *which != CaKind::Etcd && !matches!(seen.ca.key, Found::Is(_)) {
                 return Certificates::Missing;
             }
             let run_config = self.run_config;
@@ -265,7 +265,7 @@ impl Raw<'_> {
                 else {
                     return Certificates::Missing;
                 };
-                let reason = pki::due(&profile, Some(leaf), authority, key, now());
+                let reason = pki::due(&profile, Some(leaf), ca, key, now());
                 worst = worse(worst, reason.as_ref());
             }
         }

@@ -6,7 +6,7 @@ use formats::recovery::Bundle;
 use host::messages::{SealFilesRequest, SealedFile};
 use host::{File, HostError, Locked};
 use planner::kubernetes::{
-    Authority, Component, Desired, Encryption, Generations, Keyring, KeysId, Rewrite, StoredBundle,
+    CaKind, Component, Desired, Encryption, Generations, Keyring, KeysId, Rewrite, StoredBundle,
 };
 use planner::name::Name;
 use planner::pki::rotation::{Ca, MAIN};
@@ -68,8 +68,8 @@ pub enum RecoveryError {
 
 /// Files of a bundle, below the directory of keys and certificates.
 fn files(encryption: Encryption) -> Vec<String> {
-    let authority = |it: Authority| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));
-    let mut files: Vec<_> = Authority::OWN.into_iter().flat_map(authority).collect();
+    let ca = |it: CaKind| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));
+    let mut files: Vec<_> = CaKind::OWN.into_iter().flat_map(ca).collect();
     files.push(ACCOUNTS.to_owned());
     if encryption != Encryption::None {
         files.push(SECRETBOX.to_owned());
@@ -104,11 +104,11 @@ impl Recovery {
             .get(RING)
             .map_or(Some(Ring::default()), |it| Ring::parse(it.as_bytes()))
             .ok_or_else(|| wrong(RING))?;
-        let mut authorities = BTreeMap::new();
-        for which in Authority::OWN {
+        let mut cas = BTreeMap::new();
+        for which in CaKind::OWN {
             text(&format!("{}/ca.crt", which.file()))?;
             let present = digest(&format!("{}/ca.key", which.file()))?;
-            authorities.insert(which, ring.cas.get(which.file()).map_or(present, |it| it.identity));
+            cas.insert(which, ring.cas.get(which.file()).map_or(present, |it| it.identity));
         }
         let secret = match desired.encryption {
             Encryption::None => None,
@@ -117,7 +117,7 @@ impl Recovery {
                 Some(found.ok_or_else(|| wrong(SECRETBOX))?)
             }
         };
-        let shared = Shared { authorities, accounts: digest(ACCOUNTS)?, secret: secret.as_ref() };
+        let shared = Shared { cas, accounts: digest(ACCOUNTS)?, secret: secret.as_ref() };
         let keyring = bundle.files.get(KEYRING);
         let keyring =
             keyring.map(|it| rotation::parse(it.as_bytes()).ok_or_else(|| wrong(KEYRING)));
@@ -144,8 +144,8 @@ impl Recovery {
     }
 
     /// The certificate of the control plane's CA in PEM.
-    pub fn authority(&self) -> String {
-        let found = self.bundle.files.get(&format!("{}/ca.crt", Authority::Cluster.file()));
+    pub fn ca(&self) -> String {
+        let found = self.bundle.files.get(&format!("{}/ca.crt", CaKind::Cluster.file()));
         self.ring.cas.get(MAIN).map(Ca::published).or(found.cloned()).unwrap_or_default()
     }
 }
@@ -238,10 +238,10 @@ impl ControlPlane<'_> {
             if let Some(keyring) = recovery.and_then(Recovery::keyring) {
                 rotation::put(&host, layout, keyring).await?;
             }
-            for which in Authority::OWN {
+            for which in CaKind::OWN {
                 let part = |it: &str| text(&format!("{}/ca.{it}", which.file()));
                 if let (Some(key), Some(certificate)) = (part("key"), part("crt")) {
-                    put_authority(&host, layout, which, (key, certificate)).await?;
+                    put_ca(&host, layout, which, (key, certificate)).await?;
                 }
             }
             let server = user(Component::ApiServer);
@@ -315,13 +315,13 @@ impl ControlPlane<'_> {
 }
 
 /// A CA as a whole; the key goes first.
-pub(super) async fn put_authority(
+pub(super) async fn put_ca(
     host: &Locked,
     layout: &HostLayout,
-    which: Authority,
+    which: CaKind,
     (key, certificate): (Vec<u8>, Vec<u8>),
 ) -> Result<(), HostError> {
-    let own = layout.authority(which);
+    let own = layout.ca(which);
     host.make_directory(&own, 0o755, ("", ""), false).await?;
     for (part, mode, content) in [("key", 0o600, key), ("crt", 0o644, certificate)] {
         let path = format!("{own}/ca.{part}");

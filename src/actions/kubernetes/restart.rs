@@ -189,18 +189,18 @@ impl ControlPlane<'_> {
         let keys = BTreeSet::from([key]);
         let files = self.files(host)?;
         let layouts = &self.layouts;
-        let kept = self.fleet.some(&keys, async |key, host| {
+        let last_good = self.fleet.some(&keys, async |key, host| {
             let layout = &layouts[&key];
             host.remove(&layout.previous(), true).await?;
             host.make_directory(&layout.previous(), 0o700, ("", ""), true).await?;
             for file in &files {
                 let Some(content) = content(&host, &file.path).await? else { continue };
-                let copy = File { path: layout.kept(&file.path), content, ..file.clone() };
+                let copy = File { path: layout.last_good(&file.path), content, ..file.clone() };
                 host.put(copy).await?;
             }
             Ok(())
         });
-        most_severe(kept.await)?;
+        most_severe(last_good.await)?;
         self.note(&keys, |_, it| it.previous = Some(previous.clone())).await
     }
 
@@ -261,8 +261,8 @@ impl ControlPlane<'_> {
         let layouts = &self.layouts;
         let restored = self.fleet.some(&keys, async |key, host| {
             for file in &files {
-                let kept = layouts[&key].kept(&file.path);
-                let Some(content) = content(&host, &kept).await? else { continue };
+                let last_good = layouts[&key].last_good(&file.path);
+                let Some(content) = content(&host, &last_good).await? else { continue };
                 host.put(File { content, ..file.clone() }).await?;
             }
             host.service(Action::ReadUnits, "").await.map(drop)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use formats::renewal;
 use host::{HostName, Hosts};
 use planner::host::Placement;
-use planner::kubernetes::{Authority, Desired, Settings};
+use planner::kubernetes::{CaKind, Desired, Settings};
 use planner::pki::rotation::{issuers, signer_directory};
 use planner::pki::{Certificate, CertificateSpec, ProfileError};
 use time::OffsetDateTime;
@@ -51,25 +51,25 @@ impl RunConfig {
             called: &self.called,
             directory: format!("{}/pki", super::layout::dir(&self.desired.name)),
             certificates: &self.certificates,
-            etcd: Some(&self.etcd.authority),
+            etcd: Some(&self.etcd.ca),
         }
     }
 
     /// The CA of etcd that signs for API servers.
     pub(super) fn etcd_signer(&self) -> Option<Certificate> {
-        issuers(&self.etcd.authority).into_iter().next()
+        issuers(&self.etcd.ca).into_iter().next()
     }
 
     /// Where the hosts of etcd have it.
     pub(super) fn etcd_signer_directory(&self) -> String {
-        signer_directory(&self.etcd.authority, &etcd::authority(self.etcd.name.as_str()))
+        signer_directory(&self.etcd.ca, &etcd::ca(self.etcd.name.as_str()))
     }
 
     /// What renews the certificates of a node.
     pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
         let ca = |which| match which {
-            Authority::Etcd => self.etcd_signer_directory(),
-            own => layout.authority(own),
+            CaKind::Etcd => self.etcd_signer_directory(),
+            own => layout.ca(own),
         };
         let credentials = ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
@@ -97,7 +97,7 @@ impl RunConfig {
     /// # Errors
     /// A name or a time that no certificate can have.
     pub fn check_certificates(&self, placement: Placement) -> Result<(), ProfileError> {
-        let all = [Authority::Cluster, Authority::FrontProxy, Authority::Etcd];
+        let all = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
         all.into_iter()
             .try_for_each(|it| it.leaves(&self.desired, &self.certificates, placement).map(drop))
     }

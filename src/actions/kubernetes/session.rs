@@ -65,7 +65,7 @@ impl Session {
                 .parse()
                 .map_err(|it| self.failed("report its version", format!("{it}")))?,
             endpoint: self.endpoint.clone(),
-            authority: self.access.trusted(),
+            ca: self.access.trusted(),
             service_cidrs: ranges("service_cidrs"),
             pod_cidrs: ranges("pod_cidrs"),
             domain: text(&applied["cluster_domain"]).to_owned(),
@@ -133,8 +133,8 @@ impl Session {
     }
 
     async fn connection(&self) -> Result<Api, CallError> {
-        let mut kept = self.api.lock().await;
-        if let Some(api) = &*kept {
+        let mut cached = self.api.lock().await;
+        if let Some(api) = &*cached {
             return Ok(api.clone());
         }
         let lost = |why: String| CallError::Broken("reach an API server".to_owned(), why.into());
@@ -142,8 +142,7 @@ impl Session {
             issue(&self.fleet, &self.access, ("terraform-provider-ha", ADMINISTRATORS), LIFETIME)
                 .await;
         let issued = issued.map_err(|it| lost(it.into_values().collect::<Vec<_>>().join("; ")))?;
-        let credentials =
-            Credentials::new(&self.access.authority, &issued.certificate, &issued.key)?;
+        let credentials = Credentials::new(&self.access.ca, &issued.certificate, &issued.key)?;
         let first = self.fleet.first(async |key, host| {
             let away = |why: String| HostError::Unreachable {
                 host: host.name().clone(),
@@ -157,7 +156,7 @@ impl Session {
             let is_ready = api.is_ready().await.map_err(|it| away(chain(&it)))?;
             if is_ready { Ok(api) } else { Err(away("its API server is not ready".to_owned())) }
         });
-        Ok(kept.insert(first.await.map_err(|it| lost(reasons(&it)))?).clone())
+        Ok(cached.insert(first.await.map_err(|it| lost(reasons(&it)))?).clone())
     }
 }
 

@@ -66,7 +66,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
     let issued = timeout_at(by, issue(fleet, access, user, LIFETIME)).await;
     let credentials = match issued {
         Ok(Ok(it)) => {
-            Credentials::new(&access.authority, &it.certificate, &it.key).map_err(|it| chain(&it))
+            Credentials::new(&access.ca, &it.certificate, &it.key).map_err(|it| chain(&it))
         }
         Ok(Err(_)) => Err("no host signs a certificate to ask it with".to_owned()),
         Err(_) => Err("no host has signed a certificate in time".to_owned()),
@@ -142,7 +142,7 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
 /// Nodes that a pool has not restarted with both CAs, and other nodes and pods from before these were published. Times of the API
 /// sort as text.
 async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
-    issuers(&access.authority).get(1)?;
+    issuers(&access.ca).get(1)?;
     let roots = api
         .request(Request::Get, "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt")
         .await

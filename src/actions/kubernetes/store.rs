@@ -38,7 +38,7 @@ impl ControlPlane<'_> {
                 return Data::Unknown;
             }
         };
-        let credentials = Credentials::new(&access.authority, &issued.certificate, &issued.key);
+        let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
         let Ok(credentials) = credentials else { return Data::Unknown };
         let (credentials, prefix) = (&credentials, self.run_config.desired.etcd_prefix.as_str());
         let asked = self.etcd.first(async |key, host| {

@@ -149,7 +149,7 @@ impl World for Pool<'_> {
         let cluster = ClusterView::observe(&self.config, self.leaves).await;
         self.cluster = if self.leaves { cluster.ok() } else { Some(cluster?) };
         self.observe_hosts().await;
-        if self.config.own.goes_on(self.observations.values().filter_map(|it| it.marker.as_ref())) {
+        if self.config.own.resumes(self.observations.values().filter_map(|it| it.marker.as_ref())) {
             self.observe_hosts().await;
         }
         self.judge_starts().await;

@@ -234,7 +234,7 @@ async fn start(
         host.service(Service::Stop, KUBELET).await?;
     }
     // It would keep those of a CA that is being replaced until they expire.
-    if host.read(paths::CA, 0).await?.content != cluster.authority.as_bytes() {
+    if host.read(paths::CA, 0).await?.content != cluster.ca.as_bytes() {
         host.remove(&format!("{}/pki", paths::STATE), true).await?;
     }
     host.remove(paths::KUBECONFIG, false).await?;
@@ -259,8 +259,7 @@ async fn start(
     import_images(host, config, layout).await?;
 
     let mut patch = Node::forget_status();
-    patch["metadata"]["annotations"][STARTED_WITH] =
-        hex(&Sha256::digest(&cluster.authority)).into();
+    patch["metadata"]["annotations"][STARTED_WITH] = hex(&Sha256::digest(&cluster.ca)).into();
     session.request(Request::Patch(&patch), &format!("{NODES}/{name}/status")).await?;
     run_service(host, KUBELET, Act::Start, &stamp(files)).await
 }

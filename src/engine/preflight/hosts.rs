@@ -190,25 +190,25 @@ fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, Prefligh
     let mut machines = BTreeMap::new();
     let mut found = Vec::new();
     for (key, (facts, needs)) in hosts {
-        let mut say = |it| found.push((key.clone(), it));
+        let mut report = |it| found.push((key.clone(), it));
         if !["x86_64", "aarch64"].contains(&facts.architecture.as_str()) {
-            say(PreflightError::Architecture(facts.architecture.clone()));
+            report(PreflightError::Architecture(facts.architecture.clone()));
         }
         if facts.machine_id.is_empty() {
-            say(PreflightError::NoMachine);
+            report(PreflightError::NoMachine);
         } else if let Some(other) = machines.insert(facts.machine_id.clone(), key.clone()) {
-            say(PreflightError::SameMachine(other));
+            report(PreflightError::SameMachine(other));
         }
         if MOST_SKEW < facts.ahead.abs() {
-            say(PreflightError::Clock { ahead: facts.ahead });
+            report(PreflightError::Clock { ahead: facts.ahead });
         }
         if needs.root && facts.user != 0 {
-            say(PreflightError::NotRoot);
+            report(PreflightError::NotRoot);
         }
-        needs.space.iter().filter_map(|it| space(facts, it)).for_each(&mut say);
-        needs.ports.iter().filter_map(|it| port(facts, it)).for_each(&mut say);
+        needs.space.iter().filter_map(|it| space(facts, it)).for_each(&mut report);
+        needs.ports.iter().filter_map(|it| port(facts, it)).for_each(&mut report);
         let passages = needs.passages.iter().zip(&facts.obstacles);
-        passages.filter_map(|(access, it)| closed(access, it)).for_each(&mut say);
+        passages.filter_map(|(access, it)| closed(access, it)).for_each(&mut report);
     }
     found
 }

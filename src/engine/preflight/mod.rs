@@ -10,5 +10,5 @@ mod routes;
 
 pub use self::differences::Difference;
 pub use self::hosts::{Access, Needs, PreflightError};
-pub use self::network::{NetworkFaults, NetworkNeeds, Port};
+pub use self::network::{NetworkErrors, NetworkNeeds, Port};
 pub use self::routes::BlockedRoutes;

@@ -44,7 +44,7 @@ pub struct Port {
 
 /// What was found. Where all is well, there is nothing in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NetworkFaults {
+pub struct NetworkErrors {
     /// Between hosts.
     pub closed: Option<BlockedRoutes>,
     /// Among hosts.
@@ -58,10 +58,10 @@ impl Fleet {
         &mut self,
         needs: &NetworkNeeds,
         new: &BTreeSet<String>,
-    ) -> NetworkFaults {
+    ) -> NetworkErrors {
         let keys: BTreeSet<String> = needs.hosts.keys().cloned().collect();
         if keys.is_disjoint(new) {
-            return NetworkFaults::default();
+            return NetworkErrors::default();
         }
         let open = async |key: String, host: Locked| {
             let ports = if new.contains(&key) { needs.sockets(&key) } else { Vec::new() };
@@ -105,7 +105,7 @@ impl Fleet {
             let ask = async |_, host: Locked| firewall(&host).await;
             closed.firewalls = answered(self.some(&closed.targets(), ask).await);
         }
-        NetworkFaults { closed, differences: differences(&needs, &seen) }
+        NetworkErrors { closed, differences: differences(&needs, &seen) }
     }
 }
 

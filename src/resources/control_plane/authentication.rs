@@ -133,8 +133,8 @@ fn is_harmless(expression: &str) -> bool {
 
 fn filled_texts() -> Check {
     Check::new("one or more texts, none of them empty", |it| {
-        let is_filled = |it: &Datum| it.as_str() != Some("");
-        it.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_filled))
+        let is_set = |it: &Datum| it.as_str() != Some("");
+        it.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_set))
     })
 }
 

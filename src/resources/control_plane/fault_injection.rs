@@ -28,7 +28,7 @@ const HOSTS: [&str; 5] = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "1
 const VERSIONS: [&str; 3] = ["1.34.4", "1.34.5", "1.35.4"];
 
 /// The CA of etcd, and the one that it gets when it is made again.
-static AUTHORITIES: LazyLock<[String; 2]> = LazyLock::new(|| {
+static CAS: LazyLock<[String; 2]> = LazyLock::new(|| {
     let host = FakeHost::new(ETCD);
     [(); 2].map(|()| make_etcd(&host))
 });
@@ -42,7 +42,7 @@ static BUNDLE: LazyLock<String> = LazyLock::new(|| {
     let host = FakeHost::new("gone");
     let mut files = Vec::new();
     for (which, name) in [("ca", "kubernetes-ca"), ("front-proxy-ca", "front-proxy-ca")] {
-        host.make_authority(&format!("/{which}"), name);
+        host.make_ca(&format!("/{which}"), name);
         files.extend(["key", "crt"].map(|it| format!("{which}/ca.{it}")));
     }
     let text = |name: &String| String::from_utf8(host.file(&format!("/{name}")).unwrap()).unwrap();
@@ -115,7 +115,7 @@ fn spec(nodes: &str, more: &Json) -> Json {
 /// The etcd cluster after so many restores, with a CA of its own each time.
 fn etcd(generation: usize) -> Json {
     json!({
-        "id": "7", "name": "store", "ca_certificate": AUTHORITIES[generation],
+        "id": "7", "name": "store", "ca_certificate": CAS[generation],
         "generation": generation, "endpoints": [format!("https://{ETCD}:2379")],
         "hosts": {"x": {"host": {"address": ETCD}, "address": ETCD}},
     })
@@ -143,7 +143,7 @@ scenarios! {
     creates_nodes {
         creates_first_node = scenario(&[], plain("a1"));
         creates_three_nodes = scenario(&[], plain("a1 b2 c3"));
-        creates_with_keys_of_bundle = scenario(&[], kept(&json!(*BUNDLE)));
+        creates_with_keys_of_bundle = scenario(&[], with_bundle(&json!(*BUNDLE)));
     }
     moves_nodes {
         adds_nodes = scenario(&[plain("a1")], plain("a1 b2 c3"));
@@ -220,7 +220,7 @@ scenarios! {
         changes_bundle_recipients = {
             let other = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";
             let last = spec("a1 b2 c3", &json!({"recovery_recipients": [RECIPIENT, other]}));
-            scenario(&[kept(&Json::Null)], last)
+            scenario(&[with_bundle(&Json::Null)], last)
         };
         adds_node_with_bundle = {
             let more = json!({"recovery_recipients": [RECIPIENT]});
@@ -236,7 +236,7 @@ scenarios! {
                 it.host(HOSTS[1]).wipe("/etc/kubernetes-prod");
                 it.host(HOSTS[2]).wipe("/etc/kubernetes-prod/pki/secretbox.key");
             };
-            let spec = kept(&json!(*BUNDLE));
+            let spec = with_bundle(&json!(*BUNDLE));
             Scenario { event, ..scenario(std::slice::from_ref(&spec), spec.clone()) }
         };
     }
@@ -256,7 +256,7 @@ scenarios! {
 }
 
 /// A spec for three nodes whose keys can be brought back.
-fn kept(recover_from: &Json) -> Json {
+fn with_bundle(recover_from: &Json) -> Json {
     let more = json!({"recovery_recipients": [RECIPIENT], "recover_from": recover_from});
     spec("a1 b2 c3", &more)
 }
@@ -265,7 +265,7 @@ fn kept(recover_from: &Json) -> Json {
 #[tokio::test(start_paused = true)]
 async fn recovers_lost_keys_twice() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
-    let spec = kept(&json!(*BUNDLE));
+    let spec = with_bundle(&json!(*BUNDLE));
     engine.apply(&machines, Some(&spec)).await.unwrap();
     for times in 1..=2 {
         for address in HOSTS.iter().take(3) {

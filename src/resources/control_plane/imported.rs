@@ -15,7 +15,7 @@ pub(super) fn learn(
 ) {
     if state.ca_certificate.is_null()
         && let Some(ca) =
-            observations.values().filter(|it| it.is_ours()).find_map(HostObservation::authority)
+            observations.values().filter(|it| it.is_ours()).find_map(HostObservation::ca)
     {
         state.ca_certificate = Value::Known(ca);
     }

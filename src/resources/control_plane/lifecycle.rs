@@ -162,7 +162,7 @@ impl HostResource for ControlPlane {
         let Ready { run_config, mut layouts, locations, .. } = ready;
         let access = Access {
             name: run_config.desired.name.clone(),
-            authority: state.ca_certificate.or_default(),
+            ca: state.ca_certificate.or_default(),
             nodes: layouts
                 .iter()
                 .filter(|(key, _)| !is_former(key))
@@ -298,12 +298,12 @@ impl HostResource for ControlPlane {
         state.ca_signing_request =
             run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
         let ours = run_result.observations.values().filter(|it| it.is_ours());
-        if let Some(ca) = { ours }.find_map(HostObservation::authority) {
+        if let Some(ca) = { ours }.find_map(HostObservation::ca) {
             state.ca_certificate = Value::Known(ca);
         }
         if state.recovery_bundle.is_unknown() {
-            let kept = run_result.observations.values().find_map(HostObservation::bundle);
-            state.recovery_bundle = kept.map_or(Value::Null, Value::from);
+            let retained = run_result.observations.values().find_map(HostObservation::bundle);
+            state.recovery_bundle = retained.map_or(Value::Null, Value::from);
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use planner::kubernetes::{AuditPolicy, Authority, Domain, Endpoint, Issuer, Prefix, Version};
+use planner::kubernetes::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
 use planner::name::{ClusterName, Name};
 use planner::pki::rotation::MAIN;
 use tfplugin::model;
@@ -254,7 +254,7 @@ impl ControlPlaneModel {
             what: "control plane",
             generations: vec![
                 (MAIN, generation(&self.rotations, |it| it.ca)),
-                (Authority::FrontProxy.file(), generation(&self.rotations, |it| it.front_proxy_ca)),
+                (CaKind::FrontProxy.file(), generation(&self.rotations, |it| it.front_proxy_ca)),
             ],
             own: self.ca.clone(),
             trusts_previous: self.trust_previous_ca.clone(),

@@ -59,9 +59,9 @@ pub(super) fn read_bundle(
     observations: &BTreeMap<String, HostObservation>,
     are_all: bool,
 ) {
-    let mut kept = observations.values().filter_map(HostObservation::bundle).peekable();
-    let first = kept.peek().map(|it| (*it).to_owned());
-    if state.recovery_bundle.known().is_some_and(|it| kept.any(|kept| kept == it)) {
+    let mut bundles = observations.values().filter_map(HostObservation::bundle).peekable();
+    let first = bundles.peek().map(|it| (*it).to_owned());
+    if state.recovery_bundle.known().is_some_and(|it| bundles.any(|bundles| bundles == it)) {
         return;
     }
     if let Some(text) = first {
@@ -126,7 +126,7 @@ pub(super) fn keys(
         why => error(why.to_string(), "Use the bundle of this control plane."),
     })?;
     let before = prior.and_then(|it| it.ca_certificate.known());
-    if before.is_some_and(|it| it.trim() != recovery.authority().trim()) {
+    if before.is_some_and(|it| it.trim() != recovery.ca().trim()) {
         let why = "its CA is another one than the `ca_certificate` of this control plane";
         return Err(error(why.to_owned(), "Use the bundle of this control plane."));
     }
@@ -148,13 +148,13 @@ mod tests {
     /// Of [`identity`].
     const SECRET: &str =
         "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
-    const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
+    const CA: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
 
     fn files(edit: &Json) -> Json {
         let key = || KeyPair::generate().unwrap().serialize_pem();
         let files = json!({
-            "ca/ca.key": key(), "ca/ca.crt": AUTHORITY, "front-proxy-ca/ca.key": key(),
-            "front-proxy-ca/ca.crt": AUTHORITY, "sa.key": key(),
+            "ca/ca.key": key(), "ca/ca.crt": CA, "front-proxy-ca/ca.key": key(),
+            "front-proxy-ca/ca.crt": CA, "sa.key": key(),
             "secretbox.key": "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=\n",
         });
         edited(files, edit)
@@ -182,7 +182,7 @@ mod tests {
         let prior =
             before.map(|it| ControlPlaneModel { ca_certificate: it.into(), ..planned.clone() });
         match keys(&client(config, USUAL), &planned, prior.as_ref(), &desired) {
-            Ok(Some(found)) => format!("{} bytes", found.authority().len()),
+            Ok(Some(found)) => format!("{} bytes", found.ca().len()),
             Ok(None) => "none".to_owned(),
             Err(Unresolved::Unknown(unknown)) => unknown.to_string(),
             Err(Unresolved::Invalid(error)) => format!("{}: {}", error.path(), error.detail()),
@@ -195,9 +195,9 @@ mod tests {
         let check = |found: String, expected: &str| {
             assert!(found.starts_with(expected), "{found}");
         };
-        let of_this = format!("{} bytes", AUTHORITY.len());
+        let of_this = format!("{} bytes", CA.len());
         check(opened(&good, Some(SECRET), &json!({}), None), &of_this);
-        check(opened(&good, Some(SECRET), &json!({}), Some(AUTHORITY)), &of_this);
+        check(opened(&good, Some(SECRET), &json!({}), Some(CA)), &of_this);
         let other = "recover_from: its CA is another one than the `ca_certificate`";
         check(opened(&good, Some(SECRET), &json!({}), Some("x")), other);
         let unset = "recover_from: Neither `recovery_identity` of the provider block nor";

@@ -72,7 +72,7 @@ fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertifi
     let chain = chain.map_err(|it| wrong(&format!("It must be certificates in PEM, but {it}.")))?;
     let leaf = &chain[0];
     if chain.iter().any(|it| it != leaf && it.is_signed_by(leaf))
-        || chain[1..].iter().any(|it| !it.is_authority)
+        || chain[1..].iter().any(|it| !it.is_ca)
     {
         return Err(wrong(
             "The chain is in the wrong order: put the certificate of the server first, then its CAs.",

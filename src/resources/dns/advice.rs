@@ -169,7 +169,7 @@ mod tests {
             assert!(detail.contains(part), "{part:?} is missing: {detail}");
         }
         assert_eq!(detail.matches("`dns.rfc2136.key_name`").count(), 1);
-        let kept = stopped("It is not changed", &key, &why, false).detail().to_owned();
-        assert!(kept.contains("The state keeps what it had"), "{kept}");
+        let retained = stopped("It is not changed", &key, &why, false).detail().to_owned();
+        assert!(retained.contains("The state keeps what it had"), "{retained}");
     }
 }

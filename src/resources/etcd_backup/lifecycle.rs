@@ -238,8 +238,9 @@ impl HostResource for EtcdBackup {
             && is_none_left
         {
             let detail = format!("No host was left that could delete them from `{store}`.");
-            let kept = Diagnostic::warning("The snapshots in the object store were kept", detail);
-            reported.push(kept.hint("Delete them there if they are not needed."));
+            let retained =
+                Diagnostic::warning("The snapshots in the object store were kept", detail);
+            reported.push(retained.hint("Delete them there if they are not needed."));
         }
         reported
     }

@@ -251,7 +251,7 @@ async fn updates_agents_host_by_host() {
     let before = machines.changes().len();
     let mut engine = engine.with_agents(newer.path().to_owned());
     for address in addresses {
-        machines.host(address).bring_agent(b"a newer agent");
+        machines.host(address).replace_agent(b"a newer agent");
     }
     assert!(!engine.is_content(&machines, Some(&config)).await);
     engine.apply(&machines, Some(&config)).await.unwrap();

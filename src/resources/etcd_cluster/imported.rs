@@ -16,9 +16,9 @@ pub(super) fn learn(
 ) {
     let ours = || observations.values().filter(|it| it.is_ours());
     if state.ca_certificate.is_null()
-        && let Some(authority) = ours().find_map(HostObservation::authority)
+        && let Some(ca) = ours().find_map(HostObservation::ca)
     {
-        state.ca_certificate = Value::Known(authority);
+        state.ca_certificate = Value::Known(ca);
     }
     if state.cluster_id.is_null()
         && let Some(access) = state.access.known_mut()

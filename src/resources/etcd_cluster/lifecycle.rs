@@ -327,7 +327,7 @@ impl HostResource for EtcdCluster {
     fn update_state(run_result: &RunResult, state: &mut EtcdClusterModel) {
         state.ca_signing_request =
             run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
-        if let Some(ca) = run_result.observations.values().find_map(HostObservation::authority) {
+        if let Some(ca) = run_result.observations.values().find_map(HostObservation::ca) {
             state.ca_certificate = Value::Known(ca);
         }
         if let Some(cluster) = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref()) {

@@ -78,8 +78,8 @@ pub(in crate::resources) async fn inject_faults<P: SimulatedPrograms>(
     scenarios: Vec<(&'static str, Scenario<P>)>,
 ) {
     let (mut beginnings, mut failed) = (Beginnings::new(), Vec::new());
-    for (turn, (name, scenario)) in scenarios.into_iter().enumerate() {
-        let done = AssertUnwindSafe(scenario.inject_faults(turn, &mut beginnings)).catch_unwind();
+    for (offset, (name, scenario)) in scenarios.into_iter().enumerate() {
+        let done = AssertUnwindSafe(scenario.inject_faults(offset, &mut beginnings)).catch_unwind();
         if Box::pin(done).await.is_err() {
             failed.push(name);
         }
@@ -132,7 +132,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
         (machines.checkpoints().remove(0), terraform)
     }
 
-    async fn inject_faults(self, turn: usize, beginnings: &mut Beginnings<P>) {
+    async fn inject_faults(self, offset: usize, beginnings: &mut Beginnings<P>) {
         let (start, terraform) = self.begin(beginnings).await;
         let (machines, mut engine) = (start.resume(), terraform.clone());
         machines.keep_checkpoints();
@@ -147,17 +147,13 @@ impl<P: SimulatedPrograms> Scenario<P> {
             let picture = it.picture();
             before.replace(picture) != Some(picture)
         });
-        for (number, moment) in (turn..).zip(some(&checkpoints, KILLS)) {
-            let mut reported = format!("killed before {:?}", moment.next);
-            let (machines, mut engine) = (moment.resume(), terraform.clone());
+        for (number, checkpoint) in (offset..).zip(some(&checkpoints, KILLS)) {
+            let mut reported = format!("killed before {:?}", checkpoint.next);
+            let (machines, mut engine) = (checkpoint.resume(), terraform.clone());
             if let Some(failure) = failure(number) {
                 machines.fails_after(number % 3, failure.clone());
                 let done = engine
-                    .goes_on(
-                        &machines,
-                        self.last.as_ref(),
-                        (self.fixture.resource, self.fixture.id),
-                    )
+                    .resume(&machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
                     .await;
                 reported =
                     format!("{reported}, then {failure:?} at change {}, then {done:?}", number % 3);
@@ -167,12 +163,12 @@ impl<P: SimulatedPrograms> Scenario<P> {
             }
         }
         let changes: Vec<_> = (0..machines.changes().len()).collect();
-        for (number, change) in (turn..).zip(some(&changes, FAILURES)) {
+        for (number, change) in (offset..).zip(some(&changes, FAILURES)) {
             let Some(failure) = failure(1 + number % 3) else { continue };
             let (machines, mut engine) = (start.resume(), terraform.clone());
             machines.fails_after(*change, failure.clone());
             let done = engine
-                .goes_on(&machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
+                .resume(&machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
                 .await;
             let what = machines.changes().get(*change).cloned();
             let reported = format!("{failure:?} at {what:?}, then {done:?}");
@@ -211,7 +207,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
         expected: &[String],
     ) {
         let done = engine
-            .goes_on(machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
+            .resume(machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
             .await;
         done.unwrap_or_else(|why| panic!("{reported}, then {why}\n{}", history(machines)));
         let found = self.end(reported, machines, engine).await;

@@ -200,8 +200,9 @@ pub(super) fn differs_only_in_transport<R: HostResource>(
     other: &R::Model,
     mut moved: R::Model,
 ) -> bool {
-    let place = |it: HostConfig<'_>| (it.key.to_owned(), (it.host.clone(), it.address.clone()));
-    let [before, now] = [one, other].map(|it| R::hosts(it).map(place).collect::<BTreeMap<_, _>>());
+    let location = |it: HostConfig<'_>| (it.key.to_owned(), (it.host.clone(), it.address.clone()));
+    let [before, now] =
+        [one, other].map(|it| R::hosts(it).map(location).collect::<BTreeMap<_, _>>());
     let is_same = |(key, (host, address)): (&String, &(Value<HostModel>, Value<String>))| {
         before.get(key).is_some_and(|it| is_one_machine((&it.0, &it.1), (host, address)))
     };

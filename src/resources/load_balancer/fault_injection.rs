@@ -103,7 +103,7 @@ impl Scenario {
         let expected = self.end("undisturbed", &machines, &mut engine).await;
 
         let numbered: Vec<_> = changes.iter().enumerate().collect();
-        for (turn, (number, change)) in some(&numbered, CHANGES).enumerate() {
+        for (round, (number, change)) in some(&numbered, CHANGES).enumerate() {
             let (machines, mut engine) = (start.fork(), before.clone());
             let killed = machines.kills_at(*number);
             tokio::select! {
@@ -118,7 +118,7 @@ impl Scenario {
             let reported = format!("killed before {change:?}");
             self.again(&reported, &machines, &mut engine, &expected).await;
 
-            let failure = match turn % 3 {
+            let failure = match round % 3 {
                 0 => Failure::LostBefore,
                 1 => Failure::LostAfter,
                 _ => Failure::Refused("no".to_owned()),
@@ -126,7 +126,7 @@ impl Scenario {
             let (machines, mut engine) = (start.fork(), before.clone());
             machines.fails_at(*number, failure.clone());
             let done =
-                engine.goes_on(&machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
+                engine.resume(&machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
             let reported = format!("{failure:?} at {change:?}, then {done:?}");
             self.again(&reported, &machines, &mut engine, &expected).await;
         }
@@ -140,7 +140,7 @@ impl Scenario {
         engine: &mut Terraform,
         expected: &[String],
     ) {
-        let done = engine.goes_on(machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
+        let done = engine.resume(machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
         done.unwrap_or_else(|why| panic!("{reported}, then {why}\n{}", history(machines)));
         let found = self.end(reported, machines, engine).await;
         same_end(reported, &found, expected, &history(machines));

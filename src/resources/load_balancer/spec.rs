@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use planner::balancer::{
-    AdditionalIp, Advertisement, Authority, Balance, Check, Command, Desired, Engine, Install,
+    AdditionalIp, Advertisement, Balance, CaBundle, Check, Command, Desired, Engine, Install,
     MetricsAccess, Placement, Protocol, Refusal, Spec, Subject, TextError, Time, Timeouts,
     VirtualIp,
 };
@@ -155,7 +155,7 @@ fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protoc
         return Some(Protocol::Tcp);
     }
     let at = || Path::root("health_check").attribute("ca_certificate");
-    let authority = match model.ca_certificate.known() {
+    let ca = match model.ca_certificate.known() {
         None => {
             let detail = "With `https` the certificate of a backend is verified.";
             let error = Diagnostic::error("`health_check` has no `ca_certificate`", detail);
@@ -163,12 +163,12 @@ fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protoc
             errors.push(error.at(at()).hint(hint));
             return Some(Protocol::Tcp);
         }
-        Some(pem) => Authority::new(pem),
+        Some(pem) => CaBundle::new(pem),
     };
     let (server_name, path) = (model.server_name.known()?, model.path.known()?);
     let (server_name, path) = (server_name.parse().ok()?, path.parse().ok()?);
-    Some(match authority {
-        Ok(authority) => Protocol::Https { authority, server_name, path },
+    Some(match ca {
+        Ok(ca) => Protocol::Https { ca, server_name, path },
         Err(error) => {
             let error = Diagnostic::error("Invalid `ca_certificate` of `health_check`", &error);
             errors.push(error.at(at()));

@@ -103,7 +103,7 @@ fn certificates() -> Vec<String> {
         R::Differ { host: host(), other: s("cp-2") },
         R::ForeignCa { leaf, unobserved: vec![s("cp-2")] },
         R::Torn(host()),
-        R::NoAuthority(host()),
+        R::NoCa(host()),
         R::Expired(date),
         R::NotYetValid(date),
         R::Unreadable { host: host(), what: s("CA certificate"), why: C::None.to_string() },
@@ -159,7 +159,7 @@ fn fetches() -> Vec<String> {
     let client = reqwest::Proxy::all("http://[").unwrap_err();
     let routes = [
         RouteError::Proxy,
-        RouteError::Authorities,
+        RouteError::CaBundle,
         RouteError::Tls(rustls::Error::DecryptError),
         RouteError::Client(client),
     ];

@@ -279,7 +279,7 @@ pub(super) fn of_data_sources() -> Vec<String> {
         let access = Value::Known(read(&control_plane::tests::etcd(edit)));
         etcd_access::open(&access, &at, &bare).err()
     };
-    let gaps = [
+    let unresolved = [
         etcd_access::open(&Value::Null, &at, &bare).err(),
         etcd(json!({"name": null})),
         etcd(json!({"endpoints": []})),
@@ -287,7 +287,7 @@ pub(super) fn of_data_sources() -> Vec<String> {
         control_plane_access::open(&Value::Null, &Path::root("control_plane"), &bare).err(),
         load_balancer_status::open(&Value::Null, &bare).err(),
     ];
-    found.extend(gaps.into_iter().flatten().map(Unresolved::into_error));
+    found.extend(unresolved.into_iter().flatten().map(Unresolved::into_error));
     listed(found)
 }
 

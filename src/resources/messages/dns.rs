@@ -160,8 +160,8 @@ pub(super) async fn records() -> Vec<String> {
     let lookup = json!({"name": "api.example.test", "type": "A"});
     let without_server = unconfigured();
     found.extend(DnsLookup.read(&without_server, read(&lookup), &context()).await.err().unwrap());
-    let place = || read(&json!({"zone": "example.test", "name": "api", "type": "A"}));
-    let empty = Wanted::<DnsRecord> { planned: place(), config: place(), private: () };
+    let location = || read(&json!({"zone": "example.test", "name": "api", "type": "A"}));
+    let empty = Wanted::<DnsRecord> { planned: location(), config: location(), private: () };
     found.extend(made(DnsRecord.create(&client, empty, &context()).await));
     // The record is made, and then no server says which servers the zone has.
     let quirks = [

@@ -19,7 +19,7 @@ use super::{listed, s};
 use crate::actions::Unrecorded;
 use crate::actions::etcd::fake::Machines;
 use crate::engine::Stopped;
-use crate::engine::preflight::{Difference, NetworkFaults, PreflightError};
+use crate::engine::preflight::{Difference, NetworkErrors, PreflightError};
 use crate::engine::record::{Record, RecordError};
 use crate::resources::control_plane::{self, ControlPlane};
 use crate::resources::control_plane_status::ControlPlaneStatus;
@@ -63,7 +63,7 @@ pub(super) async fn runs() -> Vec<String> {
     let first = machines.host(HOSTS[0]);
     first.wall_off("10.0.0.12:2380");
     let disconnected = engine.apply(&machines, Some(&cluster("3.6.16"))).await;
-    first.clear_the_way();
+    first.unblock_all();
     let last = machines.host(HOSTS[2]);
     last.set_unreachable(true);
     let created = engine.apply(&machines, Some(&cluster("3.6.16"))).await;
@@ -167,9 +167,9 @@ pub(super) async fn unreachable() -> Vec<String> {
         found.extend(ControlPlaneStatus.read(&client, nodes, &context).await.unwrap().diags);
         let nodes = read(&balancer(name));
         found.extend(LoadBalancerStatus.read(&client, nodes, &context).await.unwrap().diags);
-        for place in [json!({"directory": "/srv/etcd"}), json!({"store": "backups"})] {
+        for location in [json!({"directory": "/srv/etcd"}), json!({"store": "backups"})] {
             let mut config = cluster.clone();
-            config.as_object_mut().unwrap().extend(place.as_object().unwrap().clone());
+            config.as_object_mut().unwrap().extend(location.as_object().unwrap().clone());
             found.extend(EtcdSnapshots.read(&client, read(&config), &context).await.unwrap().diags);
         }
     }
@@ -224,7 +224,7 @@ pub(super) fn warnings() -> Vec<String> {
         host: s("cp-2"),
         interface: s("eth0"),
     };
-    let network = NetworkFaults { closed: None, differences: vec![name, mtu] };
+    let network = NetworkErrors { closed: None, differences: vec![name, mtu] };
     let all = [as_one("…", members), as_one("…", health), as_one("…", nodes)];
     listed(all.into_iter().flatten().chain(network::warning(&network)))
 }
@@ -287,7 +287,7 @@ pub(super) async fn files() -> Vec<String> {
     for path in [home.path(), edited.as_path()] {
         found.extend(match KubeconfigFile.delete(&client, object(path), &context).await {
             Deleted::Gone(diags) => diags,
-            Deleted::Remains(kept) => kept.diags,
+            Deleted::Remains(retained) => retained.diags,
         });
     }
     let home = home.path().display().to_string();

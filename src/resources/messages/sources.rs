@@ -64,11 +64,11 @@ pub(super) fn missing<'a>(shown: impl Iterator<Item = &'a str>) -> Vec<String> {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();
-        let place = path.strip_prefix(root).unwrap().display();
+        let location = path.strip_prefix(root).unwrap().display();
         for (line, template) in templates(&text) {
             let is_known = |it: &&str| fits(it, &template);
             if !shown.iter().chain(UNMADE).any(is_known) {
-                found.push(format!("{place}:{line}: {}", template.join("{}")));
+                found.push(format!("{location}:{line}: {}", template.join("{}")));
             }
         }
     }

@@ -14,7 +14,7 @@ fn etcd(version: &str) -> Vec<u8> {
     format!("#!/bin/sh\n[ \"$*\" = --version ] && echo 'etcd Version: {version}'\n").into_bytes()
 }
 
-async fn bring(host: &mut Host, artifact: Artifact, content: &[u8]) -> Result<bool, Status> {
+async fn upload(host: &mut Host, artifact: Artifact, content: &[u8]) -> Result<bool, Status> {
     host.upload(artifact, content.len(), content).await
 }
 
@@ -29,7 +29,7 @@ async fn refuses_binary_of_other_version() {
         ..program("3.6.17", "etcd", &archive)
     };
     for (artifact, content) in [(program("3.6.17", "etcd", &old), &old), (packed, &archive)] {
-        let refused = bring(&mut host, artifact, content).await.unwrap_err();
+        let refused = upload(&mut host, artifact, content).await.unwrap_err();
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert_eq!(
             refused.message(),
@@ -40,7 +40,7 @@ async fn refuses_binary_of_other_version() {
     }
     let unreachable = b"#!/bin/sh\nexit 1\n";
     let refused =
-        bring(&mut host, program("3.6.17", "etcd", unreachable), unreachable).await.unwrap_err();
+        upload(&mut host, program("3.6.17", "etcd", unreachable), unreachable).await.unwrap_err();
     assert!(refused.message().starts_with("etcd does not report its version: "), "{refused}");
     assert!(names(&host.path("etcd")).is_empty());
 }
@@ -59,12 +59,12 @@ async fn replaces_mislabeled_version() {
     fs::write(dir.join(".digests"), format!("etcd\t{digest}\t{digest}\t\n")).unwrap();
     assert_eq!(host.seen().await.versions[0].files[0].version, "3.6.16");
 
-    let refused = bring(&mut host, program("3.6.17", "etcd", &old), &old).await.unwrap_err();
+    let refused = upload(&mut host, program("3.6.17", "etcd", &old), &old).await.unwrap_err();
     assert!(refused.message().contains("is version 3.6.16, not 3.6.17"), "{refused}");
     assert_eq!(fs::read(dir.join("etcd")).unwrap(), old);
 
-    assert!(bring(&mut host, program("3.6.17", "etcd", &new), &new).await.unwrap());
-    assert!(!bring(&mut host, program("3.6.17", "etcd", &new), &new).await.unwrap());
+    assert!(upload(&mut host, program("3.6.17", "etcd", &new), &new).await.unwrap());
+    assert!(!upload(&mut host, program("3.6.17", "etcd", &new), &new).await.unwrap());
     assert_eq!(fs::read(dir.join("etcd")).unwrap(), new);
     assert_eq!(host.seen().await.versions[0].files[0].version, "3.6.17");
     assert_eq!(names(&dir), [".digests", ".versions", "etcd"]);

@@ -48,7 +48,7 @@ fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
             let lap = load.lap(&began);
             eprintln!("{what}: {killed} killed, {lap:?}");
             assert!(lap.failed == 0 || what == "a node", "{what}: {lap:?}");
-            assert!(lap.gap < Duration::from_secs(3), "{what}: {lap:?}");
+            assert!(lap.outage < Duration::from_secs(3), "{what}: {lap:?}");
         }
         load = load.or_else(|| Some(Load::start(on.to(), &on.trust)));
     }

@@ -14,7 +14,7 @@ const BOTH: [usize; 2] = [0, 1];
 pub(crate) const FOUND: Duration = Duration::from_millis(2500);
 
 /// Another node takes over after 1 s.
-pub(crate) const TAKEN_OVER: Duration = Duration::from_secs(4);
+pub(crate) const FAILOVER: Duration = Duration::from_secs(4);
 
 /// On a machine with the first version of control groups, systemd is not notified that all processes of a service have ended,
 /// and waits as long as they may take, twice. With the second one it is notified at once.
@@ -98,7 +98,7 @@ fn the_proxy_dies(on: &Front, load: &Load) {
         on.lab.ssh(holder, &format!("kill -KILL {before}"));
         on.settled_on(&BOTH);
     });
-    assert!(lap.gap < TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < FAILOVER, "{lap:?}");
     until("it runs again", || {
         let now = on.pid(holder, "haproxy-api");
         (now != "0" && now != before).then_some(())
@@ -113,7 +113,7 @@ fn the_proxy_hangs(on: &Front, load: &Load) {
         on.lab.ssh(holder, &format!("kill -STOP {workers}"));
         until("the other has it", || (on.holders(&BOTH) == [1 - holder]).then_some(()));
     });
-    assert!(lap.gap < 2 * TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
     on.lab.ssh(holder, &format!("kill -CONT {workers}"));
     assert_eq!(on.settled_on(&BOTH).0, 1 - holder, "it does not come back automatically");
 }
@@ -137,7 +137,7 @@ fn keepalived_dies(on: &Front, load: &Load) {
         let (both, gained) = moves.since(holder);
         eprintln!("two holders for {both:?}, gained {gained} times");
         assert!(both < RESTARTED, "{both:?}");
-        assert!(lap.gap < TAKEN_OVER, "{lap:?}");
+        assert!(lap.outage < FAILOVER, "{lap:?}");
     }
 }
 
@@ -153,7 +153,7 @@ fn advertisements_are_lost(on: &Front, load: &Load) {
     });
     let (both, _) = moves.since(holder);
     eprintln!("two holders for {both:?}");
-    assert!(lap.gap < REFRESHED, "{lap:?}");
+    assert!(lap.outage < REFRESHED, "{lap:?}");
 }
 
 fn power_is_lost(on: &Front, load: &Load) {
@@ -163,7 +163,7 @@ fn power_is_lost(on: &Front, load: &Load) {
         on.lab.cut_power(holder);
         on.settled_on(&[standby]);
     });
-    assert!(lap.gap < TAKEN_OVER, "{lap:?}");
+    assert!(lap.outage < FAILOVER, "{lap:?}");
     on.at.plan().run.prints("cannot be checked");
     on.lab.start(holder);
     until("its proxy runs", || (on.pid(holder, "haproxy-api") != "0").then_some(()));

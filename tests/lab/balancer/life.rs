@@ -23,13 +23,13 @@ pub(crate) fn unnoticed(on: &Front, load: &Load, what: &str) {
 
 /// One planned change in which the address may move: clients are served again soon.
 #[track_caller]
-fn noticed_for_a_moment(on: &Front, load: &Load, what: &str) {
+fn noticed_briefly(on: &Front, load: &Load, what: &str) {
     let began = load.begin();
     on.apply_until_clean(what);
     load.runs_on();
     let lap = load.lap(&began);
     eprintln!("{what}: {lap:?}");
-    assert!(lap.gap.as_secs() < 3, "{what}: {lap:?}");
+    assert!(lap.outage.as_secs() < 3, "{what}: {lap:?}");
 }
 
 #[test]
@@ -57,14 +57,14 @@ fn creates_and_destroys_with_terraform() {
     // More room is a restart, with the address elsewhere.
     on.spec(&LBS, &[1, 2], "max_connections = 9000");
     on.at.plan().run.prints("restart HAProxy on lb2");
-    noticed_for_a_moment(&on, &load, "more connections");
+    noticed_briefly(&on, &load, "more connections");
 
     // A third node comes, and the holder leaves.
     let (holder, _) = on.settled_on(&[0, 1]);
     let stays = LBS.iter().find(|it| it.1 != holder).copied().unwrap();
     on.spec(&[stays, ("lb3", 2)], &[1, 2], "max_connections = 9000");
     on.at.plan().run.prints(&format!("remove the load balancer from {}", LBS[holder].0));
-    noticed_for_a_moment(&on, &load, "a node is replaced");
+    noticed_briefly(&on, &load, "a node is replaced");
     on.settled_on(&[stays.1, 2]);
     on.is_bare(holder);
     drop(load);

@@ -46,7 +46,7 @@ pub(crate) struct Lap {
     /// What the slowest failure took to be noticed.
     pub(crate) slowest: Duration,
     /// The longest time without any answer.
-    pub(crate) gap: Duration,
+    pub(crate) outage: Duration,
 }
 
 impl Lap {
@@ -90,7 +90,7 @@ impl Load {
             failed_again: shared.failed_again,
             until: shared.failed.last().map(|it| it.0 - since.0).unwrap_or_default(),
             slowest: shared.failed.iter().map(|it| it.1).max().unwrap_or_default(),
-            gap: shared.longest.max(open),
+            outage: shared.longest.max(open),
         }
     }
 
@@ -115,12 +115,12 @@ impl Drop for Load {
 }
 
 fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
-    let mut kept: Option<Client> = None;
+    let mut retained: Option<Client> = None;
     let mut has_failed = false;
     loop {
         let began = Instant::now();
-        kept = kept.filter(|it| !(caller.reconnects && it.is_over()));
-        let mut client = kept.take().or_else(|| Client::connect_within(WAIT_LIMIT, to, caller));
+        retained = retained.filter(|it| !(caller.reconnects && it.is_over()));
+        let mut client = retained.take().or_else(|| Client::connect_within(WAIT_LIMIT, to, caller));
         let answer = client.as_mut().and_then(Client::ask);
         let now = Instant::now();
         {
@@ -129,8 +129,8 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
                 return;
             }
             if answer.is_some() {
-                let gap = shared.last.map(|it| now - it).unwrap_or_default();
-                (shared.longest, shared.last) = (shared.longest.max(gap), Some(now));
+                let outage = shared.last.map(|it| now - it).unwrap_or_default();
+                (shared.longest, shared.last) = (shared.longest.max(outage), Some(now));
                 shared.answered += 1;
             } else {
                 shared.failed.push((now, now - began));
@@ -139,7 +139,7 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
         }
         has_failed = answer.is_none();
         if stays && answer.is_some() {
-            kept = client;
+            retained = client;
         }
         thread::sleep(PAUSE.saturating_sub(began.elapsed()));
     }

@@ -36,7 +36,7 @@ fn moves_virtual_ip_with_nginx() {
         on.lab.ssh(holder, "systemctl stop nginx-api");
         until("the other has it", || (on.holders(&BOTH) == [1 - holder]).then_some(()));
     });
-    assert!(lap.gap.as_secs() < 8, "{lap:?}");
+    assert!(lap.outage.as_secs() < 8, "{lap:?}");
     let moved = format!("{} {}", on.virtual_ip(), LBS[1 - holder].0);
     until("the command ran on the other", || {
         (on.lab.ssh(1 - holder, "cat /root/moved || true").trim() == moved).then_some(())
@@ -49,7 +49,7 @@ fn moves_virtual_ip_with_nginx() {
     on.spec_with(&LBS, &[0, 1], &more("haproxy"));
     on.at.plan().run.prints("replace Nginx with HAProxy on lb1");
     let lap = during(&load, "HAProxy takes its place", || drop(on.apply_until_clean("replaced")));
-    assert!(lap.gap.as_secs() < 3, "{lap:?}");
+    assert!(lap.outage.as_secs() < 3, "{lap:?}");
     drop(load);
     on.at.destroy();
     for host in BOTH {

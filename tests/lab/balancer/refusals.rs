@@ -42,8 +42,8 @@ fn detects_conflicts_before_any_change() {
     refused("advertises a virtual router of this number already: choose another one");
     on.lab.ssh(OTHER, "systemctl stop other");
 
-    let elsewhere = "virtual_ip = { address = \"192.0.2.100/24\", router_id = 71 }";
-    on.spec_with(&LBS, &[0, 1], elsewhere);
+    let other_address = "virtual_ip = { address = \"192.0.2.100/24\", router_id = 71 }";
+    on.spec_with(&LBS, &[0, 1], other_address);
     refused("has the address of the node and the network of the virtual IP");
     let virtual_ip = on.virtual_ip();
     let nowhere = format!(

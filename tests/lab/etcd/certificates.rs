@@ -16,7 +16,7 @@ use super::cluster::Cluster;
 pub(crate) enum Wrong {
     Expired,
     OtherAddress,
-    OtherAuthority,
+    OtherCa,
 }
 
 /// Spoils the certificate that a member shows to its clients. It reads it again with each connection.
@@ -26,15 +26,15 @@ pub(crate) fn spoil(on: &Cluster, host: usize, wrong: Wrong) {
     let home = on.lab.hosts[host].root().join("etc/etcd-prod");
     let read = |name: &str| fs::read_to_string(home.join(name)).unwrap();
     let key = KeyPair::from_pem(&read("server.key")).unwrap();
-    let authority = KeyPair::from_pem(&read("ca/ca.key")).unwrap();
+    let ca = KeyPair::from_pem(&read("ca/ca.key")).unwrap();
     let issuer = match wrong {
-        Wrong::OtherAuthority => {
+        Wrong::OtherCa => {
             let mut params = CertificateParams::default();
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             params.distinguished_name.push(DnType::CommonName, "etcd-prod");
             Issuer::new(params, KeyPair::generate().unwrap())
         }
-        _ => Issuer::from_ca_cert_pem(&read("ca/ca.crt"), authority).unwrap(),
+        _ => Issuer::from_ca_cert_pem(&read("ca/ca.crt"), ca).unwrap(),
     };
     let address = if wrong == Wrong::OtherAddress { "192.0.2.1" } else { on.lab.address(host) };
     let address: IpAddr = address.parse().unwrap();

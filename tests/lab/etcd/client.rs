@@ -49,7 +49,7 @@ struct Shared {
 #[expect(dead_code, reason = "the rest is shown by its debug output")]
 pub(crate) struct Lap {
     /// The longest time in which one of the clients got no write acknowledged.
-    pub(crate) gap: Duration,
+    pub(crate) outage: Duration,
     /// Acknowledged ones, since the beginning.
     pub(crate) writes: usize,
     /// Attempts that got no answer or a refusal.
@@ -93,10 +93,10 @@ impl Client {
         let mut shared = self.shared.lock().unwrap();
         let now = Instant::now();
         let open = shared.last.iter().map(|it| now - *it).max().unwrap_or_default();
-        let gap = shared.longest.max(open);
+        let outage = shared.longest.max(open);
         let unanswered = shared.unanswered;
         (shared.longest, shared.unanswered) = (Duration::ZERO, 0);
-        Lap { gap, writes: shared.acknowledged.len(), unanswered }
+        Lap { outage, writes: shared.acknowledged.len(), unanswered }
     }
 
     /// Writes nothing more.
@@ -128,14 +128,14 @@ fn runtime() -> tokio::runtime::Runtime {
 fn credentials(on: &Cluster, host: usize) -> Credentials {
     let keys = on.lab.hosts[host].root().join("etc/etcd-prod/ca");
     let read = |name: &str| fs::read_to_string(keys.join(name)).unwrap();
-    let authority = read("ca.crt");
+    let ca = read("ca.crt");
     let issuer = KeyPair::from_pem(&read("ca.key")).unwrap();
-    let issuer = Issuer::from_ca_cert_pem(&authority, issuer).unwrap();
+    let issuer = Issuer::from_ca_cert_pem(&ca, issuer).unwrap();
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     let certificate = params.signed_by(&key, &issuer).unwrap();
-    Credentials::new(&authority, &certificate.pem(), &key.serialize_pem()).unwrap()
+    Credentials::new(&ca, &certificate.pem(), &key.serialize_pem()).unwrap()
 }
 
 struct Worker {

@@ -94,9 +94,10 @@ impl Reader {
             self.on.lab.known_hosts().display(),
             self.on.lab.key().display()
         );
-        let ways =
+        let wrappers =
             ["ssh", "scp"].map(|it| format!("{it}() {{ command {it} {options} \"$@\"; }}\n"));
-        let output = Command::new("bash").args(["-c", &(ways.concat() + line)]).output().unwrap();
+        let output =
+            Command::new("bash").args(["-c", &(wrappers.concat() + line)]).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }

@@ -23,12 +23,12 @@ fn continues_interrupted_run() {
     let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
     keeps_unsuitable_hosts_unchanged(&on);
     // A creation leaves no state: one with a fault in it would be replaced, and that would end the cluster.
-    let ways: [(&str, Interruption); 3] = [
+    let interruptions: [(&str, Interruption); 3] = [
         ("take ownership", interrupt),
         ("install etcd", interrupt_twice),
         ("start the first", kill_engine),
     ];
-    for (words, transport) in ways {
+    for (words, transport) in interruptions {
         on.spec(VERSION, &ABC, &quota(0));
         let running = during(&on.at, words);
         transport(&running);
@@ -39,13 +39,13 @@ fn continues_interrupted_run() {
     assert_eq!(on.members(0).len(), 3);
 
     let client = Client::start(&on, &ALL);
-    let ways: [(&str, Interruption); 4] = [
+    let interruptions: [(&str, Interruption); 4] = [
         ("interrupted", interrupt),
         ("interrupted twice", interrupt_twice),
         ("an engine killed", kill_engine),
         ("a provider killed", kill_provider),
     ];
-    for (number, (what, transport)) in ways.into_iter().enumerate() {
+    for (number, (what, transport)) in interruptions.into_iter().enumerate() {
         let running = during_a_roll(&on, number + 1);
         transport(&running);
         let ended = Run::new(what, &running.end_within(LIMIT));
@@ -118,7 +118,7 @@ fn survives_lost_connections() {
     let running = during_a_roll(&on, 3);
     on.lab.freeze(2);
     let began = Instant::now();
-    let turned_away = apply_elsewhere(&on).fails();
+    let turned_away = apply_in_other_directory(&on).fails();
     turned_away.prints("another run is at work").prints("holds it (run ");
     thread::sleep(Duration::from_secs(17).saturating_sub(began.elapsed()));
     on.lab.thaw(2);
@@ -155,14 +155,14 @@ fn survives_lost_connections() {
 }
 
 /// Applies from another directory, with a copy of the state.
-fn apply_elsewhere(on: &Cluster) -> Run {
-    let elsewhere = tempfile::tempdir().unwrap();
+fn apply_in_other_directory(on: &Cluster) -> Run {
+    let other_address = tempfile::tempdir().unwrap();
     for file in ["main.tf", "provider.tf", "terraform.tfstate", ".terraform.lock.hcl"] {
-        fs::copy(on.at.path(file), elsewhere.path().join(file)).unwrap();
+        fs::copy(on.at.path(file), other_address.path().join(file)).unwrap();
     }
-    symlink(on.at.path(".terraform"), elsewhere.path().join(".terraform")).unwrap();
+    symlink(on.at.path(".terraform"), other_address.path().join(".terraform")).unwrap();
     let mut apply = on.at.command(&["apply", "-auto-approve"]);
-    Run::new("the other apply", &apply.current_dir(elsewhere.path()).output().unwrap())
+    Run::new("the other apply", &apply.current_dir(other_address.path()).output().unwrap())
 }
 
 /// Nothing but systemd starts them.

@@ -10,17 +10,17 @@ use crate::engine::Engine;
 
 /// Generous, for hosts that share two cores with each other and with another lab, of five hosts with Kubernetes: on idle
 /// ones it is below 150 ms. That no member is elected is what shows whether a change was planned.
-const PLANNED_GAP: Duration = Duration::from_secs(2);
+const PLANNED_OUTAGE: Duration = Duration::from_secs(2);
 
 /// One planned change: no member is elected, no write waits for long, and what is written stays.
 pub(crate) fn planned(on: &Cluster, client: &Client, hosts: &[usize], what: &str) {
-    within(PLANNED_GAP, on, client, hosts, what);
+    within(PLANNED_OUTAGE, on, client, hosts, what);
 }
 
 /// The same where members leave. One that has been removed continues listening for a second and answers nothing (etcd
 /// v3.6, server/etcdserver/server.go, `stopWithDelay`): a client that is connected to it waits as long as it is willing to.
 fn planned_leave(on: &Cluster, client: &Client, hosts: &[usize], what: &str) {
-    within(WAIT_LIMIT + PLANNED_GAP, on, client, hosts, what);
+    within(WAIT_LIMIT + PLANNED_OUTAGE, on, client, hosts, what);
 }
 
 fn within(bound: Duration, on: &Cluster, client: &Client, hosts: &[usize], what: &str) {
@@ -30,7 +30,7 @@ fn within(bound: Duration, on: &Cluster, client: &Client, hosts: &[usize], what:
     let lap = client.lap();
     eprintln!("{what}: {:?}, {lap:?}", began.elapsed());
     on.assert_no_election(hosts, since);
-    assert!(lap.gap < bound, "{what}: {lap:?}");
+    assert!(lap.outage < bound, "{what}: {lap:?}");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn certificates_are_renewed(on: &Cluster, client: &Client) {
 
     spoil(on, 0, Wrong::Expired);
     spoil(on, 3, Wrong::OtherAddress);
-    spoil(on, 4, Wrong::OtherAuthority);
+    spoil(on, 4, Wrong::OtherCa);
     for host in all {
         assert!(on.try_etcdctl(host, &["member", "list"]).is_err());
     }

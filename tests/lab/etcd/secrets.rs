@@ -11,7 +11,7 @@ use crate::lab::{Lab, PASSWORD};
 use crate::secrets::{holders, watch};
 
 #[test]
-fn keeps_keys_in_their_place() {
+fn leaks_no_keys() {
     let Some(lab) = Lab::with_plain_hosts(4) else { return };
     let key = format!("private_key_file = \"{}\"", lab.key().display());
     let mut on = Cluster::on(lab, Engine::Terraform, "opspw", &key);
@@ -92,9 +92,9 @@ fn nowhere_else(on: &Cluster, secrets: &[String]) {
     assert!(plan.len() > 1000 && !secrets.iter().any(|it| plan.contains(it)));
     for (number, host) in on.lab.hosts.iter().enumerate() {
         let process = cgroup::processes(&format!("{}/payload", host.machine))[0];
-        for place in ["run", "tmp", "dev/shm"] {
-            let place = PathBuf::from(format!("/proc/{process}/root/{place}"));
-            assert_eq!(holders(&place, secrets), [""; 0], "{}", place.display());
+        for parent in ["run", "tmp", "dev/shm"] {
+            let parent = PathBuf::from(format!("/proc/{process}/root/{parent}"));
+            assert_eq!(holders(&parent, secrets), [""; 0], "{}", parent.display());
         }
         let journal = on.lab.ssh(number, "journalctl -o export; cat /var/lib/ha-agent/journal/*");
         assert!(!secrets.iter().any(|it| journal.contains(it)), "the journal of h{number}");

@@ -30,7 +30,7 @@ fn keeps_impaired_members() {
     converges(&on.at, running);
     let lap = client.lap();
     eprintln!("a leader killed: {lap:?}");
-    assert!(lap.gap < ELECTED, "{lap:?}");
+    assert!(lap.outage < ELECTED, "{lap:?}");
     on.spec(VERSION, &ABC, &quota(0));
     on.at.apply_until_clean();
     assert_eq!(on.members(0).len(), 3);

@@ -50,7 +50,7 @@ fn upgrades_every_minor_with_opentofu() {
     for host in all {
         assert!(on.etcdctl(host, &["endpoint", "status"]).contains(third));
     }
-    assert!(client.lap().gap < Duration::from_secs(1));
+    assert!(client.lap().outage < Duration::from_secs(1));
     client.end();
     on.at.destroy();
 }

@@ -12,7 +12,7 @@ use crate::engine::Engine;
 
 /// What `ha_control_plane_status` lists.
 fn previous_ca_users(it: &NodesEnv<'_>) -> Value {
-    let at = &it.on.plane.on.at;
+    let at = &it.on.control_plane.on.at;
     let access = &at.stored_of("ha_control_plane", "this").unwrap()["attributes"]["access"];
     let config = json!({
         "data": { "ha_control_plane_status": { "this": { "control_plane": access } } },
@@ -27,7 +27,7 @@ fn applies_under_load(it: &mut NodesEnv<'_>, variable: &'static str, value: &str
     it.example.variables.insert(variable, value.to_owned());
     it.kubectl("create secret generic watched");
     // It keeps the credentials that it starts with, and resumes its watch as controllers do.
-    let cluster = &it.on.plane.on;
+    let cluster = &it.on.control_plane.on;
     let mut watch = Command::new(cluster.artifacts().join("kubectl"))
         .args(["wait", "secret/watched", "--for=delete", "--timeout=20m"])
         .env("KUBECONFIG", cluster.at.path("kubeconfig"))

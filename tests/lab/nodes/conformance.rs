@@ -15,7 +15,7 @@ const FOCUS: &str = r"(two untainted nodes|Granular Checks: Pods|Services should
 fn passes_conformance_tests() {
     let Some(on) = hosts(Engine::Tofu, 3) else { return };
     let built = run(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-conformance"), &[VERSION]);
-    let (built, at) = (built.unwrap().trim().to_owned(), &on.plane.on.at);
+    let (built, at) = (built.unwrap().trim().to_owned(), &on.control_plane.on.at);
     let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
     let image = format!("{built}/agnhost.tar");
     it.pool["image_archives"][&image] = run("sha256sum", &[&image]).unwrap()[..64].into();
@@ -25,7 +25,10 @@ fn passes_conformance_tests() {
     let output = Command::new(format!("{built}/e2e.test"))
         .args(["--provider=skeleton", "--ginkgo.no-color", "--ginkgo.silence-skips"])
         .arg(format!("--ginkgo.focus={FOCUS}"))
-        .arg(format!("--kubectl-path={}", on.plane.on.artifacts().join("kubectl").display()))
+        .arg(format!(
+            "--kubectl-path={}",
+            on.control_plane.on.artifacts().join("kubectl").display()
+        ))
         .env("KUBECONFIG", at.path("kubeconfig"))
         .env("KUBE_TEST_REPO_LIST", at.path("registries.yaml"))
         .env("HOME", at.path("home"))

@@ -15,7 +15,7 @@ ExecStart=/usr/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kube
 
 /// The test does what cloud-init would do with the user data.
 pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
-    let (lab, cluster) = (it.on.lab(), &it.on.plane.on);
+    let (lab, cluster) = (it.on.lab(), &it.on.control_plane.on);
     let access = &cluster.at.stored_of("ha_control_plane", "this").unwrap()["attributes"]["access"];
     let save = json!({ "command": "printenv DATA >user-data", "environment": { "DATA": "${ephemeral.ha_node_join.this.cloud_init}" } });
     let config = json!({

@@ -56,14 +56,14 @@ fn upgrades_and_replaces_nodes() {
 
     it.pool["version"] = NEXT.into();
     it.apply_fails("kubelet 1.35.4 cannot run with a control plane of 1.34.4");
-    on.plane.offer(NEXT);
-    on.plane.offer_of("node", NEXT);
+    on.control_plane.offer(NEXT);
+    on.control_plane.offer_of("node", NEXT);
     it.example.variables.insert("kubernetes_version", NEXT.to_owned());
     it.pool["image_archives"] = archives(NEXT);
     it.pool["container_runtime"]["version"] = offer_containerd(&it).into();
     it.serves_during(0, |example| {
         let running = during_command(
-            &on.plane.on.at,
+            &on.control_plane.on.at,
             example.command_on_state("apply", &["-auto-approve"]),
             "drain w1",
         );
@@ -134,7 +134,7 @@ fn shows_pod() {
 }
 
 fn imports(it: &mut NodesEnv<'_>) {
-    let (at, id) = (&it.on.plane.on.at, format!("workers@{}", it.on.lab().address(1)));
+    let (at, id) = (&it.on.control_plane.on.at, format!("workers@{}", it.on.lab().address(1)));
     let mut state = at.state();
     for resource in state["resources"].as_array_mut().unwrap() {
         resource["instances"].as_array_mut().unwrap().retain(|it| it["index_key"] != "workers");
@@ -149,7 +149,7 @@ fn imports(it: &mut NodesEnv<'_>) {
 fn offer_containerd(it: &NodesEnv<'_>) -> &'static str {
     let script = "cd $1; file=containerd-static-1.6.20-linux-$(dpkg --print-architecture).tar.gz
         tar -I 'gzip -1' -cf $file -C $2/usr bin/containerd bin/containerd-shim-runc-v2 bin/ctr; sha256sum $file >$file.sha256sum";
-    let [artifacts, root] = [it.on.plane.on.artifacts(), it.on.lab().hosts[1].root()]
+    let [artifacts, root] = [it.on.control_plane.on.artifacts(), it.on.lab().hosts[1].root()]
         .map(|it| it.display().to_string());
     crate::program::run("sh", &["-ec", script, "sh", &artifacts, &root]).unwrap();
     "1.6.20"
@@ -159,7 +159,7 @@ fn asks_webhook_in_pod(it: &NodesEnv<'_>) {
     let pair = rcgen::generate_simple_self_signed(["webhook.default.svc".to_owned()]).unwrap();
     let [certificate, key] =
         [pair.cert.pem(), pair.signing_key.serialize_pem()].map(|it| BASE64_STANDARD.encode(it));
-    let file = it.on.plane.on.at.path("webhook.yaml");
+    let file = it.on.control_plane.on.at.path("webhook.yaml");
     fs::write(
         &file,
         include_str!("webhook.yaml")

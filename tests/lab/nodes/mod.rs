@@ -36,9 +36,10 @@ struct NodesEnv<'a> {
 
 fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     let mut on = EndpointEnv::on(Lab::with_nodes(count)?, engine);
-    on.plane.offer_of("node", VERSION);
-    let path = format!("{}:{}", on.plane.on.artifacts().display(), env::var("PATH").unwrap());
-    on.plane.on.at.environment.push(("PATH".to_owned(), path.into()));
+    on.control_plane.offer_of("node", VERSION);
+    let path =
+        format!("{}:{}", on.control_plane.on.artifacts().display(), env::var("PATH").unwrap());
+    on.control_plane.on.at.environment.push(("PATH".to_owned(), path.into()));
     Some(on)
 }
 
@@ -89,7 +90,7 @@ impl<'a> NodesEnv<'a> {
     }
 
     fn try_kubectl(&self, line: &str) -> Result<String, String> {
-        let cluster = &self.on.plane.on;
+        let cluster = &self.on.control_plane.on;
         let files = ["kubeconfig", "cache-dir"]
             .map(|it| format!("--{it}={}", cluster.at.path(it).display()));
         let arguments: Vec<_> = files.iter().map(String::as_str).chain(line.split(' ')).collect();

@@ -8,7 +8,7 @@ use crate::engine::Engine;
 
 /// With the files of the node `w1`, and the kubeconfig of the administrator to bootstrap with.
 fn by_script(it: &NodesEnv<'_>, host: usize, images: &str) {
-    let (lab, cluster) = (it.on.lab(), &it.on.plane.on);
+    let (lab, cluster) = (it.on.lab(), &it.on.control_plane.on);
     let send = |file: std::path::PathBuf, command: &str| {
         let output = lab
             .ssh_command("root", host, command)

@@ -52,16 +52,15 @@ fn trusts_or_refuses_host_key() {
     assert!(works(&with(&file, Strict, None)).starts_with("ecdsa-sha2-nistp256 "));
 
     // A certificate of the host, by a CA that the file trusts.
-    let authority = lab.directory().join("authority");
-    keygen(&["-t", "ed25519", "-N", "", "-f", &show(&authority)]);
+    let ca = lab.directory().join("authority");
+    keygen(&["-t", "ed25519", "-N", "", "-f", &show(&ca)]);
     let host_key = root.join("etc/ssh/ssh_host_ed25519_key.pub");
-    let signed =
-        ["-s", &show(&authority), "-h", "-I", "h0", "-n", lab.address(0), &show(&host_key)];
+    let signed = ["-s", &show(&ca), "-h", "-I", "h0", "-n", lab.address(0), &show(&host_key)];
     keygen(&signed);
     configure(&lab, 0, "HostCertificate /etc/ssh/ssh_host_ed25519_key-cert.pub");
-    fs::write(&file, format!("@cert-authority 10.77.* {}", public(&authority))).unwrap();
+    fs::write(&file, format!("@cert-authority 10.77.* {}", public(&ca))).unwrap();
     assert_eq!(works(&with(&file, Strict, None)), key);
-    fs::write(&file, format!("@cert-authority 10.78.* {}", public(&authority))).unwrap();
+    fs::write(&file, format!("@cert-authority 10.78.* {}", public(&ca))).unwrap();
     fails(&with(&file, Strict, None), false, "is not known");
     works(&with(&lab.known_hosts(), Strict, None));
 

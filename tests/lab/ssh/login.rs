@@ -10,8 +10,8 @@ use secrecy::SecretString;
 use tempfile::TempDir;
 
 use super::{
-    PLACE, WRONG, as_user, configure, connection, fails, has_no_agent, keygen, public, show,
-    target, works,
+    AGENT_DIRECTORY, WRONG, as_user, configure, connection, fails, has_no_agent, keygen, public,
+    show, target, works,
 };
 use crate::lab::{Lab, PASSWORD};
 use crate::program::{run, text, within};
@@ -62,14 +62,14 @@ fn logs_in_or_explains_failure() {
     let began = Instant::now();
     works(&to(&|_| ()));
     eprintln!("first contact: {:?}", began.elapsed());
-    let placed = format!("find {PLACE} -type f -printf '%p %m %U %T@\\n'");
-    let first = lab.ssh(0, &placed);
+    let list_agents = format!("find {AGENT_DIRECTORY} -type f -printf '%p %m %U %T@\\n'");
+    let first = lab.ssh(0, &list_agents);
     assert!(first.contains("/ha-agent 755 0 ") && first.lines().count() == 1, "{first}");
     let began = Instant::now();
     let text = fs::read_to_string(lab.key()).unwrap();
     works(&to(&|it| it.key = Key::Text(text.clone().into())));
     eprintln!("second contact: {:?}", began.elapsed());
-    assert_eq!(lab.ssh(0, &placed), first, "it was placed again");
+    assert_eq!(lab.ssh(0, &list_agents), first, "it was placed again");
     let saved = lab.directory().join("saved");
     fs::write(&saved, format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
     works(&to(&|it| it.key = Key::File(saved.clone())));
@@ -183,8 +183,8 @@ fn names_missing_host_key_kind() {
 #[test]
 fn logs_in_with_certificate() {
     let Some(lab) = Lab::with_plain_hosts(1) else { return };
-    let [authority, key, rsa] = ["authority", "other", "rsa"].map(|it| lab.directory().join(it));
-    for (it, kind) in [(&authority, "ed25519"), (&key, "ed25519"), (&rsa, "rsa")] {
+    let [ca, key, rsa] = ["authority", "other", "rsa"].map(|it| lab.directory().join(it));
+    for (it, kind) in [(&ca, "ed25519"), (&key, "ed25519"), (&rsa, "rsa")] {
         keygen(&["-t", kind, "-N", "", "-f", &show(it)]);
     }
     // An ssh-agent takes a certificate along that is next to its key, as it does not next to this copy.
@@ -192,9 +192,9 @@ fn logs_in_with_certificate() {
     fs::copy(&key, &bare).unwrap();
     for it in [&key, &rsa] {
         let public = format!("{}.pub", show(it));
-        keygen(&["-s", &show(&authority), "-I", "lab", "-n", "root", &public]);
+        keygen(&["-s", &show(&ca), "-I", "lab", "-n", "root", &public]);
     }
-    fs::write(lab.hosts[0].root().join("etc/ssh/authority.pub"), public(&authority)).unwrap();
+    fs::write(lab.hosts[0].root().join("etc/ssh/authority.pub"), public(&ca)).unwrap();
     configure(&lab, 0, "TrustedUserCAKeys /etc/ssh/authority.pub");
 
     let with = |key: Key, certificate: Option<&str>| {

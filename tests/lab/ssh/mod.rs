@@ -21,7 +21,7 @@ use crate::agents::agent_binaries;
 use crate::lab::{Lab, PASSWORD};
 use crate::program::{run, within};
 
-const PLACE: &str = "/usr/local/lib/ha-agent";
+const AGENT_DIRECTORY: &str = "/usr/local/lib/ha-agent";
 
 /// How the lab's own key logs in.
 fn connection(lab: &Lab) -> Connection {

@@ -7,7 +7,8 @@ use host::ssh::Target;
 use tokio::io::AsyncReadExt as _;
 
 use super::{
-    PLACE, as_user, chain, connection, fails, has_no_agent, hello, now, target, try_open, works,
+    AGENT_DIRECTORY, as_user, chain, connection, fails, has_no_agent, hello, now, target, try_open,
+    works,
 };
 use crate::lab::Lab;
 
@@ -40,7 +41,7 @@ fn survives_or_explains_noisy_login() {
     });
 
     // Several at once, to a host that has no agent.
-    lab.ssh(0, &format!("rm -r {PLACE}"));
+    lab.ssh(0, &format!("rm -r {AGENT_DIRECTORY}"));
     now(async {
         let to = to();
         let (a, b, c) = tokio::join!(try_open(&to), try_open(&to), try_open(&to));
@@ -48,9 +49,9 @@ fn survives_or_explains_noisy_login() {
             hello(opened.unwrap_or_else(|it| panic!("{}", chain(&it))).stream).await;
         }
     });
-    assert_eq!(lab.ssh(0, &format!("find {PLACE} -type f")).lines().count(), 1);
+    assert_eq!(lab.ssh(0, &format!("find {AGENT_DIRECTORY} -type f")).lines().count(), 1);
 
-    lab.ssh(0, &format!("rm -r {PLACE}"));
+    lab.ssh(0, &format!("rm -r {AGENT_DIRECTORY}"));
     lab.ssh(0, "mount -t tmpfs -o noexec lab /usr/local/lib");
     for _ in 0..2 {
         fails(&to(), false, "does not allow binaries to run");
@@ -67,7 +68,7 @@ fn survives_or_explains_noisy_login() {
     lab.small_disk(0, "/usr/local/lib", 1);
     let printed = fails(&to(), false, "the agent cannot be placed: it cannot be written");
     assert!(printed.contains("No space left on device"), "{printed}");
-    assert_eq!(lab.ssh(0, &format!("find {PLACE} -type f")), "", "something was left");
+    assert_eq!(lab.ssh(0, &format!("find {AGENT_DIRECTORY} -type f")), "", "something was left");
     lab.ssh(0, "umount /usr/local/lib");
 
     lab.ssh(0, "mv /usr/bin/sha256sum /usr/bin/gone");
@@ -84,14 +85,14 @@ fn survives_or_explains_noisy_login() {
     lab.ssh(
         0,
         &format!(
-            "mkdir -p {PLACE}/0123456789abcdef && touch -d '10 days ago' {PLACE}/0123456789abcdef"
+            "mkdir -p {AGENT_DIRECTORY}/0123456789abcdef && touch -d '10 days ago' {AGENT_DIRECTORY}/0123456789abcdef"
         ),
     );
     works(&to());
-    assert_eq!(lab.ssh(0, &format!("ls {PLACE}")).lines().count(), 1);
-    lab.ssh(0, &format!("chown ops {PLACE}/*/ha-agent"));
+    assert_eq!(lab.ssh(0, &format!("ls {AGENT_DIRECTORY}")).lines().count(), 1);
+    lab.ssh(0, &format!("chown ops {AGENT_DIRECTORY}/*/ha-agent"));
     works(&to());
-    let owner = lab.ssh(0, &format!("stat -c %U {PLACE}/*/ha-agent"));
+    let owner = lab.ssh(0, &format!("stat -c %U {AGENT_DIRECTORY}/*/ha-agent"));
     assert_eq!(owner, "root\n");
 
     // A host that boots, or goes down, lets only root in.

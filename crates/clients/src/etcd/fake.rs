@@ -89,21 +89,21 @@ pub trait Player: Clone + Send + Sync + 'static {
 /// What a member shows, and whom it trusts, all in PEM. None: they are no pair, or cannot be read.
 ///
 /// The same texts are read once: an observation at a fleet opens a connection to each of its processes.
-pub fn identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
+pub fn identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
     static KNOWN: Mutex<BTreeMap<[Vec<u8>; 3], Arc<ServerConfig>>> = Mutex::new(BTreeMap::new());
-    let texts = [authority, chain, key].map(<[u8]>::to_vec);
+    let texts = [ca, chain, key].map(<[u8]>::to_vec);
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(config) = known.get(&texts) {
         return Some(Arc::clone(config));
     }
-    let config = read_identity(authority, chain, key)?;
+    let config = read_identity(ca, chain, key)?;
     known.insert(texts, Arc::clone(&config));
     Some(config)
 }
 
-fn read_identity(authority: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
+fn read_identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(authority).flatten());
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca).flatten());
     let provider = Arc::new(backend());
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))

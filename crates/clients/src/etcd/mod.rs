@@ -357,11 +357,11 @@ mod tests {
         let key = KeyPair::generate().unwrap();
         let leaf = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let leaf = leaf.signed_by(&key, &*issuer).unwrap().pem();
-        let (authority, key) = (issuer.pem(), key.serialize_pem());
-        let own = identity(authority.as_bytes(), leaf.as_bytes(), key.as_bytes()).unwrap();
+        let (ca, key) = (issuer.pem(), key.serialize_pem());
+        let own = identity(ca.as_bytes(), leaf.as_bytes(), key.as_bytes()).unwrap();
         let (near, far) = tokio::io::duplex(64 << 10);
         tokio::spawn(serve(far, own, WithUsers));
-        let credentials = Credentials::new(&authority, &leaf, &key).unwrap();
+        let credentials = Credentials::new(&ca, &leaf, &key).unwrap();
         let api = Api::open(near, Ipv4Addr::LOCALHOST.into(), &credentials).await.unwrap();
         assert_eq!(api.members().await.unwrap().cluster, 7);
     }

@@ -119,13 +119,13 @@ pub fn surplus<'a>(
     schedule: &Schedule,
     all: &'a [Found],
 ) -> impl Iterator<Item = &'a Found> {
-    let kept = |it: &Found| match &it.manifest {
+    let retained = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
         // When it was taken follows from what is next to it alone; its name says so, too.
         Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
     };
-    let kept: Vec<_> = all.iter().map(kept).collect();
-    forget(retention, schedule, &kept).into_iter().map(|it| &all[it])
+    let retained: Vec<_> = all.iter().map(retained).collect();
+    forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
 }
 
 /// From the end of a name. One that says none is as old as can be.

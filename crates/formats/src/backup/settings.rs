@@ -58,7 +58,8 @@ pub struct Member {
     /// IP and port for clients.
     pub endpoint: String,
     /// The CAs to trust.
-    pub authority: String,
+    #[serde(rename = "authority")]
+    pub ca: String,
     /// What to ask with.
     pub certificate: String,
     /// Its key.
@@ -174,7 +175,7 @@ mod tests {
                 name: text("a"),
                 rank: 2,
                 endpoint: text("10.0.0.1:2379"),
-                authority: text("/ca"),
+                ca: text("/ca"),
                 certificate: text("/crt"),
                 key: text("/key"),
             },

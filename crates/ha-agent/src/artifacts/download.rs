@@ -27,15 +27,15 @@ impl Source {
     pub(super) fn parse(
         url: &str,
         proxy: String,
-        authorities: &str,
+        ca_bundle: &str,
         stall: Duration,
     ) -> Result<Self, AgentError> {
         let url = http::parse(url).ok_or_else(|| {
             AgentError::Invalid("the artifact has no http or https URL".to_owned())
         })?;
         let proxy = if proxy.is_empty() { Proxy::Direct } else { Proxy::At(proxy) };
-        let authorities = (!authorities.is_empty()).then(|| authorities.to_owned());
-        let client = http::client(ring::default_provider(), &Route { proxy, authorities }, stall)
+        let ca_bundle = (!ca_bundle.is_empty()).then(|| ca_bundle.to_owned());
+        let client = http::client(ring::default_provider(), &Route { proxy, ca_bundle }, stall)
             .map_err(|error| AgentError::Invalid(error.to_string()))?;
         Ok(Self { url, client })
     }
@@ -119,12 +119,12 @@ mod tests {
 
     #[test]
     fn hides_secrets_of_invalid_source() {
-        for (url, proxy, authorities) in [
+        for (url, proxy, ca_bundle) in [
             ("file:///etc/secret", "", ""),
             ("http://a/x", "secret", ""),
             ("http://a/x", "", "secret"),
         ] {
-            let error = Source::parse(url, proxy.to_owned(), authorities, PROGRESS).unwrap_err();
+            let error = Source::parse(url, proxy.to_owned(), ca_bundle, PROGRESS).unwrap_err();
             assert!(
                 matches!(&error, AgentError::Invalid(text) if !text.contains("secret")),
                 "{error}"

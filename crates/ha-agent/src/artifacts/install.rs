@@ -46,28 +46,32 @@ pub(super) fn is_there(root: &Root, wanted: &Wanted) -> Result<bool, AgentError>
 /// # Guarantees
 /// The version is afterwards there with the new files and those that it had before, or as it was. Nothing is unpacked,
 /// and nothing is executed, before its digest was found to be right.
-pub(super) fn install(root: &Root, wanted: &Wanted, filled: Downloaded) -> Result<(), AgentError> {
-    if filled.digest != wanted.digest {
-        let [found, expected] = [filled.digest, wanted.digest].map(|it| hex(&it));
+pub(super) fn install(
+    root: &Root,
+    wanted: &Wanted,
+    download: Downloaded,
+) -> Result<(), AgentError> {
+    if download.digest != wanted.digest {
+        let [found, expected] = [download.digest, wanted.digest].map(|it| hex(&it));
         return Err(AgentError::Refused(format!(
             "{wanted} is not what was expected, and was not installed: its {} bytes have the SHA-256 {found}, not \
              {expected}",
-            filled.size
+            download.size
         )));
     }
     let project = Project::make(root, &wanted.project)?.lock()?;
-    let staging = stage(&project)?;
-    let filled_in = fill(&project, staging.as_fd(), wanted, &filled);
+    let staging = make_staging(&project)?;
+    let extracted = extract(&project, staging.as_fd(), wanted, &download);
     // A file that is open for writing cannot be executed. And before the lock is free: the name of a part that was put in
     // its place may be taken by another.
-    drop(filled);
-    let filled_in = filled_in.and_then(|(rows, is_new)| {
+    drop(download);
+    let extracted = extracted.and_then(|(rows, is_new)| {
         finish(&project, staging.as_fd(), &rows, wanted)?;
         swap(&project, &wanted.version, is_new)
     });
     // What stays after an error is swept with the next locking.
     let swept = project.remove_leftovers(STAGING);
-    filled_in.and(swept)
+    extracted.and(swept)
 }
 
 /// Writes the program through to the disk, and makes it executable.
@@ -76,7 +80,7 @@ pub(super) fn seal(file: &File) -> rustix::io::Result<()> {
     fsync(file)
 }
 
-fn stage(project: &Locked) -> Result<OwnedFd, AgentError> {
+fn make_staging(project: &Locked) -> Result<OwnedFd, AgentError> {
     let failed = || project.failed("make a new version in");
     mkdirat(project.fd(), STAGING, Mode::RWXU).map_err(failed())?;
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -84,19 +88,19 @@ fn stage(project: &Locked) -> Result<OwnedFd, AgentError> {
 }
 
 /// What is there afterwards. True when there is no such version yet.
-fn fill(
+fn extract(
     project: &Locked,
     staging: BorrowedFd<'_>,
     wanted: &Wanted,
-    filled: &Downloaded,
+    download: &Downloaded,
 ) -> Result<(Vec<Row>, bool), AgentError> {
     let failed = || project.failed("install a version in");
     let artifact = wanted.digest;
     let mut rows = match &wanted.members {
-        Members::Archive(members) => unpack(filled.part.file(), artifact, members, staging)?,
+        Members::Archive(members) => unpack(download.part.file(), artifact, members, staging)?,
         Members::Program(name) => {
-            seal(filled.part.file()).map_err(failed())?;
-            renameat(project.fd(), filled.part.name(), staging, name).map_err(failed())?;
+            seal(download.part.file()).map_err(failed())?;
+            renameat(project.fd(), download.part.name(), staging, name).map_err(failed())?;
             vec![Row { name: name.clone(), digest: artifact, artifact, path: String::new() }]
         }
     };

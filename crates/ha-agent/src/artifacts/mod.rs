@@ -65,7 +65,7 @@ async fn fetch_to_end(
 ) -> Result<bool, AgentError> {
     let (claim, proxy) = (request.claim.take(), std::mem::take(&mut request.proxy));
     let wanted = Wanted::parse(request.artifact.as_ref())?;
-    let source = Source::parse(&request.url, proxy, &request.authorities, STALL)?;
+    let source = Source::parse(&request.url, proxy, &request.ca_bundle, STALL)?;
     let (journaled, here) =
         (JournaledChange::new(format!("fetch {wanted}"), &request), Arc::clone(host));
     let work = async move {
@@ -75,7 +75,7 @@ async fn fetch_to_end(
                 () = answers.closed() => Err(broken_off("the caller no longer waits for it")),
             }
         };
-        bring(&here, wanted, download).await
+        ensure_installed(&here, wanted, download).await
     };
     host.change(claim, journaled, work).await
 }
@@ -93,7 +93,8 @@ pub(super) async fn upload(
     let (journaled, here) =
         (JournaledChange::new(format!("take {wanted}"), &open), Arc::clone(host));
     let work = async move {
-        bring(&here, wanted, |chunks, size| receive(open.size, requests, chunks, size)).await
+        ensure_installed(&here, wanted, |chunks, size| receive(open.size, requests, chunks, size))
+            .await
     };
     Ok(host.change(claim, journaled, work).await?)
 }
@@ -132,7 +133,7 @@ async fn receive(
 }
 
 /// Makes sure that a version has what is wanted. `source` sends what it has, and first its size if that is known.
-async fn bring<F>(
+async fn ensure_installed<F>(
     host: &Arc<Host>,
     wanted: Wanted,
     source: impl FnOnce(mpsc::Sender<Bytes>, Size) -> F,
@@ -157,11 +158,11 @@ where
         }
     };
     let filling = host.blocking(move |_| part.fill(approved, chunks));
-    let (sent, filled) = tokio::join!(sending, filling);
+    let (sent, downloaded) = tokio::join!(sending, filling);
     // A source stops without an error of its own when its chunks are not taken.
-    let filled = filled?;
+    let downloaded = downloaded?;
     sent?;
-    host.blocking(move |it| install::install(&it.root, &wanted, filled)).await?;
+    host.blocking(move |it| install::install(&it.root, &wanted, downloaded)).await?;
     Ok(true)
 }
 

@@ -73,7 +73,7 @@ async fn live(mut backup_loop: BackupLoop<'_>) {
 impl BackupLoop<'_> {
     /// How long to sleep after that.
     async fn step(&mut self) -> Result<Duration, AgentError> {
-        let brought = self.bring().await;
+        let brought = self.upload().await;
         let due = match slot_decision(self.schedule, self.covered, None, clock::seconds()) {
             // No server is asked while nothing can be due.
             SlotDecision::Wait(at) => at,
@@ -91,7 +91,7 @@ impl BackupLoop<'_> {
     }
 
     /// What waits for the store, unless it has just refused.
-    async fn bring(&mut self) -> Result<(), ()> {
+    async fn upload(&mut self) -> Result<(), ()> {
         let is_early = self.again.is_some_and(|it| clock::seconds() < it.0);
         if self.settings.store.is_none() || is_early {
             return if is_early { Err(()) } else { Ok(()) };

@@ -37,8 +37,8 @@ pub(crate) async fn back_up(
         };
         let (settings, schedule) = at.blocking(read).await?;
         let taken = take(&at.root, &settings, &schedule, None, Some(at.life.ending())).await?;
-        let elsewhere = || AgentError::Refused("another host has a later one".to_owned());
-        let Outcome::Stored(manifest) = taken else { return Err(elsewhere()) };
+        let superseded = || AgentError::Refused("another host has a later one".to_owned());
+        let Outcome::Stored(manifest) = taken else { return Err(superseded()) };
         if settings.store.is_some() {
             let there = tokio::select! {
                 there = upload(&at.root, &settings, &schedule) => there?,
@@ -48,7 +48,7 @@ pub(crate) async fn back_up(
                 }
             };
             if there.contains(&manifest.name) {
-                return Err(elsewhere());
+                return Err(superseded());
             }
         }
         let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;

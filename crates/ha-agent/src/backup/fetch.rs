@@ -33,10 +33,10 @@ pub(crate) async fn fetch(
     );
     let store = open(&request.store.unwrap_or_default())?;
     let at = Arc::clone(host);
-    host.change(claim, journaled, async move { bring(&at, &store, name, path).await }).await
+    host.change(claim, journaled, async move { download(&at, &store, name, path).await }).await
 }
 
-async fn bring(
+async fn download(
     host: &Arc<Host>,
     store: &Store,
     name: String,
@@ -54,10 +54,10 @@ async fn bring(
     let (sender, parts) = mpsc::channel(WAITING);
     let own = manifest.clone();
     let filling = host.blocking(move |it| fill(&it.root, &snapshot_dir, &part, parts, &own));
-    let (sent, kept) = tokio::join!(store.fetch(&manifest, sender), filling);
+    let (sent, retained) = tokio::join!(store.fetch(&manifest, sender), filling);
     // What broke off on its way is damaged too.
     sent?;
-    kept.map(|()| reply(true))
+    retained.map(|()| reply(true))
 }
 
 /// None: it is there.

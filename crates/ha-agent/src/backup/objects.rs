@@ -48,8 +48,8 @@ impl Objects {
         begin: AmazonS3Builder,
     ) -> Result<Self, AgentError> {
         let proxy = bucket.proxy.clone().map_or(Proxy::Direct, Proxy::At);
-        let authorities = bucket.ca_certificate.as_deref();
-        let client = http::service(ring::default_provider(), authorities, &proxy, STALL);
+        let ca_bundle = bucket.ca_certificate.as_deref();
+        let client = http::service(ring::default_provider(), ca_bundle, &proxy, STALL);
         let client = client.map_err(|error| {
             AgentError::Invalid(format!("the bucket cannot be reached: {error}"))
         })?;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lists_beside_keys_that_are_no_paths() {
+    async fn skips_keys_that_are_no_paths() {
         let (at, objects, _) = serve_bucket().await;
         let all = ["x//y", "x/p.n.1.db", "x/p.n.1.json", "x/p/../q", "x/q.n.1.json", "y//z"];
         objects.lock().unwrap().extend(all.map(|it| (it.to_owned(), b"data".to_vec())));

@@ -75,14 +75,14 @@ impl Store {
     /// # Guarantees
     /// It counts with the last step, and none that counts is replaced. What broke off does not count. Where another cluster has
     /// its name, it gets the next one.
-    pub(super) async fn bring(
+    pub(super) async fn upload(
         &self,
         file: File,
         manifest: &Manifest,
     ) -> Result<Brought, AgentError> {
         let file = Arc::new(file);
         for named in manifest.names() {
-            if let Some(brought) = self.bring_as(&file, &named).await? {
+            if let Some(brought) = self.upload_as(&file, &named).await? {
                 return Ok(brought);
             }
         }
@@ -92,7 +92,7 @@ impl Store {
     }
 
     /// None: another cluster has this name.
-    async fn bring_as(
+    async fn upload_as(
         &self,
         file: &Arc<File>,
         manifest: &Manifest,
@@ -306,15 +306,15 @@ mod tests {
     async fn keeps_snapshots_of_two_clusters_with_one_name() {
         let (at, objects, _) = serve_bucket().await;
         let store = Store::open(bucket(&at), Some(keys())).unwrap();
-        let bring = async |resource: &str, data: &str| {
+        let upload = async |resource: &str, data: &str| {
             let (file, manifest) = snapshot(resource, data);
-            store.bring(file, &manifest).await.unwrap()
+            store.upload(file, &manifest).await.unwrap()
         };
-        assert_eq!(bring("1", "one").await, Brought::Stored);
-        assert_eq!(bring("2", "two").await, Brought::Stored);
+        assert_eq!(upload("1", "one").await, Brought::Stored);
+        assert_eq!(upload("2", "two").await, Brought::Stored);
         // Again, as after an answer that was lost; and from another host.
-        assert_eq!(bring("2", "two").await, Brought::Stored);
-        assert_eq!(bring("2", "too").await, Brought::OnOtherHost);
+        assert_eq!(upload("2", "two").await, Brought::Stored);
+        assert_eq!(upload("2", "too").await, Brought::OnOtherHost);
         assert_eq!(objects.lock().unwrap().len(), 4);
         let names = async |resource: &str| {
             let of = Selection { cluster: "p", resource, backup: "n" };
@@ -368,7 +368,7 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"data").unwrap();
         // It has taken the manifest, and says that there is none: that is no success.
-        let printed = store.bring(file.try_clone().unwrap(), &manifest).await.unwrap_err();
+        let printed = store.upload(file.try_clone().unwrap(), &manifest).await.unwrap_err();
         let printed = tonic::Status::from(printed).message().to_owned();
         assert_eq!(printed, "p.n.1 is not in the bucket, which has taken it");
         let line = |it: &String| it.lines().next().unwrap().to_owned();
@@ -387,7 +387,7 @@ mod tests {
         // What is damaged on its host is not brought at all.
         let before = asked.lock().unwrap().len();
         let manifest = Manifest { sha256: hex(&Sha256::digest(b"dada")), ..manifest };
-        let printed = store.bring(file, &manifest).await.unwrap_err();
+        let printed = store.upload(file, &manifest).await.unwrap_err();
         let printed = tonic::Status::from(printed).message().to_owned();
         assert_eq!(printed, "p.n.1 is damaged on this host: its digest does not match");
         assert_eq!(asked.lock().unwrap().len(), before + 1);

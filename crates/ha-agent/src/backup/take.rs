@@ -48,10 +48,8 @@ pub(super) struct Voter {
 /// Asks the member on this host.
 pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
     let member = &settings.member;
-    let (at, paths) = (
-        Arc::clone(root),
-        [&member.authority, &member.certificate, &member.key].map(String::clone),
-    );
+    let (at, paths) =
+        (Arc::clone(root), [&member.ca, &member.certificate, &member.key].map(String::clone));
     let read = move || credentials(&at, [&paths[0], &paths[1], &paths[2]].map(String::as_bytes));
     let credentials = blocking(read).await?;
     let (stream, address) = forward::connect(&member.endpoint).await?;
@@ -118,15 +116,15 @@ pub(super) async fn take(
         let manifest = Manifest { database_size: size, revision: facts.revision, ..manifest };
         store(&at, &snapshot_dir, part, manifest).map(|it| (snapshot_dir, it))
     });
-    let (sent, kept) = tokio::join!(sending, filling);
+    let (sent, stored) = tokio::join!(sending, filling);
     // What broke off on its way is damaged too. A disk that is full is not the member's fault.
     sent?;
-    let (snapshot_dir, manifest) = kept?;
+    let (snapshot_dir, manifest) = stored?;
     // It is noted once the store has it: until then another host is welcome to take one.
-    let is_elsewhere =
+    let is_remote =
         settings.store.is_none() && !note(root, settings, &manifest).await && slot.is_some();
     let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
-    let rest = move || clean_up(&at, &snapshot_dir, (&settings, &schedule), manifest, is_elsewhere);
+    let rest = move || clean_up(&at, &snapshot_dir, (&settings, &schedule), manifest, is_remote);
     blocking(rest).await
 }
 
@@ -137,10 +135,10 @@ fn clean_up(
     snapshot_dir: &SnapshotDir,
     (settings, schedule): (&Settings, &Schedule),
     manifest: Manifest,
-    is_elsewhere: bool,
+    is_remote: bool,
 ) -> Result<Outcome, AgentError> {
     let mut all = snapshot_dir.list(root, settings.selection())?;
-    if is_elsewhere {
+    if is_remote {
         all.retain(|it| it.name == manifest.name);
         all.iter().try_for_each(|it| snapshot_dir.forget(it))?;
         return Ok(Outcome::OnOtherHost);
@@ -331,18 +329,18 @@ mod tests {
                 database_size: snapshot().len() as u64,
                 ..Manifest::empty()
             };
-            let kept = store(&root, &snapshot_dir, raw, manifest).unwrap();
-            let file = dir.path().join("b").join(kept.file());
+            let stored = store(&root, &snapshot_dir, raw, manifest).unwrap();
+            let file = dir.path().join("b").join(stored.file());
             let bytes = std::fs::read(&file).unwrap();
-            assert_eq!(kept.size, bytes.len() as u64);
-            assert_eq!(kept.sha256, hex(&Sha256::digest(&bytes)));
+            assert_eq!(stored.size, bytes.len() as u64);
+            assert_eq!(stored.sha256, hex(&Sha256::digest(&bytes)));
             prove(&mut &bytes[..], compression).unwrap();
             for at in (0..bytes.len()).step_by(37) {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 1 << (at % 8);
                 // A bit that means nothing to Zstandard may be flipped; then the digest of the file is another.
                 let is_same = prove(&mut &damaged[..], compression).is_ok();
-                assert!(!is_same || hex(&Sha256::digest(&damaged)) != kept.sha256);
+                assert!(!is_same || hex(&Sha256::digest(&damaged)) != stored.sha256);
                 assert!(!is_same || compression == Compression::Zstd, "at {at}");
             }
             prove(&mut &bytes[..bytes.len() / 2], compression).unwrap_err();

@@ -36,14 +36,14 @@ pub(super) async fn upload(
     let Some((snapshot_dir, all)) = blocking(observation).await? else { return Ok(Vec::new()) };
     let mut waiting: Vec<_> = all.into_iter().filter(|it| it.manifest.is_ok()).collect();
     waiting.reverse();
-    let done = bring(root, settings, schedule, &snapshot_dir, waiting).await;
+    let done = upload_waiting(root, settings, schedule, &snapshot_dir, waiting).await;
     let why = done.as_ref().err().map(|it| chain(it));
     let at = Arc::clone(root);
     blocking(move || snapshot_dir.note(&at, why.as_deref())).await?;
     done
 }
 
-async fn bring(
+async fn upload_waiting(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
@@ -55,13 +55,13 @@ async fn bring(
         return Ok(Vec::new());
     }
     let store = open(root, settings).await?;
-    let (mut elsewhere, mut refused) = (Vec::new(), None);
+    let (mut uploaded, mut refused) = (Vec::new(), None);
     for found in waiting {
         let Ok(manifest) = found.manifest.clone() else { continue };
         let (at, own) = (Arc::clone(snapshot_dir), manifest.clone());
         // Who was asked for a snapshot may have brought it meanwhile, and the service what was asked for.
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
-        match store.bring(data, &manifest).await {
+        match store.upload(data, &manifest).await {
             Ok(Brought::Stored) => {
                 log(&format!("the store has {}", manifest.name));
                 // One of an earlier cluster covers nothing of this one.
@@ -71,7 +71,7 @@ async fn bring(
             }
             Ok(Brought::OnOtherHost) => {
                 log(&format!("the store has {} from another host", manifest.name));
-                elsewhere.push(manifest.name);
+                uploaded.push(manifest.name);
             }
             // That is of this one alone.
             Err(error @ AgentError::Refused(_)) => {
@@ -87,7 +87,7 @@ async fn bring(
     if let Err(error) = tidy(&store, settings, schedule).await {
         log(&format!("surplus snapshots stay: {}", chain(&error)));
     }
-    refused.map_or(Ok(elsewhere), Err)
+    refused.map_or(Ok(uploaded), Err)
 }
 
 async fn tidy(store: &Store, settings: &Settings, schedule: &Schedule) -> Result<(), AgentError> {

@@ -73,13 +73,13 @@ pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
 /// What is in a mount point of this name, but for what belongs to the file system, what is there instead of a [`sibling`],
 /// and other mount points.
 pub(crate) fn content(directory: &OwnedFd, name: &OsStr) -> rustix::io::Result<Vec<CString>> {
-    let is_beside = |it: &[u8]| {
+    let is_sibling = |it: &[u8]| {
         it.strip_prefix(name.as_bytes())
             .is_some_and(|it| it == PREPARED.as_bytes() || it.starts_with(ASIDE.as_bytes()))
     };
     let mut content = Vec::new();
     for entry in entries(directory)? {
-        let stays = entry.as_bytes() == FOUND || is_beside(entry.as_bytes());
+        let stays = entry.as_bytes() == FOUND || is_sibling(entry.as_bytes());
         if !stays && !is_mounted(directory.as_fd(), entry.as_c_str())? {
             content.push(entry);
         }
@@ -94,11 +94,11 @@ mod tests {
     #[test]
     fn finds_mount_points() {
         let root = Root::open(None).unwrap();
-        let check = |path: &str, is_one: bool, beside_it: &str| {
+        let check = |path: &str, is_one: bool, expected: &str| {
             let path = HostPath::parse(path.as_bytes()).unwrap();
             assert_eq!(is_mount_point(&root.handle(&path).unwrap()).unwrap(), is_one, "{path}");
             let found = sibling(&root, &path, ".restore").unwrap();
-            assert_eq!(found.to_string(), beside_it);
+            assert_eq!(found.to_string(), expected);
         };
         check("/proc", true, "/proc/proc.restore");
         check("/proc/self", false, "/proc/self.restore");

@@ -56,7 +56,7 @@ impl Checker {
 
 fn connector(page: &Page) -> io::Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(&page.authority).map_err(io::Error::other)? {
+    for certificate in CertificateDer::pem_file_iter(&page.ca).map_err(io::Error::other)? {
         roots.add(certificate.map_err(io::Error::other)?).map_err(io::Error::other)?;
     }
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -108,10 +108,10 @@ mod tests {
 
         let made = rcgen::generate_simple_self_signed(["kubernetes".to_owned()]).unwrap();
         let directory = tempfile::tempdir().unwrap();
-        let authority = directory.path().join("ca.crt");
-        std::fs::write(&authority, made.cert.pem()).unwrap();
+        let ca = directory.path().join("ca.crt");
+        std::fs::write(&ca, made.cert.pem()).unwrap();
         let page = Page {
-            authority: authority.display().to_string(),
+            ca: ca.display().to_string(),
             server_name: "kubernetes".to_owned(),
             path: "/readyz".to_owned(),
         };

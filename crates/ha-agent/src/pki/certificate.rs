@@ -11,7 +11,7 @@ use x509_parser::parse_x509_certificate;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer as _;
 
-use super::authority::Authority;
+use super::ca::Ca;
 use super::{failed, subject};
 use crate::error::AgentError;
 
@@ -22,20 +22,16 @@ use crate::error::AgentError;
 ///
 /// # Errors
 /// A CA that is not valid now; a CSR that was not signed with its own key, or is for another kind of key.
-pub(super) fn sign(
-    authority: &Authority,
-    request: &SignRequest,
-    now: i64,
-) -> Result<String, AgentError> {
+pub(super) fn sign(ca: &Ca, request: &SignRequest, now: i64) -> Result<String, AgentError> {
     let key = public_key(request.csr.as_bytes()).ok_or_else(|| {
         AgentError::Invalid("the CSR is none for a key of ECDSA P-256".to_owned())
     })?;
-    sign_key(authority, &key, request, now)
+    sign_key(ca, &key, request, now)
 }
 
 /// The same for this key, whatever CSR the request has.
 pub(super) fn sign_key(
-    authority: &Authority,
+    ca: &Ca,
     key: &SubjectPublicKeyInfo,
     request: &SignRequest,
     now: i64,
@@ -45,7 +41,7 @@ pub(super) fn sign_key(
     if request.lifetime == 0 {
         return Err(AgentError::Invalid("a certificate lives for a second at least".to_owned()));
     }
-    let (_, issuer) = parse_x509_certificate(&authority.der)
+    let (_, issuer) = parse_x509_certificate(&ca.der)
         .map_err(|_| AgentError::Refused("the CA certificate is not valid".to_owned()))?;
     let validity = issuer.validity();
     let (begins, ends) = (validity.not_before.to_datetime(), validity.not_after.to_datetime());
@@ -71,7 +67,7 @@ pub(super) fn sign_key(
             "a certificate is for a server, a client or both".to_owned(),
         ));
     }
-    let issuer = Issuer::from_ca_cert_der(&authority.der.as_slice().into(), &authority.key);
+    let issuer = Issuer::from_ca_cert_der(&ca.der.as_slice().into(), &ca.key);
     let signed = issuer.and_then(|it| params.signed_by(key, &it));
     Ok(signed.map_err(failed("sign a certificate"))?.pem())
 }
@@ -100,7 +96,7 @@ mod tests {
 
     #[test]
     fn signs_within_own_validity() {
-        let authority = Authority::generate("ca", 10, NOW).unwrap();
+        let ca = Ca::generate("ca", 10, NOW).unwrap();
         let subject = Subject { common_name: "a".to_owned(), ..Subject::default() };
         let params = subject::params(Some(&subject)).unwrap();
         let csr = params.serialize_request(&key::generate().unwrap()).unwrap().pem().unwrap();
@@ -109,10 +105,10 @@ mod tests {
         let request =
             SignRequest { csr, subject, server: true, lifetime, ..SignRequest::default() };
         let left = |now| {
-            let signed = sign(&authority, &request, now).ok()?;
+            let signed = sign(&ca, &request, now).ok()?;
             let block = Pem::iter_from_buffer(signed.as_bytes()).next().unwrap().unwrap();
             let parsed = block.parse_x509().unwrap();
-            let issuer = parse_x509_certificate(&authority.der).unwrap().1;
+            let issuer = parse_x509_certificate(&ca.der).unwrap().1;
             parsed.verify_signature(Some(issuer.public_key())).unwrap();
             Some(parsed.validity().not_after.timestamp() - now / 1_000_000_000)
         };

@@ -9,7 +9,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use super::authority::Authority;
+use super::ca::Ca;
 use super::{certificate, failed, subject};
 use crate::error::AgentError;
 
@@ -96,12 +96,7 @@ impl Leaf {
     }
 
     /// The same for `lifetime` seconds from now, in PEM.
-    pub(super) fn renew(
-        &self,
-        ca: &Authority,
-        lifetime: u32,
-        now: i64,
-    ) -> Result<String, AgentError> {
+    pub(super) fn renew(&self, ca: &Ca, lifetime: u32, now: i64) -> Result<String, AgentError> {
         let key = SubjectPublicKeyInfo::from_der(&self.public_key)
             .map_err(failed("read a public key"))?;
         certificate::sign_key(ca, &key, &SignRequest { lifetime, ..self.request.clone() }, now)
@@ -127,8 +122,8 @@ mod tests {
     }
 
     /// A CA for 100 days from day 0, and a certificate of it for ten days from this one.
-    fn issue(common_name: &str, from: i64) -> (Authority, Leaf) {
-        let ca = Authority::generate("ca", 100, day(0)).unwrap();
+    fn issue(common_name: &str, from: i64) -> (Ca, Leaf) {
+        let ca = Ca::generate("ca", 100, day(0)).unwrap();
         let subject = Some(Subject {
             common_name: common_name.to_owned(),
             organization: "group".to_owned(),
@@ -139,7 +134,7 @@ mod tests {
         let public_key = rcgen::KeyPair::generate().unwrap().subject_public_key_info();
         let draft = Leaf { request, public_key, valid: 0..0, latest_end: 0 };
         let pem = draft.renew(&ca, TEN_DAYS, day(from)).unwrap();
-        let other = Authority::generate("ca", 100, day(0)).unwrap();
+        let other = Ca::generate("ca", 100, day(0)).unwrap();
         assert!(Leaf::parse(&pem, &other.certificate).is_none());
         let leaf = Leaf::parse(&pem, &ca.certificate).unwrap();
         assert!(leaf.succeeds(&draft, day(from)));

@@ -3,7 +3,7 @@
 //! A private key is read and written, and never part of an answer, an error or the journal.
 
 mod approver;
-mod authority;
+mod ca;
 mod certificate;
 mod key;
 mod leaf;
@@ -12,14 +12,14 @@ mod serving_request;
 mod subject;
 
 use agent_api::{
-    MakeAuthorityReply, MakeAuthorityRequest, MakeCsrReply, MakeCsrRequest, MakeKeyReply,
-    MakeKeyRequest, SignReply, SignRequest, Subject,
+    MakeCaReply, MakeCaRequest, MakeCsrReply, MakeCsrRequest, MakeKeyReply, MakeKeyRequest,
+    SignReply, SignRequest, Subject,
 };
 use clients::kubernetes::Credentials;
 use rcgen::PublicKeyData as _;
 use sha256::Sha256;
 
-use self::authority::Authority;
+use self::ca::Ca;
 use super::error::AgentError;
 use super::files::owner::Owner;
 use super::path_handle::{HostPath, Root};
@@ -57,18 +57,18 @@ pub(super) fn make_csr(root: &Root, request: &MakeCsrRequest) -> Result<MakeCsrR
 }
 
 /// Makes sure that there is a CA. `now`: nanoseconds since 1970.
-pub(super) fn make_authority(
+pub(super) fn make_ca(
     root: &Root,
     directory: &HostPath,
-    request: &MakeAuthorityRequest,
+    request: &MakeCaRequest,
     now: i64,
-) -> Result<MakeAuthorityReply, AgentError> {
-    if let Some(found) = Authority::find(root, directory)? {
-        return Ok(MakeAuthorityReply { changed: false, certificate: found.certificate });
+) -> Result<MakeCaReply, AgentError> {
+    if let Some(found) = Ca::find(root, directory)? {
+        return Ok(MakeCaReply { changed: false, certificate: found.certificate });
     }
-    let made = Authority::generate(&request.common_name, request.days, now)?;
+    let made = Ca::generate(&request.common_name, request.days, now)?;
     made.put(&root.handle(directory)?)?;
-    Ok(MakeAuthorityReply { changed: true, certificate: made.certificate })
+    Ok(MakeCaReply { changed: true, certificate: made.certificate })
 }
 
 /// In seconds, of a certificate that needs no lock.
@@ -95,8 +95,8 @@ pub(super) fn sign(
     if organization == MASTERS {
         return Err(AgentError::Refused(format!("no certificate of {MASTERS} is handed out")));
     }
-    let authority = find(root, directory)?;
-    Ok(SignReply { certificate: certificate::sign(&authority, request, now)? })
+    let ca = find(root, directory)?;
+    Ok(SignReply { certificate: certificate::sign(&ca, request, now)? })
 }
 
 /// What one of them asks an API server with, for some minutes, in this process. `now`: nanoseconds since 1970.
@@ -105,17 +105,12 @@ pub(super) fn of_masters(
     directory: &HostPath,
     now: i64,
 ) -> Result<Credentials, AgentError> {
-    let authority = find(root, directory)?;
-    credentials(&authority, &authority.certificate, MASTERS, now)
+    let ca = find(root, directory)?;
+    credentials(&ca, &ca.certificate, MASTERS, now)
 }
 
 /// The same for any group, and servers of the `trusted` CAs.
-fn credentials(
-    authority: &Authority,
-    trusted: &str,
-    group: &str,
-    now: i64,
-) -> Result<Credentials, AgentError> {
+fn credentials(ca: &Ca, trusted: &str, group: &str, now: i64) -> Result<Credentials, AgentError> {
     let key = key::generate()?;
     let subject = Some(Subject {
         common_name: "ha-agent".to_owned(),
@@ -126,14 +121,14 @@ fn credentials(
     let csr = csr.and_then(|it| it.pem()).map_err(failed("make a request for a certificate"))?;
     let request =
         SignRequest { csr, subject, client: true, lifetime: MINUTES, ..SignRequest::default() };
-    let certificate = certificate::sign(authority, &request, now)?;
+    let certificate = certificate::sign(ca, &request, now)?;
     Credentials::new(trusted, &certificate, &key.serialize_pem()).map_err(|it| {
         AgentError::Refused(format!("there is nothing to ask an API server with: {it}"))
     })
 }
 
-fn find(root: &Root, directory: &HostPath) -> Result<Authority, AgentError> {
-    let found = Authority::find(root, directory)?;
+fn find(root: &Root, directory: &HostPath) -> Result<Ca, AgentError> {
+    let found = Ca::find(root, directory)?;
     found.ok_or_else(|| AgentError::Refused(format!("there is no CA in {directory}")))
 }
 
@@ -162,12 +157,12 @@ mod tests {
         let directory = HostPath::parse(b"/ca").unwrap();
         let missing = of_masters(&root, &directory, NOW).unwrap_err();
         assert!(missing.to_string().contains("there is no CA in /ca"));
-        let args = MakeAuthorityRequest {
+        let args = MakeCaRequest {
             common_name: "kubernetes".to_owned(),
             days: 10,
-            ..MakeAuthorityRequest::default()
+            ..MakeCaRequest::default()
         };
-        make_authority(&root, &directory, &args, NOW).unwrap();
+        make_ca(&root, &directory, &args, NOW).unwrap();
         of_masters(&root, &directory, NOW).unwrap();
         let organization = MASTERS.to_owned();
         let subject =

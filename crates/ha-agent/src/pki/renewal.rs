@@ -11,7 +11,7 @@ use rustix::fs::Mode;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::authority::Authority;
+use super::ca::Ca;
 use super::leaf::Leaf;
 use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
@@ -67,7 +67,7 @@ impl Renewal<'_> {
 
     async fn renew(&self, path: &str, ca: &str) -> Result<(), AgentError> {
         let (present, now) = (read_pem(&self.root, path.as_bytes())?, clock::now());
-        let ca = Authority::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
+        let ca = Ca::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
         let renewed = match ca.and_then(|it| Some((Leaf::parse(&present, &it.certificate)?, it))) {
             Some((leaf, ca)) if leaf.is_due(now) => {
                 Some(leaf.renew(&ca, self.settings.lifetime, now)?)
@@ -113,10 +113,8 @@ impl Renewal<'_> {
     }
 
     async fn answer_requests(&self, ca: &str) -> Result<(), AgentError> {
-        let newest = Authority::find(
-            &self.root,
-            &HostPath::parse(formats::renewal::newest(ca).as_bytes())?,
-        )?;
+        let newest =
+            Ca::find(&self.root, &HostPath::parse(formats::renewal::newest(ca).as_bytes())?)?;
         let present = super::find(&self.root, &HostPath::parse(ca.as_bytes())?)?;
         for (id, pem) in self.with_etcd(async |api| api.renewals().await).await? {
             let signed = newest

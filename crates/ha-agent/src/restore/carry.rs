@@ -89,9 +89,9 @@ pub(crate) async fn put(
         let draft = here.blocking(move |it| Draft::begin(&it.root, &at, size)).await?;
         let (sender, parts) = mpsc::channel(WAITING);
         let filling = here.blocking(move |_| fill(draft, parts, &open, &path));
-        let (sent, kept) = tokio::join!(receive(requests, sender), filling);
+        let (sent, retained) = tokio::join!(receive(requests, sender), filling);
         sent?;
-        kept.map(|()| true)
+        retained.map(|()| true)
     };
     Ok(host.change(claim, journaled, work).await?)
 }

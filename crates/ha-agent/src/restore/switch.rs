@@ -26,10 +26,10 @@ pub(crate) async fn switch(
     let claim = request.claim.take();
     let data = HostPath::parse(&request.data_dir)?;
     let journaled = JournaledChange::new(format!("put {data}{PREPARED} in its place"), &request);
-    host.change_files(claim, journaled, move |root| take_place(root, &request)).await
+    host.change_files(claim, journaled, move |root| swap_in(root, &request)).await
 }
 
-fn take_place(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberReply, AgentError> {
+fn swap_in(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberReply, AgentError> {
     let data = HostPath::parse(&request.data_dir)?;
     let prepared = sibling(root, &data, PREPARED)?;
     let is_done = has_mark(root, &data, &request.mark)?;
@@ -128,7 +128,7 @@ mod tests {
             label: "1".to_owned(),
             mark: "m".to_owned(),
         };
-        let done = take_place(&Root::open(Some(dir)).unwrap(), &request);
+        let done = swap_in(&Root::open(Some(dir)).unwrap(), &request);
         done.map_err(|it| tonic::Status::from(it).message().to_owned())
     }
 

@@ -56,7 +56,7 @@ impl Log {
     }
 
     /// Adds a line of the supervisor itself, after all that was written before.
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn write_line(&self, text: &str) {
         let (mut open, mut chunk) = (self.lock(), vec![0; CHUNK]);
         // Past the runtime, which learns of new output only when everything else waits. A pipe holds no more than this.
         if let Ok(length) = rustix::io::read(&open.pipe, &mut chunk) {
@@ -192,7 +192,7 @@ mod tests {
         let (log, mut output) = open();
         output.write_all(b"before\n").unwrap();
         drop(output);
-        log.say("the end");
+        log.write_line("the end");
         let length =
             |name: &str| fs::metadata(dir.path().join("var/log/ha").join(name)).unwrap().len();
         assert_eq!(length("a.log.1"), FULL);

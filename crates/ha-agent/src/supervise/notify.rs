@@ -78,17 +78,17 @@ mod tests {
         let own = rustix::process::getpid().as_raw_nonzero().get();
         let name = notify.address.strip_prefix('@').unwrap();
         let address = SocketAddr::from_abstract_name(name).unwrap();
-        let say = |text: &[u8]| {
+        let send = |text: &[u8]| {
             UnixDatagram::unbound().unwrap().send_to_addr(text, &address).unwrap();
         };
         let short = Duration::from_millis(50);
         for text in [b"STATUS=READY=1".as_slice(), b"READY=0", b""] {
-            say(text);
+            send(text);
         }
         assert!(timeout(short, notify.ready(own)).await.is_err());
-        say(b"READY=1");
+        send(b"READY=1");
         assert!(timeout(short, notify.ready(own + 1)).await.is_err());
-        say(b"STATUS=there\nREADY=1\n");
+        send(b"STATUS=there\nREADY=1\n");
         timeout(short * 100, notify.ready(own)).await.unwrap().unwrap();
     }
 }

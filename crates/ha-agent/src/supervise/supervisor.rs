@@ -134,7 +134,7 @@ impl Supervisor<'_> {
             let End { is_failure, is_done, why } = self.once().await.unwrap_or_else(|error| {
                 End::failure(tonic::Status::from(error).message().to_owned())
             });
-            self.log.say(&format!("{} has ended: {why}", self.unit));
+            self.log.write_line(&format!("{} has ended: {why}", self.unit));
             self.state.why.clone_from(&why);
             let is_over = self.definition.restart == Restart::OnFailure && is_done;
             if self.stopping || is_over {
@@ -168,7 +168,7 @@ impl Supervisor<'_> {
         loop {
             tokio::select! {
                 () = sleep_until(end) => return,
-                _ = self.asked.go_on.recv() => return,
+                _ = self.asked.advance.recv() => return,
                 _ = self.asked.stop.recv() => {
                     self.stopping = true;
                     return;
@@ -352,7 +352,7 @@ impl Supervisor<'_> {
         loaded.digest().clone_into(&mut self.state.read);
         match loaded.definition(self.unit) {
             Ok((definition, _)) => self.definition = definition,
-            Err(error) => self.log.say(&error.to_string()),
+            Err(error) => self.log.write_line(&error.to_string()),
         }
         self.note(self.state.phase, self.state.why.clone());
     }
@@ -361,7 +361,7 @@ impl Supervisor<'_> {
     fn note(&mut self, phase: Phase, why: String) {
         (self.state.phase, self.state.why) = (phase, why);
         if let Err(error) = self.state.write(&self.root, self.unit) {
-            self.log.say(tonic::Status::from(error).message());
+            self.log.write_line(tonic::Status::from(error).message());
         }
     }
 }

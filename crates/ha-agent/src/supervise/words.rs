@@ -42,7 +42,7 @@ pub(super) struct Asked {
     pub(super) stop: unix::Signal,
     pub(super) reload: unix::Signal,
     pub(super) read: unix::Signal,
-    pub(super) go_on: unix::Signal,
+    pub(super) advance: unix::Signal,
 }
 
 impl Asked {
@@ -51,7 +51,7 @@ impl Asked {
             stop: unix::signal(SignalKind::terminate())?,
             reload: unix::signal(SignalKind::hangup())?,
             read: unix::signal(SignalKind::user_defined1())?,
-            go_on: unix::signal(SignalKind::user_defined2())?,
+            advance: unix::signal(SignalKind::user_defined2())?,
         })
     }
 }

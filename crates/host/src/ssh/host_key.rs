@@ -121,7 +121,7 @@ impl Trust {
             found.unwrap_or(known.len())
         });
         preferred.key = Cow::Owned(kinds);
-        if self.pin.is_none() && !self.known.authorities(&self.name).is_empty() {
+        if self.pin.is_none() && !self.known.cas(&self.name).is_empty() {
             preferred.host_key_certificates = Cow::Borrowed(&KINDS);
         }
         preferred
@@ -182,7 +182,7 @@ impl Trust {
         if self.known.is_revoked(&self.name, &signer) {
             return Err("its signer is revoked");
         }
-        if !self.known.authorities(&self.name).contains(&&signer) {
+        if !self.known.cas(&self.name).contains(&&signer) {
             return Err("its signer is not among the CAs for this host");
         }
         let names = certificate.valid_principals();
@@ -292,8 +292,8 @@ mod tests {
         check(&lax("h ssh-rsa AAAAB3NzaC1yc2EB"), A, NOW, "trusted");
         check(&lax(&format!("h {B}")), A, NOW, "the host key has changed");
         check(&lax(&format!("@revoked * {A}")), A, NOW, "is marked as revoked");
-        let authority = format!("@cert-authority * {CA}");
-        assert_eq!(lax(&authority).ask(Preferred::DEFAULT).host_key_certificates.len(), 0);
+        let ca = format!("@cert-authority * {CA}");
+        assert_eq!(lax(&ca).ask(Preferred::DEFAULT).host_key_certificates.len(), 0);
 
         let known = |user: &str, system: &str| {
             by_files(&format!("h {user}"), system, HostKeyPolicy::Strict)
@@ -328,28 +328,18 @@ mod tests {
     #[test]
     fn verifies_host_certificate() {
         let of = |host, known: &str| trust(host, None, known, HostKeyPolicy::AcceptNew);
-        let authority = format!("@cert-authority * {CA}");
-        check(&of("h", &authority), CERTIFICATE, NOW, "trusted");
-        check(&of("a.example.com", &authority), CERTIFICATE, NOW, "trusted");
-        check(&of("g", &authority), CERTIFICATE, NOW, "it is for other hosts");
-        check(&of("h", &authority), USER, NOW, "it is not for a host");
-        check(&of("h", &authority), CERTIFICATE, 0, "it is not valid now");
-        check(&of("h", &authority), CERTIFICATE, u64::MAX, "it is not valid now");
+        let ca = format!("@cert-authority * {CA}");
+        check(&of("h", &ca), CERTIFICATE, NOW, "trusted");
+        check(&of("a.example.com", &ca), CERTIFICATE, NOW, "trusted");
+        check(&of("g", &ca), CERTIFICATE, NOW, "it is for other hosts");
+        check(&of("h", &ca), USER, NOW, "it is not for a host");
+        check(&of("h", &ca), CERTIFICATE, 0, "it is not valid now");
+        check(&of("h", &ca), CERTIFICATE, u64::MAX, "it is not valid now");
         check(&of("h", ""), CERTIFICATE, NOW, "its signer is not among the CAs");
         check(&of("h", &format!("@cert-authority g {CA}")), CERTIFICATE, NOW, "not among the CAs");
         check(&of("h", &format!("h {CA}")), CERTIFICATE, NOW, "not among the CAs");
-        check(
-            &of("h", &format!("{authority}\n@revoked * {CA}")),
-            CERTIFICATE,
-            NOW,
-            "signer is revoked",
-        );
-        check(
-            &of("h", &format!("{authority}\n@revoked * {A}")),
-            CERTIFICATE,
-            NOW,
-            "marked as revoked",
-        );
+        check(&of("h", &format!("{ca}\n@revoked * {CA}")), CERTIFICATE, NOW, "signer is revoked");
+        check(&of("h", &format!("{ca}\n@revoked * {A}")), CERTIFICATE, NOW, "marked as revoked");
     }
 
     #[test]

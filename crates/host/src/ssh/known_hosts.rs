@@ -40,7 +40,7 @@ struct Line {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Marker {
-    Authority,
+    Ca,
     Revoked,
 }
 
@@ -64,7 +64,7 @@ impl KnownHosts {
     /// Without CAs, and without keys of other kinds than these: what is left can be held against the key of a host.
     pub(super) fn comparable(mut self, is_kind: impl Fn(&str) -> bool) -> Self {
         self.0.retain(|it| match it.marker {
-            Some(Marker::Authority) => false,
+            Some(Marker::Ca) => false,
             Some(Marker::Revoked) => true,
             None => is_kind(&it.key.algorithm),
         });
@@ -116,9 +116,9 @@ impl KnownHosts {
     }
 
     /// Who may vouch for the host.
-    pub(super) fn authorities(&self, host: &Name) -> Vec<&Key> {
+    pub(super) fn cas(&self, host: &Name) -> Vec<&Key> {
         let of = |name: &str| {
-            let lines = self.about(name).filter(|it| it.marker == Some(Marker::Authority));
+            let lines = self.about(name).filter(|it| it.marker == Some(Marker::Ca));
             lines.map(|it| &it.key).collect::<Vec<_>>()
         };
         let mut found = of(&host.full());
@@ -232,7 +232,7 @@ fn line(text: &str) -> Option<Line> {
     let (marker, hosts, key) = match first {
         "@cert-authority" | "@revoked" => {
             let (hosts, key) = rest.trim_ascii_start().split_once([' ', '\t'])?;
-            let marker = if first == "@revoked" { Marker::Revoked } else { Marker::Authority };
+            let marker = if first == "@revoked" { Marker::Revoked } else { Marker::Ca };
             (Some(marker), hosts, key)
         }
         marker if marker.starts_with('@') => return None,
@@ -376,7 +376,7 @@ mod tests {
         check("#h A", "h", 22, "A", "unknown");
         let text = "@cert-authority *.example.com A\n@cert-authority h B";
         let host = Name::new("h.example.com", 2222);
-        assert_eq!(file(text).authorities(&host), [&named("A").unwrap()]);
+        assert_eq!(file(text).cas(&host), [&named("A").unwrap()]);
         assert!(file("@revoked * B").is_revoked(&host, &named("B").unwrap()));
     }
 
@@ -427,7 +427,7 @@ mod tests {
             let name = Name::new(&host, 2222);
             file.verdict(&name, &key("ssh-ed25519", 1));
             file.algorithms(&name);
-            file.authorities(&name);
+            file.cas(&name);
         }
 
         #[test]

@@ -23,7 +23,7 @@ const OTHER: &str =
 /// All of them.
 pub fn all() -> Vec<ConnectError> {
     let at = |error| At { hop: "ops@10.0.0.11".to_owned(), error: Box::new(error) };
-    [on_this_machine(), on_the_way(), host_keys(), on_the_host()]
+    [on_this_machine(), while_connecting(), host_keys(), on_the_host()]
         .into_iter()
         .flatten()
         .map(|it| at(it).into())
@@ -84,7 +84,7 @@ fn on_this_machine() -> Vec<SshError> {
     ]
 }
 
-fn on_the_way() -> Vec<SshError> {
+fn while_connecting() -> Vec<SshError> {
     use SshError as E;
     vec![
         E::Dial(io::Error::from(io::ErrorKind::ConnectionRefused)),

@@ -25,7 +25,7 @@ const FIRST_WORD: Duration = Duration::from_secs(30);
 /// A sudo that is silent for so long may have asked in words of its own, or in none.
 const SILENCE: Duration = Duration::from_secs(3);
 /// From there to the agent. A few megabytes over any line that is worth to be called one, and a disk that syncs them.
-const PLACED: Duration = Duration::from_mins(5);
+const UPLOAD_LIMIT: Duration = Duration::from_mins(5);
 /// How long a script that gives up may take to say why.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
@@ -80,10 +80,10 @@ pub(super) async fn start(
         Ok(begun) => begun?,
         Err(_) => return Err(talk.mute()),
     }
-    let placed = timeout(PLACED, talk.until_hello(&session, agents)).await;
-    match placed {
-        Ok(placed) => placed?,
-        Err(_) => return Err(SshError::InstallSlow { limit: PLACED, text: talk.text() }),
+    let greeted = timeout(UPLOAD_LIMIT, talk.until_hello(&session, agents)).await;
+    match greeted {
+        Ok(greeted) => greeted?,
+        Err(_) => return Err(SshError::InstallSlow { limit: UPLOAD_LIMIT, text: talk.text() }),
     }
     let Talk { read, write, lines, printed, .. } = talk;
     Ok(Stdio::new(session, read, &write, lines.rest(), printed))
@@ -124,7 +124,7 @@ impl Talk {
             match event? {
                 Event::Word(Word::Here) => {
                     if password.is_some() {
-                        self.say(nonce.as_str()).await;
+                        self.report(nonce.as_str()).await;
                     }
                     return Ok(());
                 }
@@ -135,7 +135,7 @@ impl Talk {
                 Event::Asked => {
                     // Before that, it is a login script that shows our command.
                     if let Some(password) = unsent.take_if(|_| self.is_in) {
-                        self.say(password.expose_secret()).await;
+                        self.report(password.expose_secret()).await;
                     }
                 }
                 Event::End => {
@@ -152,7 +152,7 @@ impl Talk {
     }
 
     /// Sends a line. If it does not arrive, the next event reports why.
-    async fn say(&mut self, line: &str) {
+    async fn report(&mut self, line: &str) {
         let _ = self.write.data_bytes(format!("{line}\n")).await;
     }
 

@@ -15,7 +15,7 @@ use super::error::{Status, printable, printed};
 use super::session::Session;
 
 /// The most of stderr that is kept: its end.
-const KEPT: usize = 16 << 10;
+const MOST_OUTPUT: usize = 16 << 10;
 /// Extended data of this kind is stderr, RFC 4254 section 5.2.
 const STDERR: u32 = 1;
 
@@ -80,7 +80,7 @@ impl ShellOutput {
 impl Tail {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
-        let surplus = self.0.len().saturating_sub(KEPT);
+        let surplus = self.0.len().saturating_sub(MOST_OUTPUT);
         self.0.drain(..surplus);
     }
 
@@ -196,10 +196,13 @@ mod tests {
     #[test]
     fn keeps_end_of_stderr() {
         let mut printed = ShellOutput::default();
-        printed.note(&ChannelMsg::ExtendedData { data: vec![b'x'; 2 * KEPT].into(), ext: STDERR });
+        printed.note(&ChannelMsg::ExtendedData {
+            data: vec![b'x'; 2 * MOST_OUTPUT].into(),
+            ext: STDERR,
+        });
         printed.note(&stderr(b"the end\n"));
         printed.note(&ChannelMsg::ExtendedData { data: Bytes::from_static(b"other"), ext: 2 });
-        assert_eq!(printed.stderr().text().len(), KEPT);
+        assert_eq!(printed.stderr().text().len(), MOST_OUTPUT);
         assert!(printed.stderr().text().ends_with("the end\n"));
         assert_eq!(printed.status(), Status::Unreported);
         printed.note(&ChannelMsg::ExitStatus { exit_status: 3 });

@@ -9,7 +9,7 @@ use super::engine::Engine;
 use super::nginx::MOST_BACKENDS;
 use super::refusal::Refusal;
 use super::text::{
-    Advertisement, Authority, Command, Interface, Network, RouterId, ServerName, Time, UriPath,
+    Advertisement, CaBundle, Command, Interface, Network, RouterId, ServerName, Time, UriPath,
 };
 use crate::artifacts::Digest;
 use crate::kubernetes::Cidr;
@@ -62,7 +62,7 @@ pub enum Protocol {
     /// For a page, over TLS.
     Https {
         /// The CAs that it trusts.
-        authority: Authority,
+        ca: CaBundle,
         /// The name in the certificate of every backend.
         server_name: ServerName,
         /// Answers with 200.

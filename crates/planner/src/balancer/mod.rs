@@ -67,7 +67,7 @@ pub use self::proxy::{BACK, Digest, Proxy, proxy, server};
 pub use self::refusal::{Refusal, Subject};
 pub use self::steps::Step;
 pub use self::text::{
-    Advertisement, Authority, Command, Interface, Network, RouterId, ServerName, TextError, Time,
+    Advertisement, CaBundle, Command, Interface, Network, RouterId, ServerName, TextError, Time,
     UriPath,
 };
 pub use self::units::{

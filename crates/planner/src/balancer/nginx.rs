@@ -90,8 +90,8 @@ stream {{
 fn checks(desired: &Desired, files: &Files) -> Checks {
     let check = &desired.check;
     let page = match &check.protocol {
-        Protocol::Https { authority, server_name, path } => Some(Page {
-            authority: files.authority(authority),
+        Protocol::Https { ca, server_name, path } => Some(Page {
+            ca: files.ca(ca),
             server_name: server_name.to_string(),
             path: path.to_string(),
         }),

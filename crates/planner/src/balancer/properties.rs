@@ -9,7 +9,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::samples::{AUTHORITY, files, spec, time};
+use super::samples::{CA, files, spec, time};
 use super::*;
 use crate::name::Name;
 
@@ -63,7 +63,7 @@ fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
         assert_eq!(sent[sent.len() - 1], name, "one name for both");
         assert!(checks[0].windows(2).any(|it| it == ["verify", "required"]));
         Protocol::Https {
-            authority: Authority::new(AUTHORITY).unwrap(),
+            ca: CaBundle::new(CA).unwrap(),
             server_name: name.parse().unwrap(),
             path: after(sent, "uri").unwrap().parse().unwrap(),
         }
@@ -174,7 +174,7 @@ fn any_protocol() -> impl Strategy<Value = Protocol> {
     let name = "[a-z0-9]([a-z0-9-]{0,20}[a-z0-9])?([.][a-z]{1,9}){0,3}";
     let https = (name, "/[A-Za-z0-9._~/?=&-]{0,50}").prop_filter_map("a name", |(name, path)| {
         Some(Protocol::Https {
-            authority: Authority::new(AUTHORITY).unwrap(),
+            ca: CaBundle::new(CA).unwrap(),
             server_name: name.parse().ok()?,
             path: path.parse().unwrap(),
         })

@@ -52,7 +52,7 @@ pub fn proxy(desired: &Desired, placement: &Placement, versions: Versions, files
 fn haproxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
     let options = options(desired, files);
     let before = |description: &str| frame(desired, placement, versions, description);
-    let all = format!("{}{options}\n{}", before(""), authority(desired));
+    let all = format!("{}{options}\n{}", before(""), ca(desired));
     let digest = Digest::of(&all);
     let mut text = before(&digest.0);
     for (key, endpoint) in &desired.backends {
@@ -67,9 +67,9 @@ pub fn server(desired: &Desired, key: &Name, endpoint: SocketAddr, files: &Files
     format!("{key} {endpoint} {}", options(desired, files))
 }
 
-fn authority(desired: &Desired) -> &str {
+fn ca(desired: &Desired) -> &str {
     match &desired.check.protocol {
-        Protocol::Https { authority, .. } => authority.pem(),
+        Protocol::Https { ca, .. } => ca.pem(),
         Protocol::Tcp => "",
     }
 }
@@ -152,8 +152,8 @@ frontend metrics
     };
     let _ = write!(text, "\nbackend {BACK}\n    {balance}\n    option srvtcpka\n");
     if let Protocol::Https { server_name, path, .. } = &check.protocol {
-        let (path, kept, returning) = if versions.keeps_unready() && path.as_str() == READY {
-            (READY_SOON, KEPT, RETURNING)
+        let (path, retains, returning) = if versions.keeps_unready() && path.as_str() == READY {
+            (READY_SOON, RETAINS, RETURNING)
         } else {
             (path.as_str(), "", "")
         };
@@ -161,7 +161,7 @@ frontend metrics
             text,
             "    option httpchk
     http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {server_name}
-{kept}    http-check expect status 200
+{retains}    http-check expect status 200
 {returning}"
         );
     }
@@ -199,7 +199,7 @@ const READY_SOON: &str = "/readyz?exclude=etcd";
 ///
 /// An API server that is not ready lists its checks, and those that failed begin with `[-]`. One that ends is down: it would
 /// refuse requests on connections that it keeps.
-const KEPT: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
+const RETAINS: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
 
 /// To the client that is given no new connections, clients may be returned, other than to one that is down.
 const RETURNING: &str = "    stick-table type ipv6 size 10k expire 1d
@@ -216,12 +216,12 @@ fn options(desired: &Desired, files: &Files) -> String {
         "check inter {} fastinter {} downinter 1s fall {} rise {} on-marked-down shutdown-sessions",
         check.interval, check.fast_interval, check.fall, check.rise
     );
-    if let Protocol::Https { authority, server_name, .. } = &check.protocol {
+    if let Protocol::Https { ca, server_name, .. } = &check.protocol {
         // With a name for SNI, that is the name which is verified (`check-sni` and `verifyhost` in the manual).
         let _ = write!(
             text,
             " check-ssl verify required ca-file {} check-sni {server_name} check-alpn http/1.1",
-            files.authority(authority)
+            files.ca(ca)
         );
     }
     text

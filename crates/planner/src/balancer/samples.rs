@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::*;
 
-pub(super) const AUTHORITY: &str = "\
+pub(super) const CA: &str = "\
 -----BEGIN CERTIFICATE-----\n\
 MIIBgDCCASegAwIBAgIUIdLwT6ru8RKpB83vmGLcvvHbu0QwCgYIKoZIzj0EAwIw\n\
 FTETMBEGA1UEAwwKa3ViZXJuZXRlczAgFw0yNjExMjkxNDA3MzVaGA8yMTI2MTEw\n\
@@ -47,7 +47,7 @@ pub(super) fn spec() -> Spec {
         balance: Balance::Leastconn,
         check: Check {
             protocol: Protocol::Https {
-                authority: Authority::new(AUTHORITY).unwrap(),
+                ca: CaBundle::new(CA).unwrap(),
                 server_name: "kubernetes".parse().unwrap(),
                 path: "/readyz".parse().unwrap(),
             },

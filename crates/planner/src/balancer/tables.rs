@@ -164,7 +164,7 @@ fn starts_keepalived_last() {
 }
 
 #[test]
-fn names_reason_why_nobody_holds_vip() {
+fn explains_unheld_virtual_ip() {
     let it = moving();
     let mut seen = observed(&it, "lb1:u lb2:u");
     seen.faults = ["lb1", "lb2"]

@@ -216,9 +216,9 @@ impl Command {
 
 /// The CAs that checks trust: certificates in PEM, with nothing around them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Authority(String);
+pub struct CaBundle(String);
 
-impl Authority {
+impl CaBundle {
     /// # Errors
     /// There is none in it, or something else too.
     pub fn new(pem: &str) -> Result<Self, CertificateError> {

@@ -8,7 +8,7 @@ use formats::service::{Hardening, Service, Signal, Start};
 use super::desired::Desired;
 use super::engine::Engine;
 use super::nginx::{self, checks_unit};
-use super::text::{Authority, Interface};
+use super::text::{CaBundle, Interface};
 use crate::host::BINARIES;
 use crate::name::{ClusterName, DirPath, Name, TextError};
 
@@ -107,8 +107,8 @@ impl Files {
     }
 
     /// The CAs that checks trust. Each has a name of its own: a configuration that is put back finds the one it was made for.
-    pub fn authority(&self, authority: &Authority) -> String {
-        format!("{}/ca-{}.crt", self.directory, authority.label())
+    pub fn ca(&self, ca: &CaBundle) -> String {
+        format!("{}/ca-{}.crt", self.directory, ca.label())
     }
 
     /// A copy of the configuration that worked last.

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_place_in_zone() {
+    fn finds_name_in_zone() {
         let zone: Name = "example.test".parse().unwrap();
         let check = |relative: &str, whole: &str, again: &str| {
             let name = Name::within(relative, &zone).unwrap();
@@ -144,8 +144,10 @@ mod tests {
         check("@", "example.test", "@");
         check("API.", "api.example.test", "api");
         check("a.b", "a.b.example.test", "a.b");
-        let elsewhere = |text: &str| text.parse::<Name>().unwrap().relative_to(&zone).is_none();
-        assert!(elsewhere("bexample.test") && elsewhere("test") && elsewhere("example.test.com"));
+        let is_outside = |text: &str| text.parse::<Name>().unwrap().relative_to(&zone).is_none();
+        assert!(
+            is_outside("bexample.test") && is_outside("test") && is_outside("example.test.com")
+        );
         let long = vec!["a"; 127].join(".");
         assert!(matches!(Name::within(&long, &zone), Err(NameError::Long(_))));
     }

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_record_beside_alias() {
+    fn refuses_record_next_to_alias() {
         check(
             "1/30",
             "-",

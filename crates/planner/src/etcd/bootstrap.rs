@@ -31,7 +31,7 @@ pub(super) fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal
     }
     let seeds: BTreeMap<Name, PeerUrl> =
         desired.members.iter().map(|(name, at)| (name.clone(), desired.peer_url(*at))).collect();
-    if let Some(step) = discard(&hosts, &seeds) {
+    if let Some(step) = clean_up(&hosts, &seeds) {
         return Next::Act(step);
     }
     if let Some(step) = prepare_hosts(&hosts, desired.version, Some(&seeds)) {
@@ -57,7 +57,7 @@ pub(super) fn too_small(hosts: &[(&Name, &Facts)], desired: &Desired) -> Option<
 }
 
 /// Cleans what was made for other members, or by more than one try.
-fn discard(hosts: &[(&Name, &Facts)], seeds: &BTreeMap<Name, PeerUrl>) -> Option<Step> {
+fn clean_up(hosts: &[(&Name, &Facts)], seeds: &BTreeMap<Name, PeerUrl>) -> Option<Step> {
     let tokens: BTreeSet<_> = hosts.iter().filter_map(|(_, it)| it.token.as_ref()).collect();
     let clusters: BTreeSet<_> =
         hosts.iter().filter_map(|(_, it)| it.data).map(|it| it.cluster).collect();

@@ -99,7 +99,7 @@ pub use self::observed::{
 pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::render::{Files, Rendered, initial_cluster, render};
-pub use self::steps::{Step, kept, snapshots};
+pub use self::steps::{Step, snapshots, state_directory};
 pub use self::timing::{Timing, TimingError};
 pub use self::version::{Version, VersionError};
 pub use self::warnings::{Warning, warnings};

@@ -73,13 +73,13 @@ pub enum Step {
 }
 
 /// What is kept of a cluster on its hosts next to its data.
-pub fn kept(cluster: &ClusterName) -> String {
+pub fn state_directory(cluster: &ClusterName) -> String {
     format!("/var/lib/ha/etcd-{cluster}")
 }
 
 /// Where snapshots are kept, on the host of the member that they are of.
 pub fn snapshots(cluster: &ClusterName) -> String {
-    format!("{}/snapshots", kept(cluster))
+    format!("{}/snapshots", state_directory(cluster))
 }
 
 impl crate::Step for Step {

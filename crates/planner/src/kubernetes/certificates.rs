@@ -9,7 +9,7 @@ use crate::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 /// Who signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Authority {
+pub enum CaKind {
     /// For the API and its clients.
     Cluster,
     /// For the one who may say in whose name a request is made.
@@ -21,7 +21,7 @@ pub enum Authority {
 /// Who may ask kubelets for logs, by a binding that is made with the first start.
 pub const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
-impl Authority {
+impl CaKind {
     /// The two that are made here.
     pub const OWN: [Self; 2] = [Self::Cluster, Self::FrontProxy];
 
@@ -35,13 +35,13 @@ impl Authority {
     }
 
     /// What is made, once. Meaningless for that of etcd, which others make.
-    pub fn made(self, certificates: &CertificateSpec) -> pki::Authority {
+    pub fn made(self, certificates: &CertificateSpec) -> pki::CaSpec {
         let common_name = match self {
             Self::Cluster => "kubernetes",
             Self::FrontProxy => "front-proxy-ca",
             Self::Etcd => "etcd-ca",
         };
-        pki::Authority { common_name: common_name.to_owned(), lifetime: certificates.ca_validity }
+        pki::CaSpec { common_name: common_name.to_owned(), lifetime: certificates.ca_validity }
     }
 
     /// What a node is to have of it, by the files without an ending.
@@ -120,7 +120,7 @@ mod tests {
         let desired = want("a b", "1.34");
         let placement = desired.nodes[&"b".parse().unwrap()];
         let spec = certificates(extra_sans);
-        [Authority::Cluster, Authority::FrontProxy, Authority::Etcd]
+        [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd]
             .into_iter()
             .flat_map(|it| it.leaves(&desired, &spec, placement).unwrap())
             .collect()
@@ -169,8 +169,8 @@ mod tests {
     fn refuses_invalid_name() {
         let (desired, spec) = (want("a", "1.34"), certificates(&["a b"]));
         let placement = desired.nodes[&"a".parse().unwrap()];
-        Authority::Cluster.leaves(&desired, &spec, placement).unwrap_err();
-        assert_eq!(Authority::Cluster.made(&spec).common_name, "kubernetes");
-        assert_eq!(Authority::OWN.map(Authority::file), ["ca", "front-proxy-ca"]);
+        CaKind::Cluster.leaves(&desired, &spec, placement).unwrap_err();
+        assert_eq!(CaKind::Cluster.made(&spec).common_name, "kubernetes");
+        assert_eq!(CaKind::OWN.map(CaKind::file), ["ca", "front-proxy-ca"]);
     }
 }

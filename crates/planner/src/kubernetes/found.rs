@@ -88,9 +88,9 @@ mod tests {
             check(*component, |_, files| files.clear(), Some(KEY), Some(false));
             let theirs = |it: &mut String, _: &mut _| it.push_str("Nice=5\n");
             check(*component, theirs, Some(KEY), None);
-            let elsewhere =
+            let other_address =
                 |it: &mut String, _: &mut _| *it = it.replace("/tmp/a/usr/local", "/usr");
-            check(*component, elsewhere, Some(KEY), None);
+            check(*component, other_address, Some(KEY), None);
         }
         let other = "YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODk=";
         check(Component::ApiServer, |_, _| (), Some(other), Some(false));

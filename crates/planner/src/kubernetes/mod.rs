@@ -1,7 +1,7 @@
 //! A Kubernetes control plane against an etcd of its own: the spec, what was seen, the one next step, and what its
 //! nodes run and read. Pure.
 //!
-//! [`Desired`] holds no spec that could not be followed. [`flags`], [`files`], [`service`] and [`Authority`] say what is on
+//! [`Desired`] holds no spec that could not be followed. [`flags`], [`files`], [`service`] and [`CaKind`] say what is on
 //! a node, and [`settings`] reads it back; values follow upstream (kubeadm) and the CIS benchmark. What [`dry_run_unit`]
 //! says is tried by [`verdict`] before anything restarts with it. [`next`] brings a control plane where it is specified to
 //! be and keeps it there, [`leave`] ends it. The phases are files, in the order in which they are asked: `create` (it was
@@ -100,7 +100,7 @@ pub use self::arguments::{ArgumentError, Arguments, Component, Environment};
 pub use self::audit_policy::{PolicyError, check_audit_policy};
 pub use self::authentication::{ClaimRule, Jwt, Mapping, Rule, is_read_in_part, read_at_start};
 pub use self::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
-pub use self::certificates::{Authority, KUBELET_CLIENT};
+pub use self::certificates::{CaKind, KUBELET_CLIENT};
 pub use self::cidr::{Cidr, CidrError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_unit, verdict};

@@ -10,7 +10,7 @@ pub(super) fn block(arguments: &[String]) -> String {
     };
     let issuer = value("oidc-issuer-url").unwrap_or("https://login.example.test");
     let audience = quoted(value("oidc-client-id").unwrap_or("kubernetes"));
-    let authority = value("oidc-ca-file").map_or_else(String::new, |it| {
+    let ca = value("oidc-ca-file").map_or_else(String::new, |it| {
         format!("\n      certificate_authority = file({})", quoted(it))
     });
     let claim = value("oidc-username-claim").unwrap_or("sub");
@@ -44,7 +44,7 @@ authentication = {{
   jwt = [{{
     issuer = {{
       url       = {issuer}
-      audiences = [{audience}]{authority}
+      audiences = [{audience}]{ca}
     }}
     claim_mappings = {{
       username = {{ claim = {claim}, prefix = {prefix} }}{groups}

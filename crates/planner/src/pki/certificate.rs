@@ -37,7 +37,7 @@ pub struct Certificate {
     /// What it may be used for; empty when it does not say.
     pub usages: BTreeSet<Usage>,
     /// It may sign others.
-    pub is_authority: bool,
+    pub is_ca: bool,
     /// Big-endian, as in the certificate.
     pub serial: Vec<u8>,
     /// Not valid before.
@@ -122,7 +122,7 @@ impl Certificate {
             addresses: BTreeSet::new(),
             has_other_names: false,
             usages: BTreeSet::new(),
-            is_authority: x509.is_ca(),
+            is_ca: x509.is_ca(),
             serial: x509.raw_serial().to_vec(),
             not_before: x509.validity().not_before.to_datetime(),
             not_after: x509.validity().not_after.to_datetime(),
@@ -183,14 +183,14 @@ impl Certificate {
     }
 
     /// Whether a CA has really signed it: by name, by key and by the signature itself.
-    pub fn is_signed_by(&self, authority: &Self) -> bool {
-        let parsed = (parse_x509_certificate(&self.der), parse_x509_certificate(&authority.der));
+    pub fn is_signed_by(&self, ca: &Self) -> bool {
+        let parsed = (parse_x509_certificate(&self.der), parse_x509_certificate(&ca.der));
         let (Ok((_, own)), Ok((_, above))) = parsed else { return false };
         let has_other_id = matches!(
-            (&self.authority_key_id, &authority.subject_key_id),
+            (&self.authority_key_id, &ca.subject_key_id),
             (Some(named), Some(id)) if named != id
         );
-        authority.is_authority
+        ca.is_ca
             && !has_other_id
             && own.issuer().as_raw() == above.subject().as_raw()
             && own.verify_signature(Some(above.public_key())).is_ok()
@@ -201,7 +201,7 @@ impl Certificate {
         let (_, x509) = parse_x509_certificate(&self.der).ok()?;
         let kinds: Vec<_> =
             x509.subject().iter_attributes().map(|it| it.attr_type().as_bytes()).collect();
-        if !self.is_authority
+        if !self.is_ca
             || x509.key_usage().ok().flatten().is_some_and(|it| !it.value.key_cert_sign())
         {
             Some("it lacks `CA:TRUE` or the key usage `keyCertSign`")
@@ -269,10 +269,10 @@ mod tests {
         assert_eq!(addresses, ["10.0.0.1", "fd00::1"]);
         assert!(read.usages.iter().eq(&[Usage::Server, Usage::Client]));
         assert_eq!(read.public_key, digest(&key));
-        assert!(!read.is_authority && !read.has_other_names);
+        assert!(!read.is_ca && !read.has_other_names);
         assert_eq!((read.not_after - read.not_before).whole_hours(), 8760);
         assert_eq!(read.authority_key_id, ca.certificate.subject_key_id);
-        assert!(ca.certificate.is_authority && ca.certificate.usages.is_empty());
+        assert!(ca.certificate.is_ca && ca.certificate.usages.is_empty());
         assert_eq!(Certificate::parse(read.pem().as_bytes()).unwrap(), read);
         assert_eq!(
             ca.certificate.pem().lines().collect::<Vec<_>>(),
@@ -294,7 +294,7 @@ mod tests {
         *forged.der.last_mut().unwrap() ^= 1;
         assert!(!forged.is_signed_by(&ca.certificate));
         // A leaf signs nothing, whatever it was signed by.
-        let plain = Certificate { is_authority: false, ..ca.certificate.clone() };
+        let plain = Certificate { is_ca: false, ..ca.certificate.clone() };
         assert!(!signed.is_signed_by(&plain));
     }
 

@@ -16,7 +16,7 @@ pub enum Reason {
     /// There is something that is not a certificate.
     Unreadable,
     /// It was signed by another CA than the one of the cluster.
-    OtherAuthority,
+    OtherCa,
     /// It belongs to another key than the one next to it.
     OtherKey,
     /// It ended on this day.
@@ -41,7 +41,7 @@ pub enum Reason {
 /// Left of a lifetime when it is renewed: a third.
 const LEFT: i32 = 3;
 /// Left of the lifetime of a CA when it is time to think of another: a tenth, which is a year of ten.
-const AUTHORITY_LEFT: i32 = 10;
+const CA_LEFT: i32 = 10;
 
 /// Why a certificate has to be signed again; None when it does. `key`: digest of the public half of the key next to it.
 ///
@@ -49,13 +49,13 @@ const AUTHORITY_LEFT: i32 = 10;
 pub fn due(
     profile: &Profile,
     present: Option<&Certificate>,
-    authority: &Certificate,
+    ca: &Certificate,
     key: &Digest,
     now: OffsetDateTime,
 ) -> Option<Reason> {
     let Some(present) = present else { return Some(Reason::Missing) };
-    if !present.is_signed_by(authority) {
-        return Some(Reason::OtherAuthority);
+    if !present.is_signed_by(ca) {
+        return Some(Reason::OtherCa);
     }
     if present.public_key != *key {
         return Some(Reason::OtherKey);
@@ -75,18 +75,18 @@ pub fn due(
     if !is_subject {
         return Some(Reason::SubjectDiffers);
     }
-    if present.usages != *profile.usages() || present.is_authority {
+    if present.usages != *profile.usages() || present.is_ca {
         return Some(Reason::UsagesDiffer);
     }
-    let is_late = ends - now < (ends - begins) / LEFT && ends < authority.not_after;
+    let is_late = ends - now < (ends - begins) / LEFT && ends < ca.not_after;
     is_late.then(|| Reason::RenewalDue(ends.date()))
 }
 
 /// A sentence about a CA with little time left; None while there is enough. Nothing renews a CA on its
 /// own, so this is a warning and no drift.
-pub fn authority_warning(authority: &Certificate, now: OffsetDateTime) -> Option<String> {
-    let (begins, ends) = (authority.not_before, authority.not_after);
-    let is_late = ends - now < (ends - begins) / AUTHORITY_LEFT;
+pub fn ca_warning(ca: &Certificate, now: OffsetDateTime) -> Option<String> {
+    let (begins, ends) = (ca.not_before, ca.not_after);
+    let is_late = ends - now < (ends - begins) / CA_LEFT;
     is_late.then(|| format!("the CA expires on {}, and no certificate outlives it", ends.date()))
 }
 
@@ -111,7 +111,7 @@ impl fmt::Display for Reason {
         match self {
             Self::Missing => f.write_str("is missing"),
             Self::Unreadable => f.write_str("cannot be read as one"),
-            Self::OtherAuthority => f.write_str("was signed by another CA"),
+            Self::OtherCa => f.write_str("was signed by another CA"),
             Self::OtherKey => f.write_str("belongs to another key"),
             Self::Expired(date) => write!(f, "expired on {date}"),
             Self::NotYetValid(date) => write!(f, "is not valid before {date}"),
@@ -189,7 +189,7 @@ mod tests {
             |present, ca: &Ca, key| due(&wanted, present, &ca.certificate, &digest(key), now());
         assert_eq!(reason(Some(&present), &ca, &key), None);
         assert_eq!(reason(Some(&present), &ca, &another), Some(Reason::OtherKey));
-        assert_eq!(reason(Some(&present), &other, &key), Some(Reason::OtherAuthority));
+        assert_eq!(reason(Some(&present), &other, &key), Some(Reason::OtherCa));
         assert_eq!(reason(None, &ca, &key), Some(Reason::Missing));
     }
 
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn warns_in_last_tenth_of_ca() {
         let ca = Ca::new("ca").certificate;
-        let at = |left| authority_warning(&ca, ca.not_after - Duration::days(left));
+        let at = |left| ca_warning(&ca, ca.not_after - Duration::days(left));
         assert_eq!(at(366), None);
         assert_eq!(
             at(364).unwrap(),

@@ -16,9 +16,9 @@ pub mod rotation;
 mod samples;
 
 pub use self::certificate::{Certificate, CertificateError, Digest, Usage};
-pub use self::due::{Reason, authority_warning, due};
+pub use self::due::{Reason, ca_warning, due};
 pub use self::next::{drift, next};
 pub use self::plan::{
-    Authority, Desired, DesiredError, Found, Leaf, Observed, Pair, Refusal, Seen, Spec, Step,
+    CaSpec, Desired, DesiredError, Found, Leaf, Observed, Pair, Refusal, Seen, Spec, Step,
 };
 pub use self::profile::{CertificateSpec, Profile, ProfileError};

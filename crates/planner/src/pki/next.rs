@@ -20,12 +20,12 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
 
 /// What is not as desired, a sentence each: "a: server certificate expires on 2027-02-03". Of hosts that were seen.
 pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
-    let Ok(Some((_, authority))) = authority(desired, observed) else {
+    let Ok(Some((_, ca))) = ca(desired, observed) else {
         return vec!["the CA is missing or in doubt".to_owned()];
     };
     let mut sentences = Vec::new();
     for (host, spec, seen) in specified(desired, observed) {
-        if !has_authority(spec, seen) {
+        if !has_ca(spec, seen) {
             sentences.push(format!("{host}: the CA is missing"));
         }
         for (name, profile) in &spec.leaves {
@@ -35,7 +35,7 @@ pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
                 Found::Broken(why) => sentences.push(format!("{host}: {name} key: {why}")),
                 Found::Is(_) => {}
             }
-            if let Some(reason) = reason(profile, &pair, authority, observed) {
+            if let Some(reason) = reason(profile, &pair, ca, observed) {
                 sentences.push(format!("{host}: {name} certificate {reason}"));
             }
         }
@@ -44,26 +44,26 @@ pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
 }
 
 fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, Refusal> {
-    let Some((holder, authority)) = authority(desired, observed)? else {
-        let mut holders = desired.hosts().iter().filter(|it| it.1.holds_authority);
+    let Some((holder, ca)) = ca(desired, observed)? else {
+        let mut holders = desired.hosts().iter().filter(|it| it.1.holds_ca);
         let on = holders.next().map(|it| it.0.clone()).unwrap_or_default();
-        return Ok(Next::Act(Step::MakeAuthority { on }));
+        return Ok(Next::Act(Step::MakeCa { on }));
     };
-    if authority.not_after <= observed.now {
-        return Err(Refusal::Expired(authority.not_after.date()));
+    if ca.not_after <= observed.now {
+        return Err(Refusal::Expired(ca.not_after.date()));
     }
-    if observed.now < authority.not_before {
-        return Err(Refusal::NotYetValid(authority.not_before.date()));
+    if observed.now < ca.not_before {
+        return Err(Refusal::NotYetValid(ca.not_before.date()));
     }
     let lacking = |holds: bool| {
         let lack = specified(desired, observed)
-            .filter(|(_, spec, seen)| spec.holds_authority == holds && !has_authority(spec, seen));
+            .filter(|(_, spec, seen)| spec.holds_ca == holds && !has_ca(spec, seen));
         lack.map(|it| it.0.to_owned()).collect::<Vec<_>>()
     };
     let from = || holder.to_owned();
     let to = lacking(true);
     if !to.is_empty() {
-        return Ok(Next::Act(Step::CopyAuthority { from: from(), to }));
+        return Ok(Next::Act(Step::CopyCa { from: from(), to }));
     }
     let to = lacking(false);
     if !to.is_empty() {
@@ -79,10 +79,10 @@ fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, R
             match &pair.key {
                 Found::Absent => keys.push(named),
                 Found::Broken(why) => return Err(unreadable(host, &format!("{name} key"), why)),
-                Found::Is(_) => match reason(profile, &pair, authority, observed) {
+                Found::Is(_) => match reason(profile, &pair, ca, observed) {
                     None => {}
                     // While not all were seen, it may be this CA that is foreign.
-                    Some(Reason::OtherAuthority) if !unobserved.is_empty() => {
+                    Some(Reason::OtherCa) if !unobserved.is_empty() => {
                         return Err(Refusal::ForeignCa { leaf: named, unobserved });
                     }
                     Some(_) => leaves.push(named),
@@ -105,41 +105,40 @@ fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, R
 }
 
 /// The one CA of all hosts, and the first that holds the whole of it. None when there is none, beyond doubt.
-fn authority<'a>(
+fn ca<'a>(
     desired: &'a Desired,
     observed: &'a Observed,
 ) -> Result<Option<(&'a str, &'a Certificate)>, Refusal> {
     let all = || observed.hosts.iter().filter_map(|(host, seen)| Some((host, seen.as_ref()?)));
     for (host, seen) in all() {
-        if let Found::Broken(why) = &seen.authority.key {
+        if let Found::Broken(why) = &seen.ca.key {
             return Err(unreadable(host, "key of the CA", why));
         }
-        if let Found::Broken(why) = &seen.authority.certificate {
+        if let Found::Broken(why) = &seen.ca.certificate {
             return Err(unreadable(host, "CA certificate", why));
         }
     }
-    let mut whole = all().filter_map(|(host, seen)| match &seen.authority {
+    let mut whole = all().filter_map(|(host, seen)| match &seen.ca {
         Pair { key: Found::Is(key), certificate: Found::Is(it) } => Some((host, key, it)),
         _ => None,
     });
-    let Some((holder, key, authority)) = whole.next() else {
+    let Some((holder, key, ca)) = whole.next() else {
         return nowhere(desired, observed).map(|()| None);
     };
-    if authority.public_key != *key {
+    if ca.public_key != *key {
         return Err(Refusal::Torn(holder.clone()));
     }
-    if !authority.is_authority {
-        return Err(Refusal::NoAuthority(holder.clone()));
+    if !ca.is_ca {
+        return Err(Refusal::NoCa(holder.clone()));
     }
     for (host, seen) in all() {
-        let is_other_key =
-            matches!(&seen.authority.key, Found::Is(it) if *it != authority.public_key);
-        let is_other = matches!(&seen.authority.certificate, Found::Is(it) if it != authority);
+        let is_other_key = matches!(&seen.ca.key, Found::Is(it) if *it != ca.public_key);
+        let is_other = matches!(&seen.ca.certificate, Found::Is(it) if it != ca);
         if is_other_key || is_other {
             return Err(Refusal::Differ { host: host.clone(), other: holder.clone() });
         }
     }
-    Ok(Some((holder, authority)))
+    Ok(Some((holder, ca)))
 }
 
 /// That no host has any part of a CA, nor anything that one has signed.
@@ -151,7 +150,7 @@ fn nowhere(desired: &Desired, observed: &Observed) -> Result<(), Refusal> {
     for (host, seen) in &observed.hosts {
         let Some(seen) = seen else { continue };
         let certified = seen.leaves.iter().find(|it| it.1.certificate != Found::Absent);
-        let what = match (&seen.authority, certified) {
+        let what = match (&seen.ca, certified) {
             (Pair { key: Found::Absent, certificate: Found::Absent }, None) => continue,
             (Pair { key: Found::Absent, certificate: Found::Absent }, Some((name, _))) => {
                 format!("a {name} certificate")
@@ -188,25 +187,19 @@ fn leaf(seen: &Seen, name: &str) -> Pair {
 }
 
 /// As much of it as specified.
-fn has_authority(spec: &Spec, seen: &Seen) -> bool {
-    seen.authority.certificate != Found::Absent
-        && (!spec.holds_authority || seen.authority.key != Found::Absent)
+fn has_ca(spec: &Spec, seen: &Seen) -> bool {
+    seen.ca.certificate != Found::Absent && (!spec.holds_ca || seen.ca.key != Found::Absent)
 }
 
 /// Why the certificate of a pair has to be signed again. A missing key is reported elsewhere, and no certificate is of one.
-fn reason(
-    profile: &Profile,
-    pair: &Pair,
-    authority: &Certificate,
-    observed: &Observed,
-) -> Option<Reason> {
+fn reason(profile: &Profile, pair: &Pair, ca: &Certificate, observed: &Observed) -> Option<Reason> {
     let Found::Is(key) = &pair.key else { return None };
     let present = match &pair.certificate {
         Found::Absent => None,
         Found::Broken(_) => return Some(Reason::Unreadable),
         Found::Is(certificate) => Some(certificate),
     };
-    due(profile, present, authority, key, observed.now)
+    due(profile, present, ca, key, observed.now)
 }
 
 fn unreadable(host: &str, what: &str, why: &str) -> Refusal {
@@ -325,8 +318,8 @@ mod tests {
 
     #[test]
     fn requires_ca_holder() {
-        let authority = desired("a").authority().clone();
+        let ca = desired("a").ca().clone();
         let hosts = BTreeMap::from([("a".to_owned(), Spec::default())]);
-        Desired::new(authority, hosts).unwrap_err();
+        Desired::new(ca, hosts).unwrap_err();
     }
 }

@@ -11,13 +11,13 @@ use crate::Kind;
 /// The certificates of a cluster, by the names of its hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired {
-    authority: Authority,
+    ca: CaSpec,
     hosts: BTreeMap<String, Spec>,
 }
 
 /// A CA as it is made, once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Authority {
+pub struct CaSpec {
     /// The common name of its subject.
     pub common_name: String,
     /// How long it is to live.
@@ -28,7 +28,7 @@ pub struct Authority {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Spec {
     /// The CA with its key. Without it the host has only its certificate, to trust in.
-    pub holds_authority: bool,
+    pub holds_ca: bool,
     /// Certificates by their names among people, as "server".
     pub leaves: BTreeMap<String, Profile>,
 }
@@ -46,16 +46,16 @@ impl Desired {
     ///
     /// # Errors
     /// No host is to hold the CA.
-    pub fn new(authority: Authority, hosts: BTreeMap<String, Spec>) -> Result<Self, DesiredError> {
-        if hosts.values().any(|it| it.holds_authority) {
-            return Ok(Self { authority, hosts });
+    pub fn new(ca: CaSpec, hosts: BTreeMap<String, Spec>) -> Result<Self, DesiredError> {
+        if hosts.values().any(|it| it.holds_ca) {
+            return Ok(Self { ca, hosts });
         }
         Err(DesiredError::NoHolder)
     }
 
     /// For the caller that makes it.
-    pub fn authority(&self) -> &Authority {
-        &self.authority
+    pub fn ca(&self) -> &CaSpec {
+        &self.ca
     }
 
     /// By name.
@@ -77,7 +77,7 @@ pub struct Observed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The CA; only the certificate on a host that trusts in it.
-    pub authority: Pair,
+    pub ca: Pair,
     /// What was looked for. A leaf that is not in it was proven to be absent.
     pub leaves: BTreeMap<String, Pair>,
 }
@@ -128,12 +128,12 @@ pub struct Leaf {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Make the CA: key and certificate as a whole.
-    MakeAuthority {
+    MakeCa {
         /// There.
         on: String,
     },
     /// Copy the key and the certificate of the CA, in this order, through memory alone.
-    CopyAuthority {
+    CopyCa {
         /// It holds the whole of it.
         from: String,
         /// They lack it or a part of it.
@@ -195,7 +195,7 @@ pub enum Refusal {
     Torn(String),
     /// It may not sign.
     #[error("on {0} the CA certificate is not one of a CA")]
-    NoAuthority(String),
+    NoCa(String),
     /// Nothing that it signed is valid.
     #[error("the CA expired on {0}: it has to be replaced by hand")]
     Expired(Date),
@@ -221,8 +221,8 @@ impl crate::Step for Step {
 
     fn hosts(&self) -> Vec<&str> {
         let mut hosts: Vec<&str> = match self {
-            Self::MakeAuthority { on } => vec![on],
-            Self::CopyAuthority { to, .. } | Self::Trust { to, .. } => {
+            Self::MakeCa { on } => vec![on],
+            Self::CopyCa { to, .. } | Self::Trust { to, .. } => {
                 to.iter().map(String::as_str).collect()
             }
             Self::MakeKeys(leaves) | Self::IssueCertificates { leaves, .. } => {
@@ -237,8 +237,8 @@ impl crate::Step for Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MakeAuthority { on } => write!(f, "make the CA on {on}"),
-            Self::CopyAuthority { from, to } => {
+            Self::MakeCa { on } => write!(f, "make the CA on {on}"),
+            Self::CopyCa { from, to } => {
                 write!(f, "copy the CA from {from} to {}", to.join(", "))
             }
             Self::Trust { from, to } => {

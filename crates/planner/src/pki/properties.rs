@@ -10,14 +10,14 @@ use crate::Next;
 const MOST_STEPS: usize = 20;
 
 /// What a host may have, in the notation of the tables of `next`.
-fn any_fleet(authorities: &'static str, leaves: &'static str) -> impl Strategy<Value = String> {
+fn any_fleet(cas: &'static str, leaves: &'static str) -> impl Strategy<Value = String> {
     let letter = |of: &'static str| prop::sample::select(of.chars().collect::<Vec<_>>());
-    let host = (letter(authorities), letter(leaves), prop::bool::weighted(0.15));
+    let host = (letter(cas), letter(leaves), prop::bool::weighted(0.15));
     let hosts = prop::collection::vec(host, 4);
     hosts.prop_map(|hosts| {
         let words =
-            hosts.iter().zip(["a", "b", "c", "z"]).map(|((authority, leaf, unreachable), name)| {
-                let marks = [*authority, *leaf, if *unreachable { '?' } else { '-' }];
+            hosts.iter().zip(["a", "b", "c", "z"]).map(|((ca, leaf, unreachable), name)| {
+                let marks = [*ca, *leaf, if *unreachable { '?' } else { '-' }];
                 let marks: String = marks.iter().filter(|it| **it != '-').collect();
                 format!("{name}:{marks}")
             });
@@ -28,12 +28,12 @@ fn any_fleet(authorities: &'static str, leaves: &'static str) -> impl Strategy<V
 /// The hosts whose key and certificate work together now, under a CA that some host holds.
 fn working(fleet: &Fleet<'_>, desired: &Desired) -> Vec<String> {
     let held = |it: &Certificate| {
-        let held = fleet.hosts.values().filter(|it| it.authority.key != Found::Absent);
-        let mut held = held.filter_map(|it| match &it.authority.certificate {
-            Found::Is(authority) => Some(authority),
+        let held = fleet.hosts.values().filter(|it| it.ca.key != Found::Absent);
+        let mut held = held.filter_map(|it| match &it.ca.certificate {
+            Found::Is(ca) => Some(ca),
             _ => None,
         });
-        held.any(|authority| it.is_signed_by(authority))
+        held.any(|ca| it.is_signed_by(ca))
     };
     let works = |host: &String| match fleet.hosts[host].leaves.get("server") {
         Some(Pair { key: Found::Is(key), certificate: Found::Is(it) }) => {
@@ -47,8 +47,8 @@ fn working(fleet: &Fleet<'_>, desired: &Desired) -> Vec<String> {
 
 fn is_bare(fleet: &Fleet<'_>) -> bool {
     fleet.hosts.values().all(|it| {
-        it.authority.key == Found::Absent
-            && it.authority.certificate == Found::Absent
+        it.ca.key == Found::Absent
+            && it.ca.certificate == Found::Absent
             && it.leaves.values().all(|it| it.certificate == Found::Absent)
     })
 }
@@ -64,7 +64,7 @@ fn follow(fleet: &mut Fleet<'_>, cuts: &[usize]) -> Result<String, TestCaseError
             Next::Wait(reason) => return Ok(format!("wait for {reason}")),
             Next::Refuse(refusal) => return Ok(format!("refuse: {refusal}")),
         };
-        if matches!(step, Step::MakeAuthority { .. }) {
+        if matches!(step, Step::MakeCa { .. }) {
             prop_assert!(is_bare(fleet), "a second CA");
         }
         let (before, worked) = (fleet.hosts.clone(), working(fleet, &desired));
@@ -74,7 +74,7 @@ fn follow(fleet: &mut Fleet<'_>, cuts: &[usize]) -> Result<String, TestCaseError
         for (host, before) in before {
             let after = &fleet.hosts[&host];
             let leaves = before.leaves.iter().map(|(name, it)| (it, &after.leaves[name]));
-            for (before, after) in leaves.chain([(&before.authority, &after.authority)]) {
+            for (before, after) in leaves.chain([(&before.ca, &after.ca)]) {
                 let is_kept = before.key == Found::Absent || before.key == after.key;
                 prop_assert!(is_kept, "{step} replaced a key of {host}");
             }
@@ -97,20 +97,20 @@ proptest! {
         let mut fleet = Fleet::of(&hosts, &ca, &other);
         let printed = follow(&mut fleet, &cuts)?;
         if printed == "done" {
-            let holder = fleet.hosts.values().find_map(|it| match &it.authority {
+            let holder = fleet.hosts.values().find_map(|it| match &it.ca {
                 it if it.key == Found::Absent => None,
                 it => Some(it.certificate.clone()),
             });
-            let Some(Found::Is(authority)) = holder else { panic!("no host holds it") };
+            let Some(Found::Is(ca)) = holder else { panic!("no host holds it") };
             for (host, spec) in desired("a b -c").hosts() {
                 let seen = &fleet.hosts[host];
-                prop_assert_eq!(&seen.authority.certificate, &Found::Is(authority.clone()));
-                prop_assert!(!spec.holds_authority || seen.authority.key != Found::Absent);
+                prop_assert_eq!(&seen.ca.certificate, &Found::Is(ca.clone()));
+                prop_assert!(!spec.holds_ca || seen.ca.key != Found::Absent);
                 let pair = &seen.leaves["server"];
                 let (Found::Is(key), Found::Is(it)) = (&pair.key, &pair.certificate) else {
                     panic!("{host} is not done")
                 };
-                let reason = due(&spec.leaves["server"], Some(it), &authority, key, now());
+                let reason = due(&spec.leaves["server"], Some(it), &ca, key, now());
                 prop_assert_eq!(reason, None);
             }
         }

@@ -11,8 +11,8 @@ use time::{Duration, OffsetDateTime};
 use sha256::Sha256;
 
 use super::{
-    Authority, Certificate, Desired, Digest, Found, Leaf, Observed, Pair, Profile, Seen, Spec,
-    Step, Usage,
+    CaSpec, Certificate, Desired, Digest, Found, Leaf, Observed, Pair, Profile, Seen, Spec, Step,
+    Usage,
 };
 
 /// The moment of all tests.
@@ -85,10 +85,10 @@ pub(super) fn desired(hosts: &str) -> Desired {
     let hosts = hosts.split(' ').map(|it| {
         let host = it.trim_start_matches('-');
         let leaves = BTreeMap::from([("server".to_owned(), profile("etcd", &[host]))]);
-        (host.to_owned(), Spec { holds_authority: it == host, leaves })
+        (host.to_owned(), Spec { holds_ca: it == host, leaves })
     });
-    let authority = Authority { common_name: "ca".to_owned(), lifetime: Duration::days(3652) };
-    Desired::new(authority, hosts.collect()).unwrap()
+    let ca = CaSpec { common_name: "ca".to_owned(), lifetime: Duration::days(3652) };
+    Desired::new(ca, hosts.collect()).unwrap()
 }
 
 /// Hosts as they really are, and which of them answer.
@@ -99,15 +99,14 @@ pub(super) struct Fleet<'a> {
     /// The private keys of leaves, by their digests.
     keys: BTreeMap<Digest, KeyPair>,
     /// Those that may be made or are there.
-    authorities: [&'a Ca; 2],
+    cas: [&'a Ca; 2],
 }
 
 impl<'a> Fleet<'a> {
     /// In the notation of the tables.
     pub(super) fn of(text: &str, ca: &'a Ca, other: &'a Ca) -> Self {
         let (hosts, unreachable) = (BTreeMap::new(), Vec::new());
-        let mut fleet =
-            Self { hosts, unreachable, keys: BTreeMap::new(), authorities: [ca, other] };
+        let mut fleet = Self { hosts, unreachable, keys: BTreeMap::new(), cas: [ca, other] };
         for word in text.split(' ') {
             let (host, marks) = word.split_once(':').unwrap();
             let mut seen = Seen::default();
@@ -127,17 +126,17 @@ impl<'a> Fleet<'a> {
     }
 
     fn mark(&mut self, seen: &mut Seen, host: &str, mark: char) {
-        let [ca, other] = self.authorities;
+        let [ca, other] = self.cas;
         let whole = |ca: &Ca| Pair {
             key: Found::Is(ca.certificate.public_key),
             certificate: Found::Is(ca.certificate.clone()),
         };
         match mark {
-            'A' => seen.authority = whole(ca),
-            'B' => seen.authority = whole(other),
-            'K' => seen.authority.key = whole(ca).key,
-            'C' => seen.authority.certificate = whole(ca).certificate,
-            'x' => seen.authority.key = Found::Broken("it is x".to_owned()),
+            'A' => seen.ca = whole(ca),
+            'B' => seen.ca = whole(other),
+            'K' => seen.ca.key = whole(ca).key,
+            'C' => seen.ca.certificate = whole(ca).certificate,
+            'x' => seen.ca.key = Found::Broken("it is x".to_owned()),
             '?' => self.unreachable.push(host.to_owned()),
             'k' | 'l' | 'o' | 'f' => {
                 let key = KeyPair::generate().unwrap();
@@ -175,9 +174,9 @@ impl<'a> Fleet<'a> {
 
     fn writes(&self, step: &Step) -> Vec<Write> {
         match step {
-            Step::MakeAuthority { on } => vec![Write::Authority(on.clone())],
-            Step::CopyAuthority { from, to } => {
-                let pair = self.hosts[from].authority.clone();
+            Step::MakeCa { on } => vec![Write::CaSpec(on.clone())],
+            Step::CopyCa { from, to } => {
+                let pair = self.hosts[from].ca.clone();
                 let writes = to.iter().flat_map(|host| {
                     let key = Pair { certificate: Found::Absent, ..pair.clone() };
                     [key, pair.clone()].map(|it| Write::Copy(host.clone(), Box::new(it)))
@@ -185,7 +184,7 @@ impl<'a> Fleet<'a> {
                 writes.collect()
             }
             Step::Trust { from, to } => {
-                let certificate = self.hosts[from].authority.certificate.clone();
+                let certificate = self.hosts[from].ca.certificate.clone();
                 let pair = Pair { key: Found::Absent, certificate };
                 to.iter().map(|host| Write::Copy(host.clone(), Box::new(pair.clone()))).collect()
             }
@@ -198,13 +197,13 @@ impl<'a> Fleet<'a> {
 
     fn write(&mut self, write: &Write, desired: &Desired) {
         match write {
-            Write::Authority(on) => {
-                let ca = self.authorities[0].certificate.clone();
+            Write::CaSpec(on) => {
+                let ca = self.cas[0].certificate.clone();
                 let pair = Pair { key: Found::Is(ca.public_key), certificate: Found::Is(ca) };
-                self.hosts.get_mut(on).unwrap().authority = pair;
+                self.hosts.get_mut(on).unwrap().ca = pair;
             }
             Write::Copy(host, pair) => {
-                let there = &mut self.hosts.get_mut(host).unwrap().authority;
+                let there = &mut self.hosts.get_mut(host).unwrap().ca;
                 if pair.key != Found::Absent {
                     there.key = pair.key.clone();
                 }
@@ -219,11 +218,11 @@ impl<'a> Fleet<'a> {
                 self.keys.insert(digest(&key), key);
             }
             Write::Certificate(by, Leaf { host, name }) => {
-                let held = self.hosts[by].authority.clone();
+                let held = self.hosts[by].ca.clone();
                 let (Found::Is(_), Found::Is(held)) = (held.key, held.certificate) else {
                     panic!("{by} cannot sign");
                 };
-                let ca = self.authorities.into_iter().find(|it| it.certificate == held).unwrap();
+                let ca = self.cas.into_iter().find(|it| it.certificate == held).unwrap();
                 let profile = &desired.hosts()[host].leaves[name];
                 let pair =
                     self.hosts.get_mut(host).unwrap().leaves.entry(name.clone()).or_default();
@@ -237,7 +236,7 @@ impl<'a> Fleet<'a> {
 
 /// What is on a host before or after, and not between.
 enum Write {
-    Authority(String),
+    CaSpec(String),
     Copy(String, Box<Pair>),
     Key(Leaf),
     Certificate(String, Leaf),

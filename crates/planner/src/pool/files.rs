@@ -52,7 +52,7 @@ pub struct ClusterSettings {
     /// `host:port`
     pub endpoint: String,
     /// Its CAs in PEM.
-    pub authority: String,
+    pub ca: String,
     /// One at least.
     pub service_cidrs: Vec<Cidr>,
     /// Likewise.
@@ -87,14 +87,14 @@ impl ClusterSettings {
     }
 
     /// What every kubelet has that finds the CAs at this path.
-    pub(super) fn kubelet_configuration(&self, authority: &str) -> Value {
+    pub(super) fn kubelet_configuration(&self, ca: &str) -> Value {
         json!({
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             "authentication": {
                 "anonymous": { "enabled": false },
                 "webhook": { "enabled": true },
-                "x509": { "clientCAFile": authority },
+                "x509": { "clientCAFile": ca },
             },
             "authorization": { "mode": "Webhook" },
             "cgroupDriver": "systemd",
@@ -171,7 +171,7 @@ impl Settings {
             ""
         };
         [
-            (paths::CA, cluster.authority.clone()),
+            (paths::CA, cluster.ca.clone()),
             (
                 paths::SYSCTL,
                 format!(

@@ -127,7 +127,7 @@ pub(super) fn joined(ranges: &[Cidr]) -> String {
 pub fn kubeconfig(cluster: &ClusterSettings, user: Option<&Value>) -> Value {
     let server = json!({
         "server": format!("https://{}", cluster.endpoint),
-        "certificate-authority-data": BASE64_STANDARD.encode(&cluster.authority),
+        "certificate-authority-data": BASE64_STANDARD.encode(&cluster.ca),
     });
     // Clients of cluster-info look for the cluster without a name.
     let name = if user.is_some() { "default" } else { "" };

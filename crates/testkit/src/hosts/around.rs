@@ -123,7 +123,7 @@ impl FakeHost {
     }
 
     /// Another version of the provider comes, which brings this agent.
-    pub fn bring_agent(&self, content: &[u8]) {
+    pub fn replace_agent(&self, content: &[u8]) {
         self.state().agent = content.to_vec();
     }
 

@@ -20,8 +20,9 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Agent for Calls {
     async fn hello(&self, _: Request<HelloRequest>) -> Answer<HelloReply> {
-        let (version, elsewhere) = ("fake".to_owned(), self.host.state().elsewhere.clone());
-        Ok(Response::new(HelloReply { version, format: 1, process: 1, user: 0, elsewhere }))
+        let (version, other_directory) =
+            ("fake".to_owned(), self.host.state().other_directory.clone());
+        Ok(Response::new(HelloReply { version, format: 1, process: 1, user: 0, other_directory }))
     }
 
     async fn heartbeat(&self, _: Request<HeartbeatRequest>) -> Answer<HeartbeatReply> {
@@ -249,14 +250,11 @@ impl Agent for Calls {
         Ok(Response::new(pki::make_csr(&self.host.state(), &path)?))
     }
 
-    async fn make_authority(
-        &self,
-        request: Request<MakeAuthorityRequest>,
-    ) -> Answer<MakeAuthorityReply> {
+    async fn make_ca(&self, request: Request<MakeCaRequest>) -> Answer<MakeCaReply> {
         let mut request = request.into_inner();
         let (claim, directory) = (request.claim.take(), text(&request.directory));
         let line = format!("make the authority {directory}");
-        self.change(claim, line, |state| pki::make_authority(state, &directory, &request)).await
+        self.change(claim, line, |state| pki::make_ca(state, &directory, &request)).await
     }
 
     async fn sign(&self, request: Request<SignRequest>) -> Answer<SignReply> {
@@ -309,13 +307,13 @@ impl Agent for Calls {
         Ok(Response::new(self.host.state().backups(&place)))
     }
 
-    async fn stage_snapshot(
+    async fn unpack_snapshot(
         &self,
-        request: Request<StageSnapshotRequest>,
-    ) -> Answer<StageSnapshotReply> {
+        request: Request<UnpackSnapshotRequest>,
+    ) -> Answer<UnpackSnapshotReply> {
         let mut request = request.into_inner();
         let line = format!("lay open {} as {}", text(&request.path), text(&request.into));
-        self.change(request.claim.take(), line, |state| state.stage_snapshot(&request)).await
+        self.change(request.claim.take(), line, |state| state.unpack_snapshot(&request)).await
     }
 
     async fn put_snapshot(

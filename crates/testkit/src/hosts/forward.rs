@@ -82,7 +82,7 @@ pub(super) fn dial(host: &FakeHost, request: DialRequest) -> DialReply {
             return Dialled { target, error: "timed out".to_owned(), ..Dialled::default() };
         }
         let outcome = match state.between.get(&target) {
-            Some(_) if !request.authority.is_empty() => dialled::Outcome::Unproven,
+            Some(_) if !request.ca.is_empty() => dialled::Outcome::Unproven,
             _ => dialled::Outcome::Open,
         };
         let error = state.between.get(&target).cloned().unwrap_or_default();

@@ -181,7 +181,7 @@ impl FakeHost {
     }
 
     /// All ways are free again.
-    pub fn clear_the_way(&self) {
+    pub fn unblock_all(&self) {
         let mut state = self.state();
         state.between.clear();
         state.walls.clear();
@@ -303,7 +303,7 @@ mod tests {
     #[tokio::test]
     async fn refuses_other_install_directory() {
         let (hosts, fake) = (pool(), FakeHost::new("m1"));
-        fake.state().elsewhere = "/opt/ha/bin".to_owned();
+        fake.state().other_directory = "/opt/ha/bin".to_owned();
         let error = lease(&hosts, &fake).locked(WaitPolicy::Once).await.unwrap_err();
         let cause = std::error::Error::source(&error).unwrap().to_string();
         assert!(

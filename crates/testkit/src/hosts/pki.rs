@@ -10,8 +10,8 @@ use std::time::SystemTime;
 
 use agent_api::key::Kind;
 use agent_api::{
-    Key, MakeAuthorityReply, MakeAuthorityRequest, MakeCsrReply, MakeKeyReply, SealFilesReply,
-    SealFilesRequest, SealedFile, SignReply, SignRequest, Subject,
+    Key, MakeCaReply, MakeCaRequest, MakeCsrReply, MakeKeyReply, SealFilesReply, SealFilesRequest,
+    SealedFile, SignReply, SignRequest, Subject,
 };
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -53,17 +53,17 @@ pub(super) fn make_csr(state: &State, path: &str) -> Result<MakeCsrReply, Status
     Ok(MakeCsrReply { csr: csr.map_err(failed)? })
 }
 
-pub(super) fn make_authority(
+pub(super) fn make_ca(
     state: &mut State,
     directory: &str,
-    request: &MakeAuthorityRequest,
-) -> Result<MakeAuthorityReply, Status> {
+    request: &MakeCaRequest,
+) -> Result<MakeCaReply, Status> {
     let (at_key, at_certificate) = (format!("{directory}/ca.key"), format!("{directory}/ca.crt"));
     match (find(state, &at_key), state.files.get(&at_certificate)) {
         (None, None) => {}
         (Some(_), Some(entry)) => {
             let certificate = String::from_utf8_lossy(&entry.content).into_owned();
-            return Ok(MakeAuthorityReply { changed: false, certificate });
+            return Ok(MakeCaReply { changed: false, certificate });
         }
         _ => return Err(Status::failed_precondition("only half of a CA is there")),
     }
@@ -78,7 +78,7 @@ pub(super) fn make_authority(
     })?;
     put(state, &at_key, &text, 0o600);
     put(state, &at_certificate, &certificate, 0o644);
-    Ok(MakeAuthorityReply { changed: true, certificate })
+    Ok(MakeCaReply { changed: true, certificate })
 }
 
 pub(super) fn sign(
@@ -86,7 +86,7 @@ pub(super) fn sign(
     subject: &Subject,
     request: &SignRequest,
 ) -> Result<SignReply, Status> {
-    let directory = String::from_utf8_lossy(&request.authority);
+    let directory = String::from_utf8_lossy(&request.ca);
     let path = format!("{directory}/ca.crt");
     let certificate = state.files.get(&path).ok_or_else(|| missing(&path))?;
     let certificate = String::from_utf8_lossy(&certificate.content);
@@ -149,37 +149,30 @@ pub(super) fn seal_files(
 
 impl super::FakeHost {
     /// Puts a certificate that has just expired in the place of the one at `path`, for the key next to it.
-    pub fn expire(&self, path: &str, authority: &str, subject: &Subject) {
-        self.issue_certificates(path, authority, subject, 0);
+    pub fn expire(&self, path: &str, ca: &str, subject: &Subject) {
+        self.issue_certificates(path, ca, subject, 0);
     }
 
     /// Puts a certificate for so many seconds at `path`, for the key next to it, which is made where there is none.
-    pub fn issue_certificates(
-        &self,
-        path: &str,
-        authority: &str,
-        subject: &Subject,
-        lifetime: u32,
-    ) {
+    pub fn issue_certificates(&self, path: &str, ca: &str, subject: &Subject, lifetime: u32) {
         let mut state = self.state();
         let key = path.replace(".crt", ".key");
         // Where a key is there already, it stays.
         let _ = make_key(&mut state, &key);
         let csr = make_csr(&state, &key).map(|it| it.csr).unwrap_or_default();
-        let authority = authority.to_owned().into();
+        let ca = ca.to_owned().into();
         let (server, client) = (true, true);
-        let request =
-            SignRequest { authority, csr, server, client, lifetime, ..SignRequest::default() };
+        let request = SignRequest { ca, csr, server, client, lifetime, ..SignRequest::default() };
         if let Ok(signed) = sign(&state, subject, &request) {
             put(&mut state, path, &signed.certificate, 0o644);
         }
     }
 
     /// Makes a CA behind the back of the provider. Its certificate in PEM.
-    pub fn make_authority(&self, directory: &str, common_name: &str) -> String {
+    pub fn make_ca(&self, directory: &str, common_name: &str) -> String {
         let common_name = common_name.to_owned();
-        let request = MakeAuthorityRequest { common_name, days: 3650, ..Default::default() };
-        let made = make_authority(&mut self.state(), directory, &request);
+        let request = MakeCaRequest { common_name, days: 3650, ..Default::default() };
+        let made = make_ca(&mut self.state(), directory, &request);
         made.map(|it| it.certificate).unwrap_or_default()
     }
 }

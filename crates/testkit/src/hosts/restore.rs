@@ -3,8 +3,8 @@
 use agent_api::put_snapshot_request::Message;
 use agent_api::{
     Backup, FetchBackupReply, ListBackupsReply, PrepareMemberReply, PrepareMemberRequest,
-    PutSnapshotOpen, PutSnapshotRequest, StageSnapshotReply, StageSnapshotRequest,
-    SwitchMemberReply, SwitchMemberRequest,
+    PutSnapshotOpen, PutSnapshotRequest, SwitchMemberReply, SwitchMemberRequest,
+    UnpackSnapshotReply, UnpackSnapshotRequest,
 };
 use sha256::Sha256;
 use tonic::{Status, Streaming};
@@ -72,10 +72,10 @@ impl State {
         Ok(reply)
     }
 
-    pub(super) fn stage_snapshot(
+    pub(super) fn unpack_snapshot(
         &mut self,
-        request: &StageSnapshotRequest,
-    ) -> Result<StageSnapshotReply, Status> {
+        request: &UnpackSnapshotRequest,
+    ) -> Result<UnpackSnapshotReply, Status> {
         let read = |path: &[u8]| {
             let entry = self.files.get(&text(path));
             entry.map(|it| it.content.clone()).ok_or_else(|| Status::internal("it is not there"))
@@ -85,7 +85,7 @@ impl State {
             if request.manifest.is_empty() { Vec::new() } else { read(&request.manifest)? };
         let reported: serde_json::Value = serde_json::from_slice(&manifest).unwrap_or_default();
         self.put(text(&request.into), &content, 0o600);
-        Ok(StageSnapshotReply {
+        Ok(UnpackSnapshotReply {
             manifest: manifest.into(),
             digest: Sha256::digest(&content).to_vec().into(),
             size: content.len() as u64,

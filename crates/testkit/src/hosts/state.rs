@@ -50,7 +50,7 @@ pub(super) struct State {
     pub(super) addresses: Vec<Address>,
     pub(super) enforces_selinux: bool,
     /// From where its services run binaries, if that is elsewhere.
-    pub(super) elsewhere: String,
+    pub(super) other_directory: String,
     /// Who else is on the network of it.
     pub(super) conflicts: ListenReply,
     pub(super) journal: Vec<JournalEntry>,
@@ -109,7 +109,7 @@ impl State {
             walls: BTreeSet::new(),
             addresses: Vec::new(),
             enforces_selinux: false,
-            elsewhere: String::new(),
+            other_directory: String::new(),
             conflicts: ListenReply::default(),
             journal: Vec::new(),
             transcript: Vec::new(),

@@ -70,13 +70,12 @@ fn correlate(planned: &Set, actual: &Set) -> bool {
     // What was planned as known fits itself alone, which is found without a search.
     let (known, open): (Vec<_>, Vec<_>) = planned.0.iter().partition(|it| it.is_wholly_known());
     let made: HashSet<_> = actual.0.iter().collect();
-    let kept: HashSet<_> = known.iter().copied().collect();
+    let retained: HashSet<_> = known.iter().copied().collect();
     known.iter().all(|it| made.contains(it))
         && open.iter().all(|planned| actual.0.iter().any(|actual| fits(planned, actual)))
-        && actual
-            .0
-            .iter()
-            .all(|actual| kept.contains(actual) || open.iter().any(|planned| fits(planned, actual)))
+        && actual.0.iter().all(|actual| {
+            retained.contains(actual) || open.iter().any(|planned| fits(planned, actual))
+        })
 }
 
 impl Refinements {

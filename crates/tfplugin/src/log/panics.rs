@@ -29,8 +29,8 @@ pub(crate) fn catch_panics() {
 
 fn report(info: &PanicHookInfo<'_>, backtrace: &Backtrace) -> String {
     let message = info.payload_as_str().unwrap_or("no message");
-    let place = info.location().map(|at| format!("\nat {at}")).unwrap_or_default();
-    let mut report = format!("{message}{place}");
+    let location = info.location().map(|at| format!("\nat {at}")).unwrap_or_default();
+    let mut report = format!("{message}{location}");
     for line in frames(&backtrace.to_string()) {
         report += "\n";
         report += line;

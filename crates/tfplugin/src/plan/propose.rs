@@ -187,9 +187,9 @@ mod tests {
         // Of a state from before the attribute existed only an update may fill it in.
         let old = stored("a", Json::Null, json!([]));
         check(&json!("a"), &old, &old);
-        let filled = json!({
+        let complete = json!({
             "note": "b", "size": 1, "id": "?", "print": "?", "serial": "?", "drift": []
         });
-        check(&json!("b"), &old, &filled);
+        check(&json!("b"), &old, &complete);
     }
 }

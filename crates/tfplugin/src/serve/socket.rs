@@ -128,10 +128,10 @@ mod tests {
 
     #[tokio::test]
     async fn removes_private_directory() {
-        let place = tempfile::tempdir().unwrap();
-        let (socket, _listener) = Socket::bind("t", Some(place.path().into()), None).unwrap();
+        let parent = tempfile::tempdir().unwrap();
+        let (socket, _listener) = Socket::bind("t", Some(parent.path().into()), None).unwrap();
         let dir = socket.path().parent().unwrap().to_owned();
-        assert_eq!(dir.parent(), Some(place.path()));
+        assert_eq!(dir.parent(), Some(parent.path()));
         assert_eq!(mode(&dir), 0o700);
         drop(socket);
         assert!(!dir.exists());
@@ -139,26 +139,26 @@ mod tests {
 
     #[tokio::test]
     async fn allows_group_without_listing() {
-        let place = tempfile::tempdir().unwrap();
+        let parent = tempfile::tempdir().unwrap();
         let group = rustix::process::getgid().as_raw().to_string();
         let (socket, _listener) =
-            Socket::bind("t", Some(place.path().into()), Some(&group)).unwrap();
+            Socket::bind("t", Some(parent.path().into()), Some(&group)).unwrap();
         assert_eq!(mode(socket.path().parent().unwrap()), 0o710);
         assert_eq!(mode(socket.path()), 0o660);
     }
 
     #[tokio::test]
     async fn shortens_long_socket_path() {
-        let place = tempfile::tempdir().unwrap();
-        let long = place.path().join("d".repeat(100));
+        let parent = tempfile::tempdir().unwrap();
+        let long = parent.path().join("d".repeat(100));
         let (socket, _listener) = Socket::bind("t", Some(long), None).unwrap();
         assert!(socket.path().starts_with(SHORT_DIR));
     }
 
     #[tokio::test]
     async fn names_missing_directory() {
-        let place = tempfile::tempdir().unwrap();
-        let error = Socket::bind("t", Some(place.path().join("x")), None).unwrap_err();
+        let parent = tempfile::tempdir().unwrap();
+        let error = Socket::bind("t", Some(parent.path().join("x")), None).unwrap_err();
         assert!(error.to_string().starts_with("cannot make a directory for the socket in"));
     }
 

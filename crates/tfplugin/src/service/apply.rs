@@ -18,7 +18,7 @@ type Request = apply_resource_change::Request;
 type Response = apply_resource_change::Response;
 
 /// What stays when nothing could be done: the prior object, as it was sent.
-pub(super) fn kept(request: &Request, diags: &Diagnostics) -> Response {
+pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         new_state: request.prior_state.clone(),
         private: request.planned_private.clone(),
@@ -44,7 +44,7 @@ impl<P: Provider> Shared<P> {
             let _mutation = mutation;
             let response = match self.applied(&request).await {
                 Ok(response) => response,
-                Err(diags) => kept(&request, &diags),
+                Err(diags) => unchanged(&request, &diags),
             };
             let has_failed = response.diagnostics.iter().any(|it| it.severity() == Severity::Error);
             info!("{}", if has_failed { "apply failed" } else { "apply complete" });

@@ -15,7 +15,7 @@ type Request = plan_resource_change::Request;
 type Response = plan_resource_change::Response;
 
 /// What stays when nothing could be planned: the prior object, as it was sent.
-pub(super) fn kept(request: &Request, diags: &Diagnostics) -> Response {
+pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         planned_state: request.prior_state.clone(),
         planned_private: request.prior_private.clone(),
@@ -29,7 +29,7 @@ impl<P: Provider> Shared<P> {
     pub(super) async fn plan(self: Arc<Self>, request: Request) -> Response {
         match self.planned(&request).await {
             Ok(response) => response,
-            Err(diags) => kept(&request, &diags),
+            Err(diags) => unchanged(&request, &diags),
         }
     }
 
@@ -151,7 +151,7 @@ pub(super) fn name_of<'a>(schema: &Schema, object: &'a Datum) -> Option<&'a str>
 
 /// The plan of a destroy: nothing, with the private data and identity that its apply will need.
 fn destroyed(request: &Request, diags: &Diagnostics) -> Response {
-    Response { planned_state: Some(exchange::null()), ..kept(request, diags) }
+    Response { planned_state: Some(exchange::null()), ..unchanged(request, diags) }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ type Request = read_resource::Request;
 type Response = read_resource::Response;
 
 /// The object as it was sent: what stays when it could not be seen.
-pub(super) fn kept(request: &Request, diags: &Diagnostics) -> Response {
+pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         new_state: request.current_state.clone(),
         private: request.private.clone(),
@@ -25,7 +25,7 @@ impl<P: Provider> Shared<P> {
     pub(super) async fn read(self: Arc<Self>, request: Request) -> Response {
         match self.seen(&request).await {
             Ok(response) => response,
-            Err(diags) => kept(&request, &diags),
+            Err(diags) => unchanged(&request, &diags),
         }
     }
 

@@ -167,7 +167,7 @@ impl<P: Provider> provider_server::Provider for Service<P> {
         let request = request.into_inner();
         let (name, before) = (request.type_name.clone(), request.clone());
         let work = |shared: Arc<Shared<P>>| shared.read(request);
-        self.call("ReadResource", &name, work, |diags| read::kept(&before, &diags)).await
+        self.call("ReadResource", &name, work, |diags| read::unchanged(&before, &diags)).await
     }
 
     async fn plan_resource_change(
@@ -177,7 +177,7 @@ impl<P: Provider> provider_server::Provider for Service<P> {
         let request = request.into_inner();
         let (name, before) = (request.type_name.clone(), request.clone());
         let work = |shared: Arc<Shared<P>>| shared.plan(request);
-        self.call("PlanResourceChange", &name, work, |diags| plan::kept(&before, &diags)).await
+        self.call("PlanResourceChange", &name, work, |diags| plan::unchanged(&before, &diags)).await
     }
 
     async fn apply_resource_change(
@@ -187,7 +187,8 @@ impl<P: Provider> provider_server::Provider for Service<P> {
         let request = request.into_inner();
         let (name, before) = (request.type_name.clone(), request.clone());
         let work = |shared: Arc<Shared<P>>| shared.apply(request);
-        self.call("ApplyResourceChange", &name, work, |diags| apply::kept(&before, &diags)).await
+        self.call("ApplyResourceChange", &name, work, |diags| apply::unchanged(&before, &diags))
+            .await
     }
 
     async fn import_resource_state(
@@ -265,12 +266,12 @@ impl<P: Provider> provider_server::Provider for Service<P> {
         let request = request.into_inner();
         let (name, lease) = (request.type_name.clone(), request.private.clone());
         let work = |shared: Arc<Shared<P>>| shared.renew(request);
-        let kept = |diags: Diagnostics| pb::renew_ephemeral_resource::Response {
+        let unchanged = |diags: Diagnostics| pb::renew_ephemeral_resource::Response {
             diagnostics: diags.to_proto(),
             private: lease,
             renew_at: None,
         };
-        self.call("RenewEphemeralResource", &name, work, kept).await
+        self.call("RenewEphemeralResource", &name, work, unchanged).await
     }
 
     async fn close_ephemeral_resource(

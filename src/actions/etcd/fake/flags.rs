@@ -21,7 +21,7 @@ pub(super) struct Flags {
     pub(super) metrics: SocketAddr,
     /// Bytes.
     pub(super) quota: u64,
-    pub(super) authority: String,
+    pub(super) ca: String,
     pub(super) certificate: String,
     pub(super) key: String,
     peer_files: [String; 2],
@@ -69,7 +69,7 @@ impl Flags {
             quota: given("quota-backend-bytes")?
                 .parse()
                 .map_err(|_| "its quota is not a number")?,
-            authority: given("trusted-ca-file")?,
+            ca: given("trusted-ca-file")?,
             certificate: given("cert-file")?,
             key: given("key-file")?,
             peer_files: [given("peer-cert-file")?, given("peer-key-file")?],
@@ -81,7 +81,7 @@ impl Flags {
 
     /// Everything that must lie there.
     pub(super) fn files(&self) -> impl Iterator<Item = &String> {
-        let own = [&self.data_dir, &self.authority, &self.certificate, &self.key];
+        let own = [&self.data_dir, &self.ca, &self.certificate, &self.key];
         own.into_iter().chain(&self.wal_home).chain(&self.peer_files)
     }
 

@@ -68,7 +68,7 @@ impl Machines {
 
 impl SimulatedPrograms for Programs {
     fn advance(&mut self, hosts: &Hosts, now: Instant) {
-        self.go_on(hosts, now);
+        self.catch_up(hosts, now);
     }
 
     fn picture(&self) -> String {

@@ -64,7 +64,7 @@ impl Programs {
     }
 
     /// Continues to where everything is by now.
-    pub(super) fn go_on(&mut self, hosts: &Hosts, now: Instant) {
+    pub(super) fn catch_up(&mut self, hosts: &Hosts, now: Instant) {
         let mut begun = Vec::new();
         for (at, host) in hosts {
             let found = host.processes().into_iter().find(|it| it.0.starts_with("etcd-"));
@@ -267,10 +267,10 @@ impl Programs {
 
     /// What the process shows to clients: it reads its files again for each connection.
     pub(super) fn identity(&self, host: &FakeHost, at: &str) -> Option<Arc<ServerConfig>> {
-        let Flags { authority, certificate, key, .. } = &self.on(at)?.flags;
-        let [authority, certificate, key] =
-            [authority, certificate, key].map(|it| host.file(it).unwrap_or_default());
-        identity(&authority, &certificate, &key)
+        let Flags { ca, certificate, key, .. } = &self.on(at)?.flags;
+        let [ca, certificate, key] =
+            [ca, certificate, key].map(|it| host.file(it).unwrap_or_default());
+        identity(&ca, &certificate, &key)
     }
 
     /// The member on this host is asked.

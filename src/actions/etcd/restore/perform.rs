@@ -23,7 +23,7 @@ impl Restore<'_, '_> {
             Step::PrepareHost(step) => self.cluster.perform_step(step).await,
             Step::Find { .. } => self.find().await,
             Step::Begin { hosts, like } => self.begin(&keys(hosts), like.as_ref()).await,
-            Step::CopySnapshot { hosts } => self.bring(&keys(hosts)).await,
+            Step::CopySnapshot { hosts } => self.copy_snapshot(&keys(hosts)).await,
             Step::Prepare { hosts } => self.prepare(&keys(hosts)).await,
             Step::StopClients { .. } => self.stop_clients().await,
             Step::StartClients { .. } => self.start_clients().await,
@@ -107,7 +107,7 @@ impl Restore<'_, '_> {
             .await
     }
 
-    async fn bring(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    async fn copy_snapshot(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let begun = self.begun()?;
         let path = proven_snapshot(&self.cluster.run_config.desired.name);
         let digest: Digest = begun.digest.parse().map_err(|_| self.lost("it has no digest"))?;

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use formats::backup::{Compression, MOST_MANIFEST, Manifest};
 use formats::consumers::Consumers;
-use host::messages::{SaveSnapshotRequest, StageSnapshotReply, StageSnapshotRequest};
+use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply, UnpackSnapshotRequest};
 use host::{Feed, File, Host, HostError, read_here, sum_here};
 use planner::artifacts::Digest;
-use planner::etcd::kept;
 use planner::etcd::restore::{Found, Origin, proven_snapshot};
+use planner::etcd::state_directory;
 
 use super::{Restore, Source};
 use crate::actions::is_former;
@@ -38,14 +38,14 @@ impl Restore<'_, '_> {
             }
         };
         let (size, revision) = (reply.size, reply.revision);
-        let key = if is_former(&key) { self.bring_over(&key, (&digest, size)).await? } else { key };
+        let key = if is_former(&key) { self.copy_over(&key, (&digest, size)).await? } else { key };
         let found = Found { digest: digest.to_string(), size, revision, origin };
         self.found = Some((found, key));
         Ok(())
     }
 
     /// From a host that is left to one that stays.
-    async fn bring_over(
+    async fn copy_over(
         &mut self,
         former: &str,
         (digest, size): (&Digest, u64),
@@ -79,13 +79,13 @@ impl Restore<'_, '_> {
 
     /// Below it lies what is not proven yet.
     pub(super) fn unproven(&self) -> String {
-        format!("{}/unproven", kept(&self.cluster.run_config.desired.name))
+        format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
     }
 
     async fn of_this_machine(
         &mut self,
         path: &Path,
-    ) -> Result<(String, StageSnapshotReply), HostError> {
+    ) -> Result<(String, UnpackSnapshotReply), HostError> {
         let shown = path.display();
         let unreadable = |it: std::io::Error| self.failed(&format!("{shown}: {it}"));
         let file = path.file_name().map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
@@ -112,7 +112,7 @@ impl Restore<'_, '_> {
         self.prove_unproven(key, brought, (&stored, &description)).await
     }
 
-    async fn of_survivor(&mut self) -> Result<(String, StageSnapshotReply), HostError> {
+    async fn of_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
         let cluster = &self.cluster;
         let reported = |key: &String| Some((cluster.status_on(key).ok()?, key.clone()));
         let furthest = cluster
@@ -128,7 +128,7 @@ impl Restore<'_, '_> {
 
     /// A member that was started without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). So all are stopped,
     /// and the database with the highest revision is taken.
-    async fn of_stopped_survivor(&mut self) -> Result<(String, StageSnapshotReply), HostError> {
+    async fn of_stopped_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
         let all = self.cluster.observations.iter();
         let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
         let keys = holders.map(|it| it.0.clone()).collect();
@@ -159,16 +159,16 @@ impl Restore<'_, '_> {
         key: &str,
         path: &str,
         manifest: &str,
-    ) -> Result<StageSnapshotReply, HostError> {
+    ) -> Result<UnpackSnapshotReply, HostError> {
         let into = proven_snapshot(&self.cluster.run_config.desired.name);
         let proven = self.cluster.fleet.one(key, async |_, host| {
-            let request = StageSnapshotRequest {
+            let request = UnpackSnapshotRequest {
                 path: path.to_owned().into(),
                 manifest: manifest.to_owned().into(),
                 into: into.clone().into(),
-                ..StageSnapshotRequest::default()
+                ..UnpackSnapshotRequest::default()
             };
-            host.stage_snapshot(request).await
+            host.unpack_snapshot(request).await
         });
         proven.await?.ok_or_else(|| self.failed("its host is gone"))
     }
@@ -179,7 +179,7 @@ impl Restore<'_, '_> {
         key: String,
         brought: Result<(), HostError>,
         (path, manifest): (&str, &str),
-    ) -> Result<(String, StageSnapshotReply), HostError> {
+    ) -> Result<(String, UnpackSnapshotReply), HostError> {
         let reply = match brought {
             Ok(()) => self.prove(&key, path, manifest).await,
             Err(error) => Err(error),
@@ -199,10 +199,10 @@ impl Restore<'_, '_> {
 /// Secrets that were encrypted with another key than the one that is there now.
 fn unreadable(manifest: &Manifest, known: &Consumers) -> Vec<String> {
     let known = known.encryption_keys();
-    let other = |(plane, key): (&String, &String)| {
-        let now = known.get(plane).filter(|it| *it != key)?;
+    let other = |(control_plane, key): (&String, &String)| {
+        let now = known.get(control_plane).filter(|it| *it != key)?;
         Some(format!(
-            "the Secrets of {plane} in {} are encrypted with the key {key}, and its nodes have {now}: they can be read again where a recovery bundle of that time brings the key back",
+            "the Secrets of {control_plane} in {} are encrypted with the key {key}, and its nodes have {now}: they can be read again where a recovery bundle of that time brings the key back",
             manifest.name
         ))
     };

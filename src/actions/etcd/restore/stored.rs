@@ -2,7 +2,7 @@
 
 use formats::backup::{Manifest, ObjectStore, Selection};
 use host::HostError;
-use host::messages::StageSnapshotReply;
+use host::messages::UnpackSnapshotReply;
 
 use super::Restore;
 use crate::actions::backup::{Stored, message, stored, stored_in};
@@ -12,7 +12,7 @@ impl Restore<'_, '_> {
         &mut self,
         directory: &str,
         snapshot: Option<&str>,
-    ) -> Result<(String, StageSnapshotReply), HostError> {
+    ) -> Result<(String, UnpackSnapshotReply), HostError> {
         let found = stored(self.cluster.fleet, directory, Selection::default()).await;
         let (key, manifest) =
             self.chosen(found, snapshot, "no host that answers has a verified snapshot")?;
@@ -27,7 +27,7 @@ impl Restore<'_, '_> {
         &mut self,
         store: &ObjectStore,
         snapshot: Option<&str>,
-    ) -> Result<(String, StageSnapshotReply), HostError> {
+    ) -> Result<(String, UnpackSnapshotReply), HostError> {
         // All names there begin with that of their cluster, which never changes.
         let cluster = self.cluster.run_config.desired.name.to_string();
         let of = Selection { cluster: &cluster, ..Selection::default() };

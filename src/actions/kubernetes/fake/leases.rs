@@ -20,7 +20,7 @@ pub(super) struct Lease {
 impl Lease {
     /// The component that holds it renews it as long as it can. Otherwise it runs out, and the first that can takes it: `able` are hosts
     /// with a process each.
-    pub(super) fn go_on(&mut self, component: Component, able: &[(String, u32)], now: Instant) {
+    pub(super) fn catch_up(&mut self, component: Component, able: &[(String, u32)], now: Instant) {
         if self.holder.as_ref().is_some_and(|it| able.contains(it)) {
             self.renewed = Some(now);
             return;

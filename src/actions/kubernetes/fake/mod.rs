@@ -38,17 +38,17 @@ pub(crate) type Machines = machines::Machines<Programs>;
 
 /// Gives a host all that a member of etcd has there. Its CA in PEM; each call makes another one.
 pub(crate) fn make_etcd(host: &FakeHost) -> String {
-    let home = etcd::authority("store");
+    let home = etcd::ca("store");
     host.wipe(&home);
     host.make_directory(&home);
-    let authority = host.make_authority(&home, "etcd-ca");
+    let ca = host.make_ca(&home, "etcd-ca");
     let subject = Subject {
         common_name: "etcd-server".to_owned(),
         addresses: vec![ETCD.to_owned()],
         ..Subject::default()
     };
     host.issue_certificates(CERTIFICATE, &home, &subject, 365 * DAY);
-    authority
+    ca
 }
 
 impl Machines {
@@ -78,7 +78,7 @@ impl Machines {
 
 impl SimulatedPrograms for Programs {
     fn advance(&mut self, hosts: &Hosts, now: Instant) {
-        self.go_on(hosts, now);
+        self.catch_up(hosts, now);
     }
 
     fn picture(&self) -> String {
@@ -104,7 +104,7 @@ impl SimulatedPrograms for Programs {
         let host = machines.host(at);
         let read = |path: &str| host.file(path).unwrap_or_default();
         if (at, address) == (ETCD, CLIENTS) {
-            let home = etcd::authority("store");
+            let home = etcd::ca("store");
             let own = identity(
                 &read(&format!("{home}/ca.crt")),
                 &read(CERTIFICATE),
@@ -117,10 +117,9 @@ impl SimulatedPrograms for Programs {
         let programs = machines.programs();
         let component = programs.listens(at, address, Instant::now())?;
         let identity = if component == Component::ApiServer {
-            let [authority, chain, key] =
-                ["client-ca-file", "tls-cert-file", "tls-private-key-file"]
-                    .map(|it| read(&programs.flag(at, component, it)));
-            identity(&authority, &chain, &key)?
+            let [ca, chain, key] = ["client-ca-file", "tls-cert-file", "tls-private-key-file"]
+                .map(|it| read(&programs.flag(at, component, it)));
+            identity(&ca, &chain, &key)?
         } else {
             own_identity()?
         };

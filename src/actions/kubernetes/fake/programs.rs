@@ -65,7 +65,7 @@ impl Programs {
     }
 
     /// Continues to where everything is by now.
-    pub(super) fn go_on(&mut self, hosts: &Hosts, now: Instant) {
+    pub(super) fn catch_up(&mut self, hosts: &Hosts, now: Instant) {
         // Who was ready until now, whatever has been asked of it meanwhile.
         self.establish(now);
         for (at, host) in hosts.iter().filter(|(at, _)| *at != ETCD) {
@@ -183,7 +183,7 @@ impl Programs {
                 .filter(|((at, it), _)| *it == component && is_able(at))
                 .map(|((at, _), it)| (at.clone(), it.number))
                 .collect();
-            self.leases[number].go_on(component, &able, now);
+            self.leases[number].advance(component, &able, now);
         }
     }
 

@@ -10,7 +10,7 @@ async fn warns_of_blocked_etcd_after_create() {
     let why = engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap_err();
     assert!(why.contains(&format!("\n  b     etcd x  {ETCD}:2379  timed out\n")), "{why}");
     assert_eq!(machines.changes(), [""; 0]);
-    machines.host(HOSTS[1]).clear_the_way();
+    machines.host(HOSTS[1]).unblock_all();
     engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
     // It may be there for a repair.
     wall_off(2);

@@ -74,14 +74,14 @@ async fn continues_each_phase_of_ca_rotation() {
         let (before, spec) = (engine.clone(), with_cas("a1 b2", trusts_previous));
         machines.keep_checkpoints();
         engine.apply(&machines, Some(&spec)).await.unwrap();
-        for moment in machines.checkpoints() {
-            let (it, mut engine) = (moment.resume(), before.clone());
+        for checkpoint in machines.checkpoints() {
+            let (it, mut engine) = (checkpoint.resume(), before.clone());
             for host in [0, 1] {
                 let leaf = Certificate::parse(&file(&it, host, "apiserver.crt").unwrap()).unwrap();
                 assert!(
                     trusted(&it, 1 - host).iter().any(|it| leaf.is_signed_by(it)),
                     "{:?}",
-                    moment.next
+                    checkpoint.next
                 );
             }
             let rings = [0, 1].map(|host| file(&it, host, "ca-rotation.json"));

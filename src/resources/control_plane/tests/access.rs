@@ -21,8 +21,8 @@ async fn refuses_unsafe_logins() {
     for audiences in [json!([]), json!([""])] {
         issuer(json!({"audiences": audiences}), "audiences", "one or more texts").await;
     }
-    let authority = "certificate_authority";
-    issuer(json!({authority: PEM}), authority, "certificates in PEM").await;
+    let ca = "certificate_authority";
+    issuer(json!({ca: PEM}), ca, "certificates in PEM").await;
     let reserved = "which Kubernetes keeps for itself";
     for of in ["username", "groups"] {
         let mapping = async |it: Json, path: &str| {

@@ -164,8 +164,8 @@ async fn treats_edited_host_as_other_machine() {
 #[test]
 fn reads_old_private_state() {
     let text = r#"{"announced":{},"pins":{},"last":{"a":{"version":"1.34.4","is_current":true}}}"#;
-    let kept: PrivateState = serde_json::from_str(text).unwrap();
-    assert!(kept.last["a"].is_current && kept.bare.is_empty());
+    let private: PrivateState = serde_json::from_str(text).unwrap();
+    assert!(private.last["a"].is_current && private.bare.is_empty());
 }
 
 /// It is random: only what makes another one may change it.

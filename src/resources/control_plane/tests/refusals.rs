@@ -265,8 +265,8 @@ async fn refuses_other_etcd_unless_restored() {
     endpoints(json!([]), "etcd", "has no endpoint").await;
     let text = "written https://192.0.2.1:2379";
     endpoints(json!(["http://192.0.2.1:2379"]), "etcd.endpoints[0]", text).await;
-    let authority = json!({"etcd": etcd(json!({"ca_certificate": "x"}))});
-    check(authority, "etcd.ca_certificate", "PEM that begins with").await;
+    let ca = json!({"etcd": etcd(json!({"ca_certificate": "x"}))});
+    check(ca, "etcd.ca_certificate", "PEM that begins with").await;
 }
 
 #[tokio::test]

@@ -293,7 +293,7 @@ async fn repeats_no_restore_after_lost_state() {
     terraform.apply(&machines, Some(&last)).await.unwrap();
     let restored = machines.clusters();
     let mut without = terraform.restarted();
-    without.goes_on(&machines, Some(&last), ("ha_etcd_cluster", "prod@192.0.2.1")).await.unwrap();
+    without.resume(&machines, Some(&last), ("ha_etcd_cluster", "prod@192.0.2.1")).await.unwrap();
     assert_eq!(machines.clusters(), restored);
     // Nor does one that is older than the restore.
     let mut old = old;

@@ -272,7 +272,7 @@ async fn refuses_hosts_that_cannot_talk() {
     let why = terraform.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap_err();
     assert!(why.contains("\n  a     b   10.0.0.2:2380  timed out\n"), "{why}");
     assert_eq!(machines.changes(), [""; 0]);
-    first.clear_the_way();
+    first.unblock_all();
     // API servers need that port, and the cluster does not.
     first.wall_off("10.0.0.2:2379");
     terraform.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();
@@ -303,7 +303,7 @@ async fn reports_foreign_listener_before_join() {
         "b reaches 10.0.0.1:2379, where a should answer: no TLS session can be established";
     assert!(why.contains(reported), "{why}");
     assert_eq!(machines.clusters().values().map(Vec::len).collect::<Vec<_>>(), [1]);
-    new_member.clear_the_way();
+    new_member.unblock_all();
     terraform.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
     assert_eq!(machines.clusters().values().map(Vec::len).collect::<Vec<_>>(), [2]);
 }

@@ -100,11 +100,11 @@ async fn approves_only_possible_repairs() {
 
 #[test]
 fn reads_old_private_state() {
-    let kept: PrivateState =
+    let private: PrivateState =
         serde_json::from_str(r#"{"announced":{},"pins":{},"last":{}}"#).unwrap();
-    assert!(kept.degraded.is_empty());
+    assert!(private.degraded.is_empty());
     let degraded = degraded::Found::from([("c".to_owned(), DegradedMember::Blank)]);
-    let text = serde_json::to_string(&PrivateState { degraded, ..kept }).unwrap();
+    let text = serde_json::to_string(&PrivateState { degraded, ..private }).unwrap();
     let end = r#""ill":{"c":"blank"},"has_quorum":false,"restored":0,"listed":{},"begun":{},"is_full":false}"#;
     assert!(text.ends_with(end), "{text}");
 }

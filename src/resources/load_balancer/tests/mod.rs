@@ -85,6 +85,6 @@ fn checks_port_of_nodes_for_clients() {
     let both = vec!["lb1".to_owned(), "lb2".to_owned()];
     assert_eq!(needs(json!({})), (both.clone(), vec![6443], String::new()));
     let virtual_ip = json!({"address": "192.0.2.100/24", "router_id": 71, "interface": "eth1"});
-    let elsewhere = json!({"virtual_ip": virtual_ip, "bind_address": "127.0.0.1"});
-    assert_eq!(needs(elsewhere), (both, vec![], "eth1 eth1".to_owned()));
+    let other_address = json!({"virtual_ip": virtual_ip, "bind_address": "127.0.0.1"});
+    assert_eq!(needs(other_address), (both, vec![], "eth1 eth1".to_owned()));
 }

@@ -100,10 +100,10 @@ async fn names_attribute_of_each_refusal() {
         check(health(json!({name: 256})), &format!("health_check.{name}"), "from 1 to").await;
     }
     check(health(json!({"protocol": "http"})), "health_check.protocol", "one of `https`").await;
-    let authority = "health_check.ca_certificate";
-    check(health(json!({"protocol": "https"})), authority, "has no `ca_certificate`").await;
+    let ca = "health_check.ca_certificate";
+    check(health(json!({"protocol": "https"})), ca, "has no `ca_certificate`").await;
     let broken = health(json!({"protocol": "https", "ca_certificate": "PEM"}));
-    check(broken, authority, "there is no certificate in it").await;
+    check(broken, ca, "there is no certificate in it").await;
 
     let id = "from 1 to 255";
     check(virtual_ip(json!({"router_id": 0})), "virtual_ip.router_id", id).await;
@@ -152,9 +152,9 @@ async fn requires_distinct_nodes() {
     check(json!({"nodes": {}, "virtual_ip": null}), "nodes", "at least 1 node").await;
     check(json!({"nodes": nodes_of("lb1")}), "nodes", "at least 2 nodes with a virtual IP").await;
     let many: Vec<_> = (0..201).map(|it| format!("lb{it}")).collect();
-    let elsewhere = json!({"cp1": "198.51.100.1:6443"});
+    let other_address = json!({"cp1": "198.51.100.1:6443"});
     let nodes = nodes_of(&many.join(" "));
-    let many = json!({"nodes": nodes, "backends": elsewhere, "virtual_ip": null});
+    let many = json!({"nodes": nodes, "backends": other_address, "virtual_ip": null});
     check(many, "nodes", "more than there are priorities").await;
 
     let with = |key: &str, value: Json| {

@@ -169,5 +169,5 @@ pub fn mark(begun: &Begun) -> String {
 
 /// Where the snapshot is on each host until it is restored.
 pub fn proven_snapshot(cluster: &ClusterName) -> String {
-    format!("{}/restore.db", super::kept(cluster))
+    format!("{}/restore.db", super::state_directory(cluster))
 }

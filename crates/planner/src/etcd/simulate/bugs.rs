@@ -42,14 +42,14 @@ fn catches_counting_members_as_voters() {
     check(
         |desired, observed, _| {
             seen_as(desired, observed, |it| {
-                let kept: Vec<_> = it
+                let retained: Vec<_> = it
                     .cluster
                     .iter()
                     .flat_map(|it| &it.members)
                     .filter(|it| it.is_learner || it.is_healthy())
                     .cloned()
                     .collect();
-                it.cluster.iter_mut().for_each(|it| it.members.clone_from(&kept));
+                it.cluster.iter_mut().for_each(|it| it.members.clone_from(&retained));
             })
         },
         "loses quorum",

@@ -58,9 +58,9 @@ impl<E: Ephemeral> AnyEphemeral<Client<E::Provider>> for Erased<E> {
         context: &Context,
     ) -> Leased {
         // OpenTofu closes with what a renewal returns, also a failed one.
-        let kept = |diags| Leased { lease: Some(lease.clone()), diags, ..Leased::default() };
-        let held = or_return!(private(lease), kept);
-        let renewed = or_return!(self.inner.renew(client, held, context).await, kept);
+        let unchanged = |diags| Leased { lease: Some(lease.clone()), diags, ..Leased::default() };
+        let held = or_return!(private(lease), unchanged);
+        let renewed = or_return!(self.inner.renew(client, held, context).await, unchanged);
         let (renewed, mut diags) = (renewed.value, renewed.diags);
         let lease = Some(private_bytes(&renewed.lease, lease, &mut diags));
         Leased { value: Datum::Null, lease, renew_at: renewed.renew_at, diags }

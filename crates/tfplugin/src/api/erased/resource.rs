@@ -99,7 +99,7 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
     ) -> Planned {
         let stopped = |diags| Planned { diags, ..Planned::default() };
         let config = or_return!(decode(config), stopped);
-        let kept = prior.map(|it| it.private.clone()).unwrap_or_default();
+        let unchanged = prior.map(|it| it.private.clone()).unwrap_or_default();
         let prior = or_return!(prior.map(object::<R>).transpose(), stopped);
         let model = or_return!(decode(planned), stopped);
         let private = prior.as_ref().map(|it| it.private.clone()).unwrap_or_default();
@@ -108,7 +108,7 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
         let mut diags = self.inner.plan(client, &mut change, context).await;
         let saved = Saved {
             state: encode_over(&change.planned, planned),
-            private: private_bytes(&change.private, &kept, &mut diags),
+            private: private_bytes(&change.private, &unchanged, &mut diags),
             identity: Datum::Null,
         };
         Planned { saved, replace: change.replace, steps: change.steps, diags }
@@ -135,12 +135,12 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
         saved: &Saved,
         context: &Context,
     ) -> Written {
-        let kept = |diags| Written { saved: Some(saved.clone()), diags };
-        let object = or_return!(object::<R>(saved), kept);
+        let unchanged = |diags| Written { saved: Some(saved.clone()), diags };
+        let object = or_return!(object::<R>(saved), unchanged);
         match self.inner.read(client, object, context).await {
             Read::Present(applied) => self.written(applied, saved),
             Read::Gone => Written::default(),
-            Read::Failed(diags) => kept(diags),
+            Read::Failed(diags) => unchanged(diags),
         }
     }
 
@@ -154,9 +154,9 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
     ) -> Written {
         // Of the private data only the planned is sent: it is what stays.
         let before = Saved { state: prior.clone(), ..planned.clone() };
-        let kept = |diags| Written { saved: Some(before.clone()), diags };
-        let prior = or_return!(object::<R>(&before), kept);
-        let wanted = or_return!(wanted::<R>(config, planned), kept);
+        let unchanged = |diags| Written { saved: Some(before.clone()), diags };
+        let prior = or_return!(object::<R>(&before), unchanged);
+        let wanted = or_return!(wanted::<R>(config, planned), unchanged);
         let applied = self.inner.update(client, prior, wanted, context).await;
         self.written(applied, planned)
     }
@@ -167,15 +167,15 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
         saved: &Saved,
         context: &Context,
     ) -> Written {
-        let kept = |diags| Written { saved: Some(saved.clone()), diags };
-        let object = or_return!(object::<R>(saved), kept);
+        let unchanged = |diags| Written { saved: Some(saved.clone()), diags };
+        let object = or_return!(object::<R>(saved), unchanged);
         let protected = self.inner.protects(&object);
         if protected.has_errors() {
-            return kept(protected);
+            return unchanged(protected);
         }
         match self.inner.delete(client, object, context).await {
             // An error says that something is left, whatever the kind of the answer.
-            Deleted::Gone(diags) if diags.has_errors() => kept(diags),
+            Deleted::Gone(diags) if diags.has_errors() => unchanged(diags),
             Deleted::Gone(diags) => Written { saved: None, diags },
             Deleted::Remains(applied) => self.written(applied, saved),
         }

@@ -23,7 +23,7 @@ const CERTIFICATE: &str = "ca.crt";
 const MOST_BYTES: u64 = 64 << 10;
 
 /// A key with the certificate that it signs for. Not printable, as its key is not.
-pub(super) struct Authority {
+pub(super) struct Ca {
     pub(super) key: KeyPair,
     /// PEM.
     pub(super) certificate: String,
@@ -31,7 +31,7 @@ pub(super) struct Authority {
     pub(super) der: Vec<u8>,
 }
 
-impl Authority {
+impl Ca {
     /// What is in a directory. None when neither half is there.
     ///
     /// # Errors
@@ -145,25 +145,25 @@ mod tests {
         let left = dir.path().join(temporary_name(&handle));
         fs::create_dir(&left).unwrap();
         fs::write(left.join(KEY), "half").unwrap();
-        assert!(Authority::find(&root, &path).unwrap().is_none());
+        assert!(Ca::find(&root, &path).unwrap().is_none());
 
-        let made = Authority::generate("etcd-prod", 3652, NOW).unwrap();
+        let made = Ca::generate("etcd-prod", 3652, NOW).unwrap();
         made.put(&handle).unwrap();
-        let found = Authority::find(&root, &path).unwrap().unwrap();
+        let found = Ca::find(&root, &path).unwrap().unwrap();
         assert!(found.der == made.der && found.certificate == made.certificate);
         let names = fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["ca"]);
         // One that is there is not overwritten, no matter who asks.
-        let another = Authority::generate("etcd-prod", 3652, NOW).unwrap();
+        let another = Ca::generate("etcd-prod", 3652, NOW).unwrap();
         another.put(&handle).unwrap_err();
-        assert!(Authority::find(&root, &path).unwrap().unwrap().der == made.der);
+        assert!(Ca::find(&root, &path).unwrap().unwrap().der == made.der);
     }
 
     #[test]
     fn limits_lifetime() {
         for days in [0, 4_000_000, u32::MAX] {
-            assert!(matches!(Authority::generate("a", days, NOW), Err(AgentError::Invalid(_))));
+            assert!(matches!(Ca::generate("a", days, NOW), Err(AgentError::Invalid(_))));
         }
-        assert!(matches!(Authority::generate("", 1, NOW), Err(AgentError::Invalid(_))));
+        assert!(matches!(Ca::generate("", 1, NOW), Err(AgentError::Invalid(_))));
     }
 }

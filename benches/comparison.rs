@@ -28,7 +28,7 @@ pub(crate) enum Aim {
 pub(crate) type Side<'a> = &'a mut dyn FnMut() -> Result<f64>;
 
 /// All sides in turns, after a first round that does not count.
-pub(crate) fn turns<const N: usize>(
+pub(crate) fn alternate<const N: usize>(
     rounds: usize,
     mut sides: [Side<'_>; N],
 ) -> Result<[Vec<f64>; N]> {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::sync::Arc;
 
-use agent_api::{StageSnapshotReply, StageSnapshotRequest};
+use agent_api::{UnpackSnapshotReply, UnpackSnapshotRequest};
 use formats::backup::pages::check;
 use formats::backup::{Compression, MOST_MANIFEST, Manifest, Proof};
 use sha256::{Sha256, hex};
@@ -18,10 +18,10 @@ use crate::path_handle::{HostPath, Root};
 use crate::snapshot::{DIGEST, Pages};
 
 /// Proves what is stored by all that is known of it, and keeps the data as it was before it was compressed.
-pub(crate) async fn stage(
+pub(crate) async fn unpack_snapshot(
     host: &Arc<Host>,
-    mut request: StageSnapshotRequest,
-) -> Result<StageSnapshotReply, AgentError> {
+    mut request: UnpackSnapshotRequest,
+) -> Result<UnpackSnapshotReply, AgentError> {
     let claim = request.claim.take();
     let (from, into) = (HostPath::parse(&request.path)?, HostPath::parse(&request.into)?);
     let journaled =
@@ -35,7 +35,7 @@ fn lay_open(
     from: &HostPath,
     manifest: &[u8],
     into: &HostPath,
-) -> Result<StageSnapshotReply, AgentError> {
+) -> Result<UnpackSnapshotReply, AgentError> {
     let damaged = |why: &dyn std::fmt::Display| {
         AgentError::Refused(format!("{from} cannot be restored: {why}"))
     };
@@ -69,7 +69,7 @@ fn lay_open(
     draft.keep()?;
     let text = manifest.map(|it| it.print()).transpose();
     let text = text.map_err(|it| AgentError::Refused(it.to_string()))?.unwrap_or_default();
-    Ok(StageSnapshotReply {
+    Ok(UnpackSnapshotReply {
         manifest: text.into(),
         digest: digest.to_vec().into(),
         size,
@@ -146,7 +146,7 @@ mod tests {
         fs::write(dir.path().join("p.n.1.json"), manifest.print().unwrap()).unwrap();
     }
 
-    fn open(dir: &TempDir, file: &str) -> Result<StageSnapshotReply, String> {
+    fn open(dir: &TempDir, file: &str) -> Result<UnpackSnapshotReply, String> {
         let root = Root::open(Some(dir.path())).unwrap();
         let path = |it: &str| HostPath::parse(it.as_bytes()).unwrap();
         let into = path("/var/restore/it.db");
