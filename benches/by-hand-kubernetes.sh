@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# by-hand-kubernetes.sh ROOT PROGRAMS NAME ADDRESS…: a control plane as somebody would start it by hand with all commands at
-# hand, on the hosts of by-hand.sh with the same ROOT and addresses: the same keys, programs copied, verified and written
+# by-hand-kubernetes.sh ROOT PROGRAMS NAME ADDRESS…: a control plane as an administrator would start it by hand with all commands at
+# hand, on the hosts of by-hand.sh with the same ROOT and addresses: the same keys, binaries copied, verified and written
 # through, the same arguments as ours, all hosts at the same time, each component as soon as its host has what it needs.
 # NAME is what the endpoint is called. Returns when every API server is ready, and a controller manager and a scheduler lead.
 set -euo pipefail
@@ -163,7 +163,7 @@ ask() { curl -sf -m 5 -o /dev/null --cacert "$ca/ca.crt" --cert "$ca/admin.crt" 
 for address in "${addresses[@]}"; do
     until ask "$address" /readyz; do sleep 0.05; done
 done
-# Nobody makes a lease but who holds it.
+# No one makes a lease but who holds it.
 for it in kube-controller-manager kube-scheduler; do
     until ask "$address" "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/$it"; do sleep 0.05; done
 done

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # by-hand-restore.sh ROOT SNAPSHOT ADDRESS…: the data of SNAPSHOT, as ours has stored it, in the place of that of by-hand.sh
-# with the same ROOT and addresses, as somebody would do it by hand with all commands at hand: copied, unpacked and made data
+# with the same ROOT and addresses, as an administrator would do it by hand with all commands at hand: copied, unpacked and made data
 # of on all hosts at the same time while the cluster continues; API servers stopped first, if by-hand-kubernetes.sh has started
 # any; and everything started again as it was. Returns when a write went through and every API server is ready.
 set -euo pipefail

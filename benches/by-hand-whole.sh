@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# by-hand-whole.sh ROOT PROGRAMS VERSION ZONE SERVER PORT SECRET FRONT,FRONT ADDRESS…: all five parts as somebody would start
+# by-hand-whole.sh ROOT PROGRAMS VERSION ZONE SERVER PORT SECRET FRONT,FRONT ADDRESS…: all five parts as an administrator would start
 # them by hand: by-hand.sh and by-hand-kubernetes.sh on the same hosts; and, while the API servers start, HAProxy at each FRONT,
 # the name api.ZONE for them by the name server, and a first snapshot that is checked. Returns when all of that is there.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# by-hand.sh ROOT PROGRAMS VERSION ADDRESS…: a TLS etcd cluster as somebody would start it by hand with all commands at
+# by-hand.sh ROOT PROGRAMS VERSION ADDRESS…: a TLS etcd cluster as an administrator would start it by hand with all commands at
 # hand: the same keys, the same archive copied, verified and unpacked for each host, all hosts at the same time.
 # Returns when every member takes writes. The members run on; each names its directory below ROOT in its arguments.
 set -euo pipefail

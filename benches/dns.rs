@@ -1,7 +1,7 @@
 //! A thousand DNS records of ours, next to the provider of HashiCorp for DNS: the same engine, the same BIND, in turns. Writes
 //! its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench dns` needs BIND, a real engine (`TERRAFORM`, or `terraform`), and the program of the other provider,
+//! `cargo bench --bench dns` needs BIND, a real engine (`TERRAFORM`, or `terraform`), and the binary of the other provider,
 //! which `DNS_PEER` names.
 #![cfg(target_os = "linux")]
 #![allow(
@@ -107,7 +107,7 @@ const FIGURES: [Figure; 3] = [
     ("memory at most", "MB", Aim::None, |it| it.memory),
 ];
 
-/// One of a dozen names that live as long as this program.
+/// One of a dozen names that live as long as this binary.
 fn leak(name: &str, what: &str) -> &'static str {
     Box::leak(format!("{name}: {what}").into_boxed_str())
 }

@@ -166,7 +166,7 @@ fn losses(on: &Local) -> Result<Vec<Row>> {
     ])
 }
 
-/// The member that leads, as it says itself.
+/// The member that leads, by its own report.
 fn leader(on: &Local) -> Result<&'static str> {
     for node in NODES {
         let reported = on.etcdctl(node, &["endpoint", "status", "--write-out=json"]);

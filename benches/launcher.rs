@@ -1,5 +1,5 @@
 //! Stands in a provider's place. An engine starts and ends providers automatically, and keeps to itself what they used: as a
-//! launcher, a benchmark starts the real one and notes what the kernel says of it.
+//! launcher, a benchmark starts the real one and notes what the kernel reports of it.
 
 use std::env;
 use std::ffi::OsString;
@@ -43,7 +43,7 @@ fn note(record: &Path) -> Result<()> {
     Ok(file.write_all(format!("{micros} {}\n", used.max_rss()).as_bytes())?)
 }
 
-/// This program in the place of a provider in a mirror below this directory, for the engine to find.
+/// This binary in the place of a provider in a mirror below this directory, for the engine to find.
 pub(crate) fn install(directory: &Path, name: &str, version: &str) -> Result<()> {
     let os = if cfg!(target_os = "macos") { "darwin" } else { env::consts::OS };
     let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
@@ -94,7 +94,7 @@ fn record(directory: &Path) -> PathBuf {
     directory.join("record")
 }
 
-/// The first line of what the engine says of its version.
+/// The first line of what the engine prints of its version.
 pub(crate) fn engine_version() -> Result<String> {
     let engine = env::var_os("TERRAFORM").unwrap_or_else(|| "terraform".into());
     let output = Command::new(engine).arg("version").env("CHECKPOINT_DISABLE", "1").output()?;

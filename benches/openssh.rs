@@ -97,7 +97,7 @@ impl Drop for OpenSsh<'_> {
     }
 }
 
-/// What it says of itself.
+/// What it reports of itself.
 pub(crate) fn version() -> Result<String> {
     let printed = Command::new("ssh").arg("-V").output()?.stderr;
     Ok(String::from_utf8(printed)?.split([' ', ',']).next().unwrap_or_default().replace('_', " "))

@@ -138,7 +138,7 @@ impl Bench {
         Ok(path)
     }
 
-    /// Starts a provider as an engine does, up to the line that says where it listens.
+    /// Starts a provider as an engine does, up to the line that shows where it listens.
     fn start(&self, provider: &Path) -> Result<(Duration, f64)> {
         let mut command = Command::new(provider);
         command

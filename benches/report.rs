@@ -10,7 +10,7 @@ pub(crate) type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 /// Relative to the root of the repository.
 const REPORT: &str = "docs/benchmarks.md";
 
-/// Replaces the table that an earlier run of this program wrote, and nothing else.
+/// Replaces the table that an earlier run of this binary wrote, and nothing else.
 pub(crate) fn report(program: &str, table: &str) -> Result<()> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(REPORT);
     let begin = format!("<!-- {program}: written by `cargo bench --bench {program}` -->");

@@ -66,13 +66,13 @@ fn compare() -> Result<()> {
     report("restore", &table)
 }
 
-/// Until the database of the first member of ours has so many bytes, as that says itself.
+/// Until the database of the first member of ours has so many bytes, by its own report.
 fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
     let (node, keys) = (NODES[0], keys(on, NODES[0]));
     for round in 0.. {
         let reported = etcdctl(on, node, &["endpoint", "status", "--write-out=json"]).output()?;
         let reported: Value = serde_json::from_slice(&reported.stdout)?;
-        let size = reported[0]["Status"]["dbSize"].as_u64().ok_or("a member tells no size")?;
+        let size = reported[0]["Status"]["dbSize"].as_u64().ok_or("a member reports no size")?;
         if least <= size {
             break;
         }

@@ -78,7 +78,7 @@ pub(crate) fn write(on: &ControlPlaneEnv, node: &str) -> Result<()> {
     done(&mut etcdctl(on, node, &["put", "written", node]))
 }
 
-/// Waits for nothing: every API server of ours says that it is ready.
+/// Waits for nothing: every API server of ours reports that it is ready.
 pub(crate) fn is_ready(on: &ControlPlaneEnv) -> Result<()> {
     match NODES.iter().find(|it| on.status(it, "/readyz") != "200") {
         Some(node) => Err(format!("the API server on {node} is not ready").into()),

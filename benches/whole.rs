@@ -70,7 +70,7 @@ fn fronts(on: &ControlPlaneEnv) -> [String; 2] {
     FRONTS.map(|it| on.number(it).to_string())
 }
 
-/// The configuration next to this program, on hosts that are bare.
+/// The configuration next to this binary, on hosts that are bare.
 fn module<'a>(on: &'a ControlPlaneEnv, bind: &Bind) -> Published<'a> {
     let mut module = Published::new(on, "benches/whole", &on.path("programs"));
     let members = NODES.map(|it| (it, on.address(it)));

@@ -18,7 +18,7 @@ demo_begin() {
     local name
     engine=$(scripts/setup-engine "$engine_name")
     work=$(mktemp -d)
-    # The paths of local hosts are told to programs, so they are plain.
+    # The paths of local hosts are passed to binaries, so they are plain.
     if [[ ! $work =~ ^[A-Za-z0-9/._-]+$ ]]; then
         rmdir "$work"
         work=$(mktemp -d /tmp/demo.XXXXXX)
@@ -63,7 +63,7 @@ demo_offer() {
 
 step=0 step_began=0
 if [[ -t 1 ]]; then bold=$'\e[1m' plain=$'\e[0m'; else bold='' plain=''; fi
-tell() {
+narrate() {
     [[ $step -eq 0 ]] || printf '(%s s)\n' $((SECONDS - step_began))
     step=$((step + 1)) step_began=$SECONDS
     printf '\n%s%s. %s%s\n' "$bold" "$step" "$*" "$plain"
@@ -86,8 +86,8 @@ run() {
     [[ $status -eq $expected ]] || fail "step $step: the exit status is $status and should be $expected"
 }
 
-# says PATTERN: the last output has a line like this.
-says() { grep -qE -- "$1" "$work/last.txt" || fail "step $step: the output should say: $1"; }
+# prints PATTERN: the last output has a line like this.
+prints() { grep -qE -- "$1" "$work/last.txt" || fail "step $step: the output should contain: $1"; }
 
 tf() {
     local expected=$1

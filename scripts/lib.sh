@@ -1,4 +1,4 @@
-# Shared by the scripts: where things lie, and how they speak. Sourced, never run.
+# Shared by the scripts: where things are, and how they speak. Sourced, never run.
 # shellcheck shell=bash
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

@@ -1,7 +1,7 @@
 //! Round trips of values that go-cty made, the library whose encodings Terraform uses.
 //!
 //! `tests/conformance/cty` writes random values, this test decodes and encodes them, and the same
-//! program compares what comes back with what it wrote. It needs `go` on the path.
+//! binary compares what comes back with what it wrote. It needs `go` on the path.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -42,7 +42,7 @@ fn round_trips_values_of_go_cty() {
     assert_eq!(run("check", &answers), "10000 checked, 0 mismatches\n");
 }
 
-/// What the program says when it is given `input`.
+/// What the binary prints when it is given `input`.
 fn run(mode: &str, input: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conformance/cty");
     let mut command = Command::new("go");

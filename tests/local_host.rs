@@ -167,7 +167,7 @@ async fn forwards_to_socket() {
     back.reverse();
     assert!(back == sent);
 
-    // A server that speaks and leaves is heard to the end, though we have not said a word.
+    // A server that speaks and leaves is heard to the end, though we have sent nothing.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move { listener.accept().await.unwrap().0.write_all(b"hello").await });

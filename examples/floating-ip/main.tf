@@ -1,5 +1,5 @@
-# A control plane on three hosts behind a floating IP: an address of the hoster, whose API has to be told which server gets its
-# packets. keepalived decides which host has the address, and `move-ip` tells the API of Hetzner Cloud; for another hoster, change that
+# A control plane on three hosts behind a floating IP: an address of the hoster, whose API has to learn which server gets its
+# packets. keepalived decides which host has the address, and `move-ip` informs the API of Hetzner Cloud; for another hoster, change that
 # script. The address needs no common network: the hosts only have to reach each other, also by VRRP (protocol 112 of IP).
 #
 # First, put the script on each host, and next to it a file with the token of the API, which only root reads:
@@ -58,7 +58,7 @@ module "control_plane" {
   virtual_ip = {
     address   = "${var.floating_ip}/32"
     router_id = var.router_id
-    # The address is in no network of the hosts, so nothing else tells where it belongs.
+    # The address is in no network of the hosts, so nothing else shows where it belongs.
     interface = var.interface
 
     on_change = {

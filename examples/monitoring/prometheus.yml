@@ -1,4 +1,4 @@
-# Prometheus outside the cluster. docs/guides/monitoring.md says how to get `token`, `haproxy-token` and `ca.crt`.
+# Prometheus outside the cluster. docs/guides/monitoring.md states how to get `token`, `haproxy-token` and `ca.crt`.
 global:
   scrape_interval: 15s
 

@@ -7,7 +7,7 @@ use planner::name::Name;
 
 use crate::engine::{Answers, chain};
 
-/// What an observation at a host tells whatever is to run there.
+/// What an observation at a host reports whatever is to run there.
 pub trait SeenHost {
     /// Whether something of the object is there.
     fn is_ours(&self) -> bool;

@@ -44,7 +44,7 @@ pub(crate) struct Machines<P> {
 
 struct State<P> {
     programs: P,
-    /// What was asked to change, of hosts and programs alike, in order.
+    /// What was asked to change, of hosts and binaries alike, in order.
     changes: Vec<String>,
     failure: Option<(usize, Failure)>,
     checkpoints: Option<Vec<Checkpoint<P>>>,
@@ -58,7 +58,7 @@ pub(crate) struct Checkpoint<P> {
     pub(crate) next: String,
 }
 
-/// The programs as they are now.
+/// The binaries as they are now.
 pub(crate) struct Programs<'a, P>(MutexGuard<'a, State<P>>);
 
 impl<P> Deref for Programs<'_, P> {
@@ -102,7 +102,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         self.hosts.iter().map(|(at, it)| (at.clone(), it.clone())).collect()
     }
 
-    /// The call after `count` more changes fails, on whatever host or program.
+    /// The call after `count` more changes fails, on whatever host or binary.
     pub(crate) fn fails_after(&self, count: usize, failure: Failure) {
         let mut state = self.state();
         let count = state.changes.len() + count;
@@ -128,7 +128,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         checkpoints
     }
 
-    /// What was asked to change, of hosts and programs alike, in order.
+    /// What was asked to change, of hosts and binaries alike, in order.
     pub(crate) fn changes(&self) -> Vec<String> {
         self.state().changes.clone()
     }
@@ -148,7 +148,7 @@ impl<P: SimulatedPrograms> Machines<P> {
         self.programs().violations().clear();
     }
 
-    /// The programs, as they are by now.
+    /// The binaries, as they are by now.
     pub(crate) fn programs(&self) -> Programs<'_, P> {
         let mut state = self.state();
         state.programs.advance(&self.hosts, Instant::now());

@@ -1,4 +1,4 @@
-//! Directories of an object in which other programs and people may have put files of their own.
+//! Directories of an object in which other binaries and people may have put files of their own.
 
 use host::{HostError, Locked};
 

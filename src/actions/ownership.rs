@@ -1,4 +1,4 @@
-//! Whose a host is, as it says itself.
+//! Whose a host is, by its own report.
 
 use std::fmt;
 
@@ -64,7 +64,7 @@ impl Recorded {
     }
 }
 
-/// What the record of an object says, no matter who has made it: one of this kind and name.
+/// What the record of an object contains, no matter who has made it: one of this kind and name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
     /// The id that it was given.
@@ -110,7 +110,7 @@ fn called(kind: &str, name: &str) -> String {
     format!("{kind}-{name}")
 }
 
-/// Why a host cannot tell of an object that is to be imported.
+/// Why a host knows nothing of an object that is to be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum Unrecorded {
     /// It could not be asked.
@@ -127,7 +127,7 @@ pub enum Unrecorded {
     Unfinished(String),
 }
 
-/// What a host says of the object of this kind and name, for an import: only hosts know it.
+/// What a host reports of the object of this kind and name, for an import: only hosts know it.
 ///
 /// # Errors
 /// It does not answer, has no such record, or one that reports no whole object.
@@ -196,7 +196,7 @@ mod tests {
             assert_eq!(begun_before(&markers), expected, "{markers:?}");
         };
         check(&[], None);
-        // All are finished: whose they are, only an import can say.
+        // All are finished: whose they are, only an import can express.
         check(&[("1", true), ("1", true)], None);
         check(&[("1", false), ("1", true)], Some("1"));
         check(&[("1", false), ("2", false), ("2", true)], Some("2"));

@@ -1,4 +1,4 @@
-//! Programs of releases, brought to hosts next to their other versions: what all projects have in common.
+//! Binaries of releases, brought to hosts next to their other versions: what all projects have in common.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 
 use crate::engine::chain;
 
-/// Where the programs of a project come from.
+/// Where the binaries of a project come from.
 #[derive(Debug)]
 pub struct Programs {
     /// URLs and checksums.

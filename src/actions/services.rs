@@ -1,4 +1,4 @@
-//! A service and the files that it reads: whether it runs as they say, and making it so.
+//! A service and the files that it reads: whether it runs as they report, and making it so.
 
 use formats::service::environment_path;
 use planner::host::Unit;
@@ -45,7 +45,7 @@ impl Running {
     }
 }
 
-/// What a unit is by the word of the service manager. Whether what runs serves is for itself to say.
+/// What a unit is by the word of the service manager. Whether what runs serves is for itself to report.
 pub(super) fn state(unit: &messages::Unit) -> Unit {
     match (unit.load.as_str(), unit.active.as_str()) {
         (_, "active" | "activating" | "reloading") => Unit::Starting,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use planner::{Kind, Step};
 
-/// The destructive kinds that a plan announced, each with the hosts that it announced it for. Travels in the private
+/// The destructive kinds that a plan showed, each with the hosts that it showed it for. Travels in the private
 /// data of the plan; a kind that this version does not know is refused there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -47,7 +47,7 @@ pub struct Performed<S> {
     pub took: Duration,
 }
 
-/// How long the last observation may take, after the time limit or a cancellation: a state is to tell what is.
+/// How long the last observation may take, after the time limit or a cancellation: a state is to report what is.
 const LAST_OBSERVATION: Duration = Duration::from_secs(30);
 
 /// As often as this one step may be needed in a run. More is two steps that undo each other.
@@ -58,8 +58,8 @@ const MOST_TIMES: usize = 5;
 /// # Guarantees
 /// - What is done next follows from an observation that began after the last step ended, never from memory.
 /// - A step whose answer was lost is done again only if a later observation shows that it is still needed.
-/// - It ends between steps, never inside one, and then looks once more, so that the state can tell what is. When that
-///   look shows that all is as desired, nothing stopped it.
+/// - It ends between steps, never inside one, and then observes once more, so that the state can determine what is. When that
+///   observation shows that all is as desired, nothing stopped it.
 /// - It ends: each step is done a few times at most, each wait and each observation end with the time limit.
 ///
 /// # Assumptions
@@ -201,7 +201,7 @@ impl<O, S: Step> RunState<O, S> {
                 Err(Stopped::Host { step: step.to_string(), source })
             }
             Err(source) => {
-                // It may have happened, and undone the step before: only a new look can tell.
+                // It may have happened, and undone the step before: only a new observation can determine.
                 self.is_fresh &= matches!(source, HostError::Unreachable { .. });
                 self.failures += 1;
                 warn!(%step, hosts, ?took, error = %source, "not known to be done");

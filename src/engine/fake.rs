@@ -21,7 +21,7 @@ pub(super) struct Host {
     /// To join is not idempotent: a second time is seen here, and nothing repairs it.
     pub(super) joined: u32,
     pub(super) is_started: bool,
-    /// A host that was started is up after as many looks.
+    /// A host that was started is up after as many observations.
     pub(super) observations_to_go: u32,
 }
 
@@ -51,7 +51,7 @@ pub(super) enum Fault {
 pub(super) struct Fleet {
     pub(super) hosts: Hosts,
     pub(super) wanted: BTreeSet<String>,
-    /// How many looks it takes until what was started is up.
+    /// How many observations it takes until what was started is up.
     pub(super) slowness: u32,
     pub(super) are_rivals: bool,
     /// The first word of steps that have no effect.

@@ -34,7 +34,7 @@ pub struct Fleet {
 #[derive(Debug)]
 struct Member {
     lease: Lease,
-    /// It answered the last time. So when it is lost it is waited for, as long as its connection says: it may be rebooting.
+    /// It answered the last time. So when it is lost it is waited for, as long as its connection specifies: it may be rebooting.
     is_expected: bool,
     /// Since when it has not answered, and how that was put.
     unreachable: Mutex<Option<(Instant, String)>>,
@@ -84,7 +84,7 @@ impl Fleet {
     }
 
     /// Asks all hosts at the same time, each under the lock of this run, for an observation: what was cut off is asked again. A host
-    /// that answered before and is lost is waited for, as long as its connection says: it may be rebooting.
+    /// that answered before and is lost is waited for, as long as its connection specifies: it may be rebooting.
     pub async fn each<T, F, A>(&mut self, ask: F) -> Answers<T>
     where
         F: Fn(String, Locked) -> A,
@@ -146,7 +146,7 @@ impl Fleet {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Asks all hosts at the same time without any lock, for what each of them could tell: the first that can.
+    /// Asks all hosts at the same time without any lock, for what each of them could determine: the first that can.
     ///
     /// # Errors
     /// None can: why not, by the keys of the hosts.
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(most_severe(fleet.each(async |_, _| Ok(())).await).unwrap().len(), 3);
     }
 
-    /// Each try takes as long as a connection may take, and a run has many looks.
+    /// Each try takes as long as a connection may take, and a run has many observations.
     #[tokio::test(start_paused = true)]
     async fn pauses_between_tries_of_unreachable_host() {
         let fakes = three();

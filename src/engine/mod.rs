@@ -1,6 +1,6 @@
 //! The one loop: observe, ask the planner, perform, and observe again (ADR 0002).
 //!
-//! [`converge`] brings a [`World`] to what is desired. [`steps_of`] tells beforehand what it would do;
+//! [`converge`] brings a [`World`] to what is desired. [`steps_of`] reports beforehand what it would do;
 //! [`ApprovedChanges`] is what of that the plan has shown and apply may not go beyond. [`record`] is what a host
 //! remembers of those who change it.
 

@@ -39,7 +39,7 @@ impl<R> End<R> {
 /// More than any real plan has: seven members with ten steps each.
 const MOST_STEPS: usize = 256;
 
-/// Asks the planner for one step after the other, and trusts that each does what `apply` says.
+/// Asks the planner for one step after the other, and trusts that each does what `apply` specifies.
 pub fn steps_of<O, S: Step, R>(
     mut observed: O,
     next: impl Fn(&O) -> Next<S, R>,

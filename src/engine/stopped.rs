@@ -53,8 +53,8 @@ pub enum Stopped {
         /// The last step that was done.
         after: Option<String>,
     },
-    /// A step would destroy what the plan did not tell of.
-    #[error("the plan announced no {kind}, and it is necessary to {step}: plan again")]
+    /// A step would destroy what the plan did not report.
+    #[error("the plan showed no {kind}, and it is necessary to {step}: plan again")]
     NotApproved {
         /// What would be done.
         step: String,
@@ -148,7 +148,7 @@ mod tests {
         );
         check(
             &Stopped::NotApproved { step: "remove c".to_owned(), kind: Kind::Remove },
-            &["the plan announced no removal, and it is necessary to remove c: plan again"],
+            &["the plan showed no removal, and it is necessary to remove c: plan again"],
         );
     }
 }

@@ -130,7 +130,7 @@ async fn stops_at_unapproved_removal() {
     run.approved = ApprovedChanges::by(&[fake::Step::Remove("b".to_owned())]);
     let converged = converge(&mut fleet, &run).await;
     assert_eq!(steps(&converged), ["start a", "remove b"]);
-    let text = "the plan announced no removal, and it is necessary to remove c: plan again";
+    let text = "the plan showed no removal, and it is necessary to remove c: plan again";
     assert_eq!(end(&converged), text);
     assert_eq!(converged.observed.unwrap()["c"].joined, 1);
 }

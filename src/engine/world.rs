@@ -31,7 +31,7 @@ pub trait World: Send {
     /// What is to be done about it. Pure, and quick.
     fn next(&self, observed: &Self::Observed) -> Next<Self::Step, Self::Refusal>;
 
-    /// Does one step, and waits no longer than until the hosts have answered: what the step brings about is seen by
+    /// Does one step, and waits no longer than until the hosts have answered: what the step achieves is seen by
     /// the next looks. It is never dropped by the loop, so it sets time limits of its own.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! What a certificate for a client can say, and why no host has signed one.
+//! What a certificate for a client can report, and why no host has signed one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -41,7 +41,7 @@ model! {
     pub(crate) struct ControlPlaneNodeStatusModel {
         /// Whether its host answers.
         reachable: Value<bool> = computed(),
-        /// Whether its API server says that it is ready.
+        /// Whether its API server reports that it is ready.
         ready: Value<bool> = computed(),
         /// Version of its API server.
         version: Value<String> = computed(),

@@ -1,4 +1,4 @@
-//! `ha_dns_lookup`: what name servers say about a name.
+//! `ha_dns_lookup`: what name servers report about a name.
 
 use std::collections::BTreeMap;
 
@@ -29,13 +29,13 @@ model! {
         /// Servers to ask, each an address with an optional port; they may ask others. Default: `dns.rfc2136.servers` of the
         /// provider. Only these are asked with signed questions.
         servers: Value<Vec<String>> = optional().check(not_empty()),
-        /// What each server says, by the server.
+        /// What each server reports, by the server.
         answers: Value<BTreeMap<String, LookupAnswer>> = computed(),
     }
 }
 
 model! {
-    /// What one server says.
+    /// What one server reports.
     pub(crate) struct LookupAnswer {
         /// The records, in order; behind an alias those of the name that it stands for. None if there are none.
         records: Value<Vec<String>> = computed(),

@@ -249,7 +249,7 @@ fn limits(context: &Context) -> Limits {
     Limits { by, cancelled: context.cancelled().clone() }
 }
 
-/// A read that takes its whole time is an error, and so nothing could be said about it.
+/// A read that takes its whole time is an error, and so nothing could be stated about it.
 fn observe_until(context: &Context) -> Instant {
     let spare = context.remaining() / 10;
     Instant::from_std(context.deadline()) - spare

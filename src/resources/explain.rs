@@ -21,7 +21,7 @@ pub fn run(context: &Context, approved: ApprovedChanges) -> Run {
     }
 }
 
-/// The one error of a run that was stopped. `summary` says what is not as planned; `saved` what is kept of what was done.
+/// The one error of a run that was stopped. `summary` shows what is not as planned; `saved` what is kept of what was done.
 pub fn explain(summary: &str, stopped: &Stopped, saved: &str) -> Diagnostic {
     let diag = Diagnostic::error(summary, stopped);
     match stopped {
@@ -35,7 +35,7 @@ pub fn explain(summary: &str, stopped: &Stopped, saved: &str) -> Diagnostic {
         Stopped::StateUnknown(_) | Stopped::Host { .. } => {
             diag.hint(&format!("{saved} Fix what is reported above, and apply again."))
         }
-        Stopped::NoEffect { .. } => diag.hint(&format!("{saved} The log of the service on that host says more: `journalctl -u` with its unit.")),
+        Stopped::NoEffect { .. } => diag.hint(&format!("{saved} The log of the service on that host shows more: `journalctl -u` with its unit.")),
         Stopped::TimedOut { .. } => diag.hint(&format!("{saved} Raise `timeouts`, or see on that host why it takes so long; then apply again.")),
         Stopped::Cancelled { .. } => diag.hint(&format!("{saved} Apply again to continue.")),
         Stopped::NotApproved { .. } => {

@@ -152,7 +152,7 @@ pub(super) fn fleet(
     Fleet::new(Arc::clone(&client.hosts), targets, &record_name(&own.claim))
 }
 
-/// The same, locked for a run. Those that are `awaited` are waited for as long as their connections say.
+/// The same, locked for a run. Those that are `awaited` are waited for as long as their connections specify.
 pub(super) async fn locked(
     client: &Client,
     targets: BTreeMap<String, Target>,

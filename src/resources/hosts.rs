@@ -13,7 +13,7 @@ use super::checks::ip;
 use super::host::{HostModel, known, no_root};
 use super::provider::{Client, Unresolved};
 
-/// What an element of the map says of its host.
+/// What an element of the map specifies for its host.
 #[derive(Clone, Copy, Debug)]
 pub struct HostConfig<'a> {
     /// Of the element.

@@ -166,7 +166,7 @@ impl Resource for KubeconfigFile {
         }
     }
 
-    /// A file tells neither the hosts of its control plane nor the id: the next apply writes it again.
+    /// A file contains neither the hosts of its control plane nor the id: the next apply writes it again.
     async fn import(
         &self,
         _: &Client,

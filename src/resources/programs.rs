@@ -12,7 +12,7 @@ use tfplugin::value::Value;
 use super::provider::{Artifacts, Client, FetchFrom, Unresolved};
 use crate::actions::programs::{By, Downloads, Programs};
 
-/// Where the programs of a project come from.
+/// Where the binaries of a project come from.
 ///
 /// # Errors
 /// The settings are not known yet, or cannot be followed.

@@ -1,5 +1,5 @@
 //! What the first release has stored, read by this version: the state of a control plane and two of its hosts, as
-//! `tests/fixtures/released` has them. Hosts run no program here, so only what they keep is judged.
+//! `tests/fixtures/released` has them. Hosts run no binary here, so only what they keep is judged.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -148,7 +148,7 @@ fn drift(terraform: &Terraform) -> Vec<String> {
     found.iter().map(|it| it.as_str().unwrap().to_owned()).collect()
 }
 
-/// What a host keeps is as the state says: nothing would be restarted, and only units are written again. That a stopped service is
+/// What a host keeps is as the state records: nothing would be restarted, and only units are written again. That a stopped service is
 /// noticed proves that the host was read.
 async fn plans_only_units(kind: &str, units: &[&str]) {
     let hosts = Captured::new();

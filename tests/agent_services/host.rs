@@ -16,7 +16,7 @@ use crate::agent_client::Agent;
 
 pub(crate) const UNIT: &str = "a.service";
 pub(crate) const LONG: Duration = Duration::from_secs(20);
-/// More than a program is watched after its start.
+/// More than a binary is watched after its start.
 pub(crate) const BRIEFLY: Duration = Duration::from_millis(200);
 
 /// A host in a directory. Whatever still runs on it is killed at the end of the test.

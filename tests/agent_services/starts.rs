@@ -80,7 +80,7 @@ async fn runs_commands_around_service() {
     assert!(logs.contains("one\ntwo\nmain\nafter\n"), "{logs}");
 }
 
-/// The program of the next test: it says that it is ready, later than a program that says nothing would count as
+/// The binary of the next test: it reports that it is ready, later than a binary that sends nothing would count as
 /// started.
 #[test]
 #[ignore = "runs as a service"]

@@ -22,7 +22,7 @@ async fn reloads_running_service() {
     assert_eq!(host.act(Action::Reload).await.unwrap(), unit);
     assert_eq!(host.logs().await, "first\nagain\n");
     host.act(Action::Stop).await.unwrap();
-    // A program that does not know the signal ends by it, and that is reported.
+    // A binary that does not know the signal ends by it, and that is reported.
     host.write("exec sleep 600", |it| it.reload = Some(Asked::Hup));
     host.act(Action::Start).await.unwrap();
     let refused = host.act(Action::Reload).await.unwrap_err();

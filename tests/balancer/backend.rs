@@ -1,4 +1,4 @@
-//! What stands behind a load balancer: servers with TLS that say who they are, and clients that stay.
+//! What stands behind a load balancer: servers with TLS that report who they are, and clients that stay.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -181,7 +181,7 @@ impl Client {
         None
     }
 
-    /// Whether it was ended from the other side, as far as is known here. A server says nothing else unasked.
+    /// Whether it was ended from the other side, as far as is known here. A server sends nothing else unasked.
     pub(crate) fn is_over(&self) -> bool {
         let stream = &self.stream.sock;
         stream.set_nonblocking(true).unwrap();

@@ -15,7 +15,7 @@ pub(crate) enum Engine {
 }
 
 impl Engine {
-    /// The program, by path or by name.
+    /// The binary, by path or by name.
     pub(crate) fn program(self) -> OsString {
         let (variable, name) = match self {
             Self::Terraform => ("TERRAFORM", "terraform"),
@@ -48,7 +48,7 @@ impl Engine {
         (next(), next())
     }
 
-    /// The program without what the environment of the test run would make it do.
+    /// The binary without what the environment of the test run would make it do.
     pub(crate) fn command(self) -> Command {
         let mut command = Command::new(self.program());
         let ours = ["TF_", "TOFU_", "PROBE_", "HA_", "SSH_"];

@@ -1,4 +1,4 @@
-//! What an engine said and how it ended.
+//! What an engine printed and how it ended.
 
 use std::process::Output;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 pub(crate) struct Run {
     code: Option<i32>,
     stdout: Vec<u8>,
-    /// Everything it said.
+    /// Everything it printed.
     pub(crate) text: String,
     /// The same without line breaks and frames, which depend on the width.
     flat: String,
@@ -61,20 +61,20 @@ impl Run {
         self
     }
 
-    /// Whether it said so, at any width.
+    /// Whether it printed this, at any width.
     pub(crate) fn has(&self, sentence: &str) -> bool {
         self.flat.contains(sentence)
     }
 
     #[track_caller]
     pub(crate) fn prints(self, sentence: &str) -> Self {
-        assert!(self.has(sentence), "{sentence:?} was not said:\n{}", self.text);
+        assert!(self.has(sentence), "{sentence:?} was not printed:\n{}", self.text);
         self
     }
 
     #[track_caller]
     pub(crate) fn never_prints(self, sentence: &str) -> Self {
-        assert!(!self.has(sentence), "{sentence:?} was said:\n{}", self.text);
+        assert!(!self.has(sentence), "{sentence:?} was printed:\n{}", self.text);
         self
     }
 

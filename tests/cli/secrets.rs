@@ -32,7 +32,7 @@ fn never_stores_write_only_value(at: &Workspace) {
     at.plan_is_empty();
     assert_eq!(at.object("a").unwrap()["password"], "first-word");
 
-    // Nothing can tell that the word alone changed: the version says so.
+    // Nothing can determine that the word alone changed: the version shows it.
     at.thing("password = \"other-word\"\npassword_version = 1");
     at.plan_is_empty();
     at.thing("password = \"other-word\"\npassword_version = 2");

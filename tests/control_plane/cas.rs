@@ -132,7 +132,7 @@ fn step(on: &ControlPlaneEnv, binaries: &Path, line: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// step-ca, set up to sign intermediate CAs with its root. Next to it lies the intermediate CA of its defaults.
+/// step-ca, set up to sign intermediate CAs with its root. Next to it is the intermediate CA of its defaults.
 fn start_step_ca(on: &ControlPlaneEnv, binaries: &Path) -> Daemon {
     let host = on.number(40);
     fs::write(on.path("password"), "of the test").unwrap();

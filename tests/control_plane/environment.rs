@@ -1,4 +1,4 @@
-//! A directory with a configuration, directories that stand for hosts, and the programs of etcd and Kubernetes.
+//! A directory with a configuration, directories that stand for hosts, and the binaries of etcd and Kubernetes.
 
 use std::fs;
 use std::ops::Deref;
@@ -31,7 +31,7 @@ pub(crate) struct ControlPlaneEnv {
 }
 
 impl ControlPlaneEnv {
-    /// None: there are no programs, and that is reported.
+    /// None: there are no binaries, and that is reported.
     pub(crate) fn new(engine: Engine) -> Option<Self> {
         let (etcd, kubernetes) = (binaries("etcd", ETCD)?, binaries("kubernetes", VERSION)?);
         let at = Self { hosts: LocalHosts::new(engine, 192) };
@@ -94,7 +94,7 @@ impl ControlPlaneEnv {
         run
     }
 
-    /// What `kubectl` says to what it is asked through the API server of a node.
+    /// What `kubectl` prints to what it is asked through the API server of a node.
     pub(crate) fn ask(&self, node: &str, arguments: &[&str]) -> Output {
         self.ask_by("kubeconfig", node, arguments)
     }
@@ -119,10 +119,10 @@ impl ControlPlaneEnv {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
-    /// Waits until `kubectl` says this.
+    /// Waits until `kubectl` prints this.
     #[track_caller]
     pub(crate) fn until_kubectl(&self, node: &str, arguments: &[&str], printed: &str) {
-        let what = format!("{arguments:?} through {node} says {printed:?}");
+        let what = format!("{arguments:?} through {node} prints {printed:?}");
         let asked = || {
             let output = self.ask(node, arguments);
             let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
@@ -157,7 +157,7 @@ impl ControlPlaneEnv {
         output.stdout
     }
 
-    /// Processes of a node whose program has this name.
+    /// Processes of a node whose binary has this name.
     pub(crate) fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
         let root = format!("{}/", self.root(node).display());
         let all = processes_of(&root).into_iter();

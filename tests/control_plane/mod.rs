@@ -1,6 +1,6 @@
 //! What a user of control planes sees: real engines, local hosts, real etcd, and real Kubernetes.
 //!
-//! Without the programs (`scripts/lab-binaries kubernetes 1.34.4`, and etcd 3.6.16) the tests are left out with a word about
+//! Without the binaries (`scripts/lab-binaries kubernetes 1.34.4`, and etcd 3.6.16) the tests are left out with a word about
 //! it; where the environment variable CI is set they fail. Each scenario runs with one engine: what differs between engines is
 //! tested with what starts faster.
 

@@ -1,4 +1,4 @@
-//! The module and the example where they lie in the repository, as users get them.
+//! The module and the example where they are in the repository, as users get them.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -129,7 +129,7 @@ fn passes_module_tests() {
     passes(Engine::Tofu, &["mock", "plan", "refuse"]);
 }
 
-/// Conditions of variables are the same for both; what a plan tells is not left to one of them.
+/// Conditions of variables are the same for both; what a plan reports is not left to one of them.
 #[test]
 fn passes_module_tests_with_terraform() {
     passes(Engine::Terraform, &["mock", "plan"]);

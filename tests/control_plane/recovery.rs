@@ -27,7 +27,7 @@ impl ControlPlaneEnv {
         self.spec(&NODES, &more, "");
     }
 
-    /// What the engine says to a user who has set an identity, and who logs everything.
+    /// What the engine prints to a user who has set an identity, and who logs everything.
     fn with_identity(&self, verb: &str, arguments: &[&str], identity: &str) -> Run {
         let mut command = self.bare();
         command.args([verb, "-no-color", "-input=false"]).args(arguments);
@@ -46,7 +46,7 @@ impl ControlPlaneEnv {
         fs::read_to_string(keys.join(file)).unwrap()
     }
 
-    /// Whether a user is who the token says, for whom who signed it is not asked.
+    /// Whether a user is who the token names, for whom who signed it is not asked.
     fn who(&self, node: &str, token: &str) -> String {
         let output = Command::new(self.path("programs/kubectl"))
             .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
@@ -58,7 +58,7 @@ impl ControlPlaneEnv {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// No secret is in what an engine keeps, says and logs.
+    /// No secret is in what an engine keeps, reports and logs.
     #[track_caller]
     fn reported_no_secret(&self, secrets: &[String], run: &Run) {
         let mut texts = vec![("output".to_owned(), run.text.clone())];

@@ -44,7 +44,7 @@ pub(crate) struct Special<'a> {
     pub(crate) is_broken: bool,
 }
 
-/// The program, or why it is left out.
+/// The binary, or why it is left out.
 fn named() -> Option<&'static Path> {
     let found = ["/usr/sbin/named", "/usr/local/sbin/named"].map(Path::new);
     let found = found.into_iter().find(|it| it.exists());
@@ -184,7 +184,7 @@ impl Bind {
         assert_eq!(updated.unwrap(), Updated::Done);
     }
 
-    /// Freezes it, so that it is there and says nothing.
+    /// Freezes it, so that it is there and sends nothing.
     pub(crate) fn freeze(&self) {
         kill_process(self.pid(), Signal::STOP).unwrap();
     }

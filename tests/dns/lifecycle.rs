@@ -198,7 +198,7 @@ fn hides_tsig_key(at: &Workspace) {
         }
     }
     let trace = fs::read_to_string(&log).unwrap();
-    assert!(trace.contains("example.test/api/a"), "the log tells what was done");
+    assert!(trace.contains("example.test/api/a"), "the log shows what was done");
     for file in ["trace.log", "terraform.tfstate", "terraform.tfstate.backup"] {
         let text = fs::read_to_string(at.path(file)).unwrap();
         assert!(!text.contains(&bind.secret), "{file}");

@@ -81,7 +81,7 @@ impl Workspace {
     }
 
     /// A configuration of nothing but `ha_dns_record.api`: the name `api` of `example.test`, of type A unless the
-    /// arguments say otherwise.
+    /// arguments specify otherwise.
     pub(crate) fn record(&self, arguments: &str) {
         self.config(&record("api", arguments));
     }

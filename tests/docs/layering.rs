@@ -68,7 +68,7 @@ fn layering(path: &str, text: &str) -> Vec<String> {
     let module: Vec<_> =
         path.trim_end_matches(".rs").split('/').filter(|it| *it != "mod").collect();
     let layer = module[0];
-    // The crate root declares the layers; the program is made of all of them.
+    // The crate root declares the layers; the binary is made of all of them.
     if ["lib", "main"].contains(&layer) {
         return Vec::new();
     }

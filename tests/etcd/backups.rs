@@ -80,7 +80,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     }
     assert_eq!(manifests(on).len(), 3);
 
-    // By the words of etcd it is what the manifest says.
+    // By the words of etcd it is what the manifest contains.
     let (manifest, data) = manifests(on).pop().unwrap();
     let whole = on.path("whole.db");
     let unpacked = zstd_of(&fs::read(data).unwrap());
@@ -181,7 +181,7 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
     let first = wait_for("the first slot", || scheduled().pop());
     // Before the others are notified, a process that dies has taken it for nothing, and another takes it too.
     let reported = ["get", "", "--from-key", "--limit=1", "--print-value-only"];
-    wait_for("what the others are told", || {
+    wait_for("the report to the others", || {
         (on.etcdctl(&first.1, &reported) == first.0.to_string()).then_some(())
     });
     // Who leads is gone, with all that it runs.

@@ -35,7 +35,7 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// None: there is no program, and that is reported.
+    /// None: there is no binary, and that is reported.
     pub(crate) fn new(on: &Local) -> Option<Self> {
         let home = binaries("versitygw", VERSION)?;
         let (behind, front) = ((on.number(200), 7070).into(), (on.number(201), 7070).into());
@@ -133,7 +133,7 @@ impl Gateway {
         ObjectStore { bucket: bucket.into(), keys: keys.into() }
     }
 
-    /// Where the bucket lies.
+    /// Where the bucket is.
     pub(crate) fn bucket(&self) -> PathBuf {
         self.dir.join(BUCKET)
     }

@@ -64,7 +64,7 @@ fn cleans_up_after_interrupt(on: &Local) {
     on.destroy();
 }
 
-/// The state never hears of it, so only the cluster can tell.
+/// The state never hears of it, so only the cluster can determine.
 fn cleans_up_after_killed_provider(on: &Local) {
     let running = apply_until_learner_runs(on);
     for provider in children(running.pid()) {

@@ -1,4 +1,4 @@
-//! A directory with a configuration, directories that stand for hosts, and the programs of etcd.
+//! A directory with a configuration, directories that stand for hosts, and the binaries of etcd.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// None: there are no programs, and that is reported.
+    /// None: there are no binaries, and that is reported.
     pub(crate) fn new(engine: Engine) -> Option<Self> {
         let programs = binaries("etcd", VERSION)?;
         let at = Self { hosts: LocalHosts::new(engine, 64), programs };
@@ -95,7 +95,7 @@ impl Local {
         self.state()["resources"].as_array().is_none_or(Vec::is_empty)
     }
 
-    /// What etcdctl says of a member, with the credentials of that member.
+    /// What etcdctl prints of a member, with the credentials of that member.
     #[track_caller]
     pub(crate) fn etcdctl(&self, node: &str, arguments: &[&str]) -> String {
         let output = self.ask(node, arguments);
@@ -125,7 +125,7 @@ impl Local {
         command
     }
 
-    /// Processes of a node whose program has this name.
+    /// Processes of a node whose binary has this name.
     pub(crate) fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
         let root = format!("{}/", self.root(node).display());
         let all = processes_of(&root).into_iter();

@@ -1,4 +1,4 @@
-//! Programs that the machine of Terraform downloads, from a server of a few lines.
+//! Binaries that the machine of Terraform downloads, from a server of a few lines.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

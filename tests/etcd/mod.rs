@@ -1,6 +1,6 @@
 //! What a user of etcd clusters sees: real Terraform and real OpenTofu, local hosts, and real etcd.
 //!
-//! Without the programs (`scripts/lab-binaries etcd 3.6.16`) the tests are left out with a word about it; where the
+//! Without the binaries (`scripts/lab-binaries etcd 3.6.16`) the tests are left out with a word about it; where the
 //! environment variable CI is set they fail.
 
 mod local;

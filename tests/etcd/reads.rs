@@ -198,7 +198,7 @@ fn hold(on: &Local, node: &str) -> impl FnOnce() {
     }
 }
 
-/// Every file below, with its content, but for data of etcd and programs.
+/// Every file below, with its content, but for data of etcd and binaries.
 fn tree(at: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(at).into_iter().flatten().flatten() {

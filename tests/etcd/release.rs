@@ -54,7 +54,7 @@ fn pack(on: &Local, to: &Path) -> String {
     parent
 }
 
-/// What a command says that succeeds.
+/// What a command prints that succeeds.
 fn output_of(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");

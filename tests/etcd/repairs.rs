@@ -85,7 +85,7 @@ fn replaces_member_without_data(on: &Local) {
     on.destroy();
 }
 
-/// A disk that changes what it was given: only the hashes of the members tell it.
+/// A disk that changes what it was given: only the hashes of the members report it.
 #[test]
 fn replaces_member_with_other_data() {
     let Some(on) = &Local::new(Engine::Tofu) else { return };
@@ -121,7 +121,7 @@ fn has_leader(on: &Local, node: &str) -> bool {
     status["leader"] == status["header"]["member_id"]
 }
 
-/// Writes over each place of a file where this is, in the file itself: who has it mapped sees it. Says how many there were.
+/// Writes over each place of a file where this is, in the file itself: who has it mapped sees it. Reports how many there were.
 fn rot(file: &Path, what: &[u8], instead: &[u8]) -> usize {
     let content = fs::read(file).unwrap();
     let locations = content.windows(what.len()).enumerate().filter(|(_, it)| *it == what);

@@ -1,4 +1,4 @@
-//! What a run tells the user that asks: the log at its second coarsest level is the scenario of an apply, and so is its own log.
+//! What a run shows the user that asks: the log at its second coarsest level is the scenario of an apply, and so is its own log.
 
 use std::fs;
 

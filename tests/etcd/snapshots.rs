@@ -82,7 +82,7 @@ fn read(pages: &[u8]) -> Result<Facts, String> {
 }
 
 /// With the digest that the member made, any change is seen. With a digest made after the change, as a member with a
-/// damaged disk would, the pages must tell; of a byte that no restore reads they do not.
+/// damaged disk would, the pages must explain; of a byte that no restore reads they do not.
 fn each_error_is_found(whole: &[u8], facts: &Facts) {
     let body = whole.len() - DIGEST;
     let mut found = 0;

@@ -15,7 +15,7 @@ use crate::etcd::stores::{Backed, YEARLY};
 for_each_engine_with_etcd![; once restores_from_store,];
 
 const STORE: &str = "store = \"s\"";
-/// Below it lies what was not proven.
+/// Below it is what was not proven.
 const UNPROVEN: &str = "var/lib/ha/etcd-prod/unproven";
 
 /// The cluster with these arguments, and `number` of snapshots that were asked for.

@@ -186,7 +186,7 @@ impl<'a> Backed<'a> {
     pub(crate) fn keeps_its_secrets(&self) {
         for path in files(&self.on.path("")) {
             let at = path.strip_prefix(self.on.path("")).unwrap().to_string_lossy().into_owned();
-            // The data of etcd is large, and etcd is told nothing of it.
+            // The data of etcd is large, and etcd learns nothing of it.
             if at.starts_with("agents") || at.contains("/member/") || at.ends_with(KEYS) {
                 continue;
             }
@@ -298,7 +298,7 @@ fn keeps_snapshots_until_store_returns(on: &Local) {
     assert_eq!(it.stored().len(), 2);
     assert_eq!(it.store.objects().len(), 4, "{:?}", it.store.objects());
     it.plan().prints("a: snapshots wait for the store").prints("The store s cannot be read");
-    // The service brings it automatically.
+    // The service uploads it automatically.
     it.store.repair();
     wait_for("what waited in the store", || (it.stored().len() == 3).then_some(()));
     wait_for("an end of waiting", || it.waiting("a").is_empty().then_some(()));

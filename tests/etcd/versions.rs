@@ -1,4 +1,4 @@
-//! Archives that hold another version than their name says.
+//! Archives that hold another version than their name implies.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ for_each_engine_with_etcd![refuses_and_repairs_mislabeled_etcd];
 const LATER: &str = "3.6.17";
 const BINARIES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
-/// Puts an archive of this version into a directory, with binaries that say `printed`.
+/// Puts an archive of this version into a directory, with binaries that report `printed`.
 fn pack(on: &Local, into: &Path, version: &str, printed: &str) {
     let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let name = format!("etcd-v{version}-linux-{arch}");

@@ -173,7 +173,7 @@ pub(crate) fn reported(diagnostics: &[pb::Diagnostic]) -> String {
     diagnostics.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// There is one error, for a broken rule, and it says this.
+/// There is one error, for a broken rule, and it reports this.
 #[track_caller]
 pub(crate) fn caught(diagnostics: &[pb::Diagnostic], text: &str) {
     assert_eq!(reported(diagnostics), "error: The provider broke a rule of Terraform");

@@ -61,7 +61,7 @@ pub(crate) struct Thing {
     pub(crate) identify: fn(&ThingModel, Option<&ThingIdentity>) -> Option<ThingIdentity>,
     pub(crate) import: fn(ImportKey<ThingIdentity>) -> Result<Imported<Thing>, Diagnostics>,
     pub(crate) upgrade: fn(serde_json::Value) -> Result<serde_json::Value, Diagnostic>,
-    /// With it a create says that it began, and then waits until it is cancelled.
+    /// With it a create reports that it began, and then waits until it is cancelled.
     pub(crate) waits: Option<Arc<Notify>>,
 }
 

@@ -49,7 +49,7 @@ fn release(at: &Local) -> PathBuf {
     server
 }
 
-/// How many nodes did not say at the same time that they are ready, at the worst moment, until it is asked to end.
+/// How many nodes did not report at the same time that they are ready, at the worst moment, until it is asked to end.
 fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::JoinHandle<()>) {
     let (ends, worst) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let urls: Vec<_> = nodes.iter().map(|it| Local::url(it, "/readyz")).collect();
@@ -95,7 +95,7 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     };
     assert_eq!(releases(&at), ["1.34.5", "1.34.4", "1.34.4"]);
 
-    // A good program comes in its place, and the same apply continues.
+    // A good binary comes in its place, and the same apply continues.
     for host in ["b", "c"] {
         let on_disk = at.root(host).join("usr/local/lib/ha/kubernetes/1.34.5/kube-apiserver");
         fs::remove_file(&on_disk).unwrap();
@@ -109,7 +109,7 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     assert_eq!(at.drift().await, Vec::<String>::new());
     assert!(!at.root("b").join("etc/kubernetes-prod/previous").exists());
 
-    // What no program takes restarts nothing.
+    // What no binary takes restarts nothing.
     let before = at.processes();
     at.spec.api_server.arguments =
         Arguments::new(Component::ApiServer, vec!["--no-such-flag=1".to_owned()]).unwrap();

@@ -124,7 +124,7 @@ impl Reported {
         assert!(self.absence.worst <= 1 && self.without_any().is_zero(), "{self:?}");
     }
 
-    /// The longest time in which no API server was ready, as far as an observation every 250 ms can tell.
+    /// The longest time in which no API server was ready, as far as an observation every 250 ms can determine.
     pub(crate) fn without_any(&self) -> Duration {
         self.absence.longest
     }
@@ -235,7 +235,7 @@ impl Client {
     }
 }
 
-/// As clients of Kubernetes judge: the server has said that it goes, or has gone before it was asked.
+/// As clients of Kubernetes judge: the server has reported that it goes, or has gone before it was asked.
 fn was_not_begun(error: &CallError) -> bool {
     match error {
         CallError::Status { status, .. } => status.as_u16() == 429,

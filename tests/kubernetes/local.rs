@@ -56,7 +56,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// With an etcd cluster that runs. None: there are no programs, and that is reported.
+    /// With an etcd cluster that runs. None: there are no binaries, and that is reported.
     pub(crate) async fn new(nodes: &[&str]) -> Option<Self> {
         Self::with_version(VERSION, nodes).await
     }
@@ -249,7 +249,7 @@ impl Local {
         Fleet::new(Arc::clone(&self.hosts), targets, "control_plane-prod")
     }
 
-    /// Brings about the spec, or the end of it.
+    /// Achieves the spec, or the end of it.
     pub(crate) async fn converge(&mut self, leaves: bool) -> Converged<Observed, Step> {
         let run_config = self.run_config();
         let (layouts, targets) = self.layouts(&run_config);
@@ -359,7 +359,7 @@ impl Local {
         kill_process(Pid::from_raw(found.unwrap().2).unwrap(), Signal::STOP).unwrap();
     }
 
-    /// What runs of programs below the hosts: the host, the program and the process.
+    /// What runs of binaries below the hosts: the host, the binary and the process.
     pub(crate) fn processes(&self) -> Vec<(String, String, i32)> {
         let hosts = format!("{}/", self.directory.path().join("hosts").display());
         let program = |(pid, line): (Pid, String)| {

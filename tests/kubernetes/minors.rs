@@ -19,7 +19,7 @@ fn pinned(minor: u16) -> String {
     version.unwrap().to_owned()
 }
 
-/// It serves as this version, and no component has said that a flag will go.
+/// It serves as this version, and no component has reported that a flag will go.
 async fn is_well(at: &Local, version: &str) {
     let report = at.is_ready().await;
     for (name, node) in &report.nodes {
@@ -35,7 +35,7 @@ async fn is_well(at: &Local, version: &str) {
     }
 }
 
-/// Plans refuse none of the flags and feature gates that the programs list.
+/// Plans refuse none of the flags and feature gates that the binaries list.
 fn are_options_known(programs: &Path, version: &str) {
     let check = |kind, name: &str| {
         let found = check_option(kind, name, version.parse().ok());

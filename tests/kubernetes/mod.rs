@@ -1,6 +1,6 @@
-//! Control planes of real Kubernetes on real etcd, on local hosts: what the actions bring about, without any engine.
+//! Control planes of real Kubernetes on real etcd, on local hosts: what the actions achieve, without any engine.
 //!
-//! Without the programs (`scripts/lab-binaries`) the tests are left out with a word about it; where the environment variable
+//! Without the binaries (`scripts/lab-binaries`) the tests are left out with a word about it; where the environment variable
 //! CI is set they fail.
 
 mod load;

@@ -25,14 +25,14 @@ impl ControlPlaneEnv {
         Some(Self::on(Cluster::new(engine, hosts)?))
     }
 
-    /// With the programs of Kubernetes next to those of etcd.
+    /// With the binaries of Kubernetes next to those of etcd.
     pub(crate) fn on(on: Cluster) -> Self {
         let control_plane = Self { on };
         control_plane.offer(VERSION);
         control_plane
     }
 
-    /// Programs of this version of Kubernetes from now on: their names do not have it.
+    /// Binaries of this version of Kubernetes from now on: their names do not have it.
     pub(crate) fn offer(&self, version: &str) {
         self.offer_of("kubernetes", version);
     }

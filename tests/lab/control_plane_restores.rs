@@ -52,7 +52,7 @@ impl ControlPlaneEnv {
 
     #[track_caller]
     fn until_prints(&self, host: usize, arguments: &[&str], printed: &str) {
-        until_within(UP, &format!("{arguments:?} through h{host} says {printed:?}"), || {
+        until_within(UP, &format!("{arguments:?} through h{host} prints {printed:?}"), || {
             let output = self.ask(host, arguments);
             (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
         });

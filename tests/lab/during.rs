@@ -65,7 +65,7 @@ pub(crate) fn converges(at: &Workspace, running: Running) {
     at.plan_is_empty();
 }
 
-/// Applies until it succeeds; runs are killed as soon as they tell of a step of which no run before has reported: each begins
+/// Applies until it succeeds; runs are killed as soon as they report a step of which no run before has reported: each begins
 /// with what it may not take from an earlier one, such as a snapshot. How many were killed.
 #[track_caller]
 pub(crate) fn killed_after_steps(at: &Workspace, arguments: &[&str], kills: &Kills) -> usize {
@@ -121,7 +121,7 @@ fn reports(
     })
 }
 
-/// What a line says to be the step.
+/// What a line claims to be the step.
 fn step(line: &str) -> Option<&str> {
     let (_, step) = line.split_once("step=")?;
     match step.strip_prefix('"') {
@@ -163,7 +163,7 @@ fn pid(number: u32) -> Pid {
     Pid::from_raw(number.try_into().unwrap()).unwrap()
 }
 
-/// Address and id, with which a run says that the object of a lost state can be had back.
+/// Address and id, with which a run reports that the object of a lost state can be had back.
 fn import_that_is_asked_for(run: &Run) -> Option<(String, String)> {
     let text = run.text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (_, asked) = text.split_once("import it with `terraform import ")?;

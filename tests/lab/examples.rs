@@ -1,4 +1,4 @@
-//! The examples for real hosts where they lie in the repository, as users get them.
+//! The examples for real hosts where they are in the repository, as users get them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -85,7 +85,7 @@ fn runs_ssh_example_on_five_hosts() {
     }
 }
 
-/// After a destroy nothing more is on a host than the guide says, and nothing runs.
+/// After a destroy nothing more is on a host than the guide lists, and nothing runs.
 #[track_caller]
 pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSet<String>) {
     let page = include_str!("../../docs/guides/hosts.md");

@@ -1,4 +1,4 @@
-//! The lab itself: its hosts are there, and each fault does what it says, seen from here and from another host.
+//! The lab itself: its hosts are there, and each fault does what it reports, seen from here and from another host.
 
 use std::env;
 use std::fs;

@@ -70,7 +70,7 @@ impl Lab {
         if !rustix::process::geteuid().is_root() {
             return Err("the lab needs root".into());
         }
-        // Fast when the image is there; says where it is.
+        // Fast when the image is there; reports where it is.
         let image = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-image");
         let image = run(image, &[&[suite], layers].concat())?;
         let image = Path::new(image.trim());
@@ -248,7 +248,7 @@ impl Drop for Lab {
     }
 }
 
-/// On a developer's machine a lab that cannot be is left out; `scripts/stage lab` tells it from one that was run.
+/// On a developer's machine a lab that cannot be is left out; `scripts/stage lab` distinguishes it from one that was run.
 fn or_skip(lab: Result<Lab, String>) -> Option<Lab> {
     let reason = match lab {
         Ok(lab) => return Some(lab),

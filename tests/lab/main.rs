@@ -9,7 +9,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a test drives processes, fails by panicking, and says what it leaves out"
+    reason = "a test drives processes, fails by panicking, and reports what it leaves out"
 )]
 
 mod agents;

@@ -1,10 +1,10 @@
-//! Programs of this machine, and waiting for a state.
+//! Binaries of this machine, and waiting for a state.
 
 use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Runs a program to its end; its output if it succeeded, else what it said.
+/// Runs a binary to its end; its output if it succeeded, else what it printed.
 pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(arguments)
@@ -17,7 +17,7 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     Err(format!("`{program} {}`: {}", arguments.join(" "), text(&output)))
 }
 
-/// What a program that failed has to say.
+/// What a binary that failed reports.
 pub(crate) fn text(output: &Output) -> String {
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

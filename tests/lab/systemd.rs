@@ -34,8 +34,8 @@ const HOSTILE: [&str; 16] = [
     "a=b\u{a0}*?[~",
 ];
 
-/// Says a line, and stays.
-const PROGRAM: &str = "echo \"it is said ☃\"; while :; do sleep 60; done";
+/// Prints a line, and stays.
+const PROGRAM: &str = "echo \"it is printed ☃\"; while :; do sleep 60; done";
 
 async fn lock(lab: &Lab) -> Locked {
     let agents = env::var_os("HA_AGENT_DIRECTORY").expect("`make lab` builds the agents");
@@ -84,17 +84,17 @@ async fn hostile_strings_arrive(lab: &Lab, host: &Locked) {
         let text = lab.ssh(0, &format!("cat {process}/{what}"));
         text.trim_end_matches('\0').split('\0').map(str::to_owned).collect()
     };
-    // The program is recognised by its name, whatever file that is.
+    // The binary is recognised by its name, whatever file that is.
     assert_eq!(split("cmdline")[1..], definition.arguments);
     let environment = split("environ");
     for (name, value) in &definition.environment {
         assert!(environment.contains(&format!("{name}={value}")), "{name}: {environment:?}");
     }
     let printed =
-        || lab.ssh(0, "journalctl -o cat -u hostile").contains("it is said").then_some(());
+        || lab.ssh(0, "journalctl -o cat -u hostile").contains("it is printed").then_some(());
     until("the line in the journal", printed);
     let log = host.logs("hostile.service", 10).await.unwrap();
-    assert!(log.contains("it is said ☃"), "{log}");
+    assert!(log.contains("it is printed ☃"), "{log}");
     host.service(Action::Stop, &definition.unit()).await.unwrap();
 }
 

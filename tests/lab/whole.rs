@@ -151,7 +151,7 @@ pub(crate) fn restore_from_survivor(on: &EndpointEnv, example: &mut Published<'_
     for host in [0, 1] {
         on.lab().rebuild(host);
     }
-    // They are other machines: an administrator has to say that they are the right ones.
+    // They are other machines: an administrator has to declare that they are the right ones.
     let key = |host: usize| {
         let line = on.lab().hosts[host].known_hosts_line();
         line.trim().split_once(' ').unwrap().1.to_owned()

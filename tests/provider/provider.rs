@@ -16,7 +16,7 @@ use crate::token::Token;
 model! {
     /// A provider for tests. Each object is a JSON file in a directory.
     pub struct ProbeConfig {
-        /// Where the objects are. The environment variable `PROBE_DIRECTORY` when left out.
+        /// Where the objects are. The environment variable `PROBE_DIRECTORY` by default.
         directory: Value<String> = optional(),
         /// A secret that nothing needs.
         token: Value<Secret<String>> = optional().sensitive(),

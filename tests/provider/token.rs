@@ -15,7 +15,7 @@ model! {
     pub struct TokenModel {
         /// Whose token it is.
         name: Value<String> = required().check(not_empty()),
-        /// After what time it must be renewed; never when left out.
+        /// After what time it must be renewed; default: never.
         ttl: Value<Duration> = optional(),
         /// The token.
         value: Value<Secret<String>> = computed().sensitive(),

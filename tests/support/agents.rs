@@ -22,7 +22,7 @@ pub(crate) fn built() -> PathBuf {
     agent
 }
 
-/// A directory in which this program is the agent.
+/// A directory in which this binary is the agent.
 pub(crate) fn agents_made_of(program: impl AsRef<Path>) -> PathBuf {
     agents_in(tempfile::tempdir().unwrap().keep(), program)
 }

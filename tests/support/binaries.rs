@@ -1,10 +1,10 @@
-//! Real programs that tests start.
+//! Real binaries that tests start.
 
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The directory with the programs of a version. None: there are none, and that is reported; with CI in the environment it fails.
+/// The directory with the binaries of a version. None: there are none, and that is reported; with CI in the environment it fails.
 pub(crate) fn binaries(name: &str, version: &str) -> Option<PathBuf> {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(repository.join("scripts/lab-binaries"))

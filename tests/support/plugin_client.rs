@@ -267,7 +267,7 @@ impl Process {
     }
 }
 
-/// What the plugin said about itself.
+/// What the plugin reported about itself.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     pub(crate) line: String,

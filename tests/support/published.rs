@@ -17,7 +17,7 @@ pub(crate) struct Published<'a> {
 }
 
 impl<'a> Published<'a> {
-    /// It is valid. Programs come from the directory `programs`.
+    /// It is valid. Binaries come from the directory `programs`.
     pub(crate) fn new(on: &'a Directory, dir: &'a str, programs: &Path) -> Self {
         let variables = BTreeMap::from([("artifacts_directory", programs.display().to_string())]);
         let at = Self { on, dir, variables, secret: None };

@@ -1,4 +1,4 @@
-//! Binaries that are not the version that they are called, and some that say another one than they were built as.
+//! Binaries that are not the version that they are called, and some that report another one than they were built as.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use sha2::{Digest as _, Sha256};
 
-/// Copies a binary. It says that it is the version `to` where it said `from`, which has the same length.
+/// Copies a binary. It reports that it is the version `to` where it had `from`, which has the same length.
 pub(crate) fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
     assert_eq!(from.len(), to.len());
     let script = format!("s/{}/{to}/g", from.replace('.', "\\."));

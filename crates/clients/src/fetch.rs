@@ -44,7 +44,7 @@ pub enum FetchError {
     Status {
         /// Without its query.
         url: String,
-        /// As the server said.
+        /// As the server reported.
         status: StatusCode,
     },
     /// Where a text is meant, a page or an archive.
@@ -91,7 +91,7 @@ impl FetchError {
 /// The text at a URL.
 ///
 /// # Errors
-/// Three tries when no server answers or the server has a trouble of its own; one when it says no.
+/// Three tries when no server answers or the server has a trouble of its own; one when it refuses.
 pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
     text_with(url, route, &PAUSES).await
 }

@@ -1,4 +1,4 @@
-//! What a running HAProxy tells and is asked over its socket for orders, after its `doc/management.txt`, section 9.3.
+//! What a running HAProxy reports and is asked over its socket for orders, after its `doc/management.txt`, section 9.3.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// A process that hangs takes the connection and says nothing.
+/// A process that hangs takes the connection and sends nothing.
 const LIMIT: Duration = Duration::from_secs(3);
 /// A backend takes a few hundred bytes.
 const MOST: u64 = 4 << 20;
@@ -35,13 +35,13 @@ pub struct Server {
     pub is_drained: bool,
     /// That it has now.
     pub sessions: u64,
-    /// As checks say it: `UP`, `DOWN 1/2`, `DRAIN`.
+    /// As checks report it: `UP`, `DOWN 1/2`, `DRAIN`.
     pub state: String,
     /// What came of the last check: `L7OK`, `L4TOUT`. Empty: there was none.
     pub last_check: String,
 }
 
-/// Gives orders, and what the process says to them. Several are separated by `;`.
+/// Gives orders, and what the process answers to them. Several are separated by `;`.
 ///
 /// # Errors
 /// It does not answer within 3 s, or not in text.
@@ -61,11 +61,11 @@ pub async fn order(
 /// How the process at the other end is, with the backends of the part of that name.
 ///
 /// # Errors
-/// It does not answer, or says something else.
+/// It does not answer, or sends something else.
 pub async fn status(stream: impl AsyncRead + AsyncWrite + Unpin, part: &str) -> io::Result<Status> {
     let orders = format!("show info;show servers state {part};show stat {part} 4 -1");
     let text = order(stream, &orders).await?;
-    read(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it says something else"))
+    read(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it sends something else"))
 }
 
 /// None: an answer is missing, or has no such form.

@@ -15,7 +15,7 @@ use rustls::{ClientConfig, RootCertStore};
 /// A release on GitHub takes one.
 const MOST_REDIRECTS: usize = 5;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// Clouds tell each machine its role at such an address (RFC 3927), which no proxy reaches.
+/// Clouds give each machine its role at such an address (RFC 3927), which no proxy reaches.
 const LINK_LOCAL: &str = "169.254.0.0/16";
 
 /// The way to servers, and the CAs to trust there.
@@ -32,7 +32,7 @@ pub struct Route {
 pub enum Proxy {
     /// None.
     Direct,
-    /// As HTTPS_PROXY, HTTP_PROXY and NO_PROXY say.
+    /// As HTTPS_PROXY, HTTP_PROXY and NO_PROXY specify.
     Environment,
     /// One at a URL, which may hold a password.
     At(String),

@@ -1,4 +1,4 @@
-//! The cryptography library of the program. It is always named: with both in one build rustls has no default.
+//! The cryptography library of the binary. It is always named: with both in one build rustls has no default.
 
 use rustls::crypto::CryptoProvider;
 

@@ -19,7 +19,7 @@ pub struct Consumer {
     pub name: String,
     /// The ways to its nodes as the record of a control plane has them, by name. They hold no secret.
     pub hosts: Map<String, Json>,
-    /// The fingerprint of the key that its Secrets are encrypted with. None: they are not, or no host has said it yet.
+    /// The fingerprint of the key that its Secrets are encrypted with. None: they are not, or no host has reported it yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
 }

@@ -1,5 +1,5 @@
 //! The file of Nginx in front of API servers. The provider writes it with all backends in; the agent of the host checks them, which
-//! Nginx does not, and marks those that fail. What Nginx runs with, it tells to the run that connects to its socket.
+//! Nginx does not, and marks those that fail. What Nginx runs with, it reports to the run that connects to its socket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The line with [`Checks`] begins so. They are in the file itself, so that one that is put back has its own.
 const CHECKS: &str = "# Health checks: ";
 
-/// One connection that fails tells others for a second: a dead backend is passed over until it is marked.
+/// One connection that fails announces to others for a second: a dead backend is passed over until it is marked.
 const SERVER: &str = " max_fails=1 fail_timeout=1s";
 
 /// Before what Nginx reports: the client that asks over HTTP whether it is alive has an answer, too.

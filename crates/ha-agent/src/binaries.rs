@@ -8,7 +8,7 @@ use std::path::Path;
 use super::error::AgentError;
 use super::path_handle::Root;
 
-/// Unless the provider says otherwise.
+/// Unless the provider specifies otherwise.
 pub(super) const USUAL: &str = "/usr/local/lib/ha";
 const UNITS: &str = "/etc/systemd/system";
 /// How each unit of ours begins.

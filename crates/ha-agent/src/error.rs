@@ -15,10 +15,10 @@ pub(super) enum AgentError {
     /// The host is not in the state that the call needs. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// It was tried, and the system said no.
+    /// It was tried, and the system refused.
     #[error("cannot {doing}")]
     Failed { doing: String, source: io::Error },
-    /// The host is going down, so the system said no. It may have happened.
+    /// The host is going down, so the system refused. It may have happened.
     #[error("the host is going down: {0}")]
     GoingDown(String),
     /// It was not begun.

@@ -1,4 +1,4 @@
-//! Tells others where an address is: runs a command on the host that has it now, until that succeeds or the address leaves.
+//! Announces to others where an address is: runs a command on the host that has it now, until that succeeds or the address leaves.
 //!
 //! keepalived does not wait for it, nor know of it. It begins again whenever the address comes, when the service starts, and from time
 //! to time.
@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 /// After a failure, and twice as long after each further one.
 const PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// After a success. Two hosts that did not hear of each other both have the address, and the last one to tell others may be the one
+/// After a success. Two hosts that did not hear of each other both have the address, and the last one to notify others may be the one
 /// that gives it up: the other never learns of that.
 const AGAIN: Duration = Duration::from_mins(1);
 

@@ -13,7 +13,7 @@ use super::error::AgentError;
 use super::path_handle::HostPath;
 use super::{clock, forward, pki};
 
-/// Binds both, or says which of them was refused.
+/// Binds both, or reports which of them was refused.
 pub(super) async fn bind(
     host: &Arc<Host>,
     mut request: BindAdministratorsRequest,

@@ -1,6 +1,6 @@
-//! Who else is on the network of an interface: who says that an address is theirs, and which virtual routers there are.
+//! Who else is on the network of an interface: who reports that an address is theirs, and which virtual routers there are.
 //!
-//! The kernel itself asks for the address, as for any packet that goes there, and what the neighbours say is heard on raw
+//! The kernel itself asks for the address, as for any packet that goes there, and what the neighbours report is heard on raw
 //! sockets: all of them, where the kernel keeps the last. ARP is RFC 826, neighbour discovery RFC 4861, VRRP RFC 5798.
 #![expect(clippy::disallowed_methods, reason = "opens sockets, and waits by the clock")]
 
@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 use super::error::AgentError;
 use super::program::{self, Call};
 
-/// No user who is there needs longer to say so.
+/// No user who is there needs longer to report it.
 const MOST: u32 = 10_000;
 const FORGET_LIMIT: Duration = Duration::from_secs(5);
 
@@ -153,7 +153,7 @@ fn receive(socket: &OwnedFd) -> Option<(Vec<u8>, Option<IpAddr>)> {
     Some((buffer.get(..length)?.to_vec(), from))
 }
 
-/// The host that says in this packet that the address is theirs, by their link address.
+/// The host that reports in this packet that the address is theirs, by their link address.
 fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
     let link = match address {
         IpAddr::V4(address) => {

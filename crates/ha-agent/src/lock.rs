@@ -70,7 +70,7 @@ pub(super) struct Asker {
 }
 
 impl Locks {
-    /// Takes a lock, or tells who has it. Never waits.
+    /// Takes a lock, or reports who has it. Never waits.
     pub(super) fn take(
         &self,
         root: &Root,
@@ -115,7 +115,7 @@ impl Locks {
         Ok(())
     }
 
-    /// Tells the client that asks from now on that the steps at work are the last of this agent.
+    /// Informs the client that asks from now on that the steps at work are the last of this agent.
     pub(super) fn report_end(&self) {
         for held in self.held().values() {
             // One of which this cannot be read is refused, as if this agent went on.

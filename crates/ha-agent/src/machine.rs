@@ -1,4 +1,4 @@
-//! What tells a machine from every other. A directory that stands for a host has an id of its own.
+//! What distinguishes a machine from every other. A directory that stands for a host has an id of its own.
 
 use rustix::fs::Mode;
 

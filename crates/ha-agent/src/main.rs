@@ -1,4 +1,4 @@
-//! What runs on a host: a small program that the provider starts there and speaks to over its standard input and output.
+//! What runs on a host: a small binary that the provider starts there and speaks to over its standard input and output.
 //!
 //! `crates/agent-api/proto/agent.proto` is the whole list of what it can do. It is called over its input alone, and ends with its client; so do
 //! its locks. What it leaves running are services: under systemd, or each under a process of `supervise`. Each call that changes something shows a lock, is noted in a journal before and after,

@@ -112,7 +112,7 @@ pub(super) struct Options {
     pub(super) client_silence: Duration,
 }
 
-/// Reads the arguments, without the name of the program. None: they make no sense.
+/// Reads the arguments, without the name of the binary. None: they make no sense.
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Subcommand> {
     let mut arguments = arguments.into_iter();
     match arguments.next()?.to_str()? {

@@ -1,4 +1,4 @@
-//! The agent itself as a program that stays, when the one that speaks to a client is gone.
+//! The agent itself as a binary that stays, when the one that speaks to a client is gone.
 #![expect(clippy::disallowed_methods, reason = "reads its own program")]
 
 use std::sync::{Arc, Mutex, PoisonError};

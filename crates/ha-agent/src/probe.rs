@@ -35,7 +35,7 @@ fn has_address(address: IpAddr) -> bool {
     !UdpSocket::bind((address, 0)).is_err_and(|error| is_missing(&error))
 }
 
-/// Anything else says nothing about the address, and is for keepalived to judge.
+/// Anything else proves nothing about the address, and is for keepalived to judge.
 fn is_missing(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrNotAvailable
 }
@@ -56,7 +56,7 @@ pub(super) fn probe(args: &Probe) -> io::Result<()> {
         return Ok(());
     }
     let line = String::from_utf8_lossy(text.split(|it| *it == b'\r').next().unwrap_or_default());
-    Err(io::Error::other(format!("the proxy is not alive, it says {line:?}")))
+    Err(io::Error::other(format!("the proxy is not alive, it reports {line:?}")))
 }
 
 fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {

@@ -1,4 +1,4 @@
-//! Runs a program with an argument vector: no shell, no environment of ours, a limit of time and of output.
+//! Runs a binary with an argument vector: no shell, no environment of ours, a limit of time and of output.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use super::error::AgentError;
 use super::files::owner::Owner;
 
-/// Where programs of the system lie.
+/// Where binaries of the system lie.
 pub(super) const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// Of each output so much is kept.
@@ -72,13 +72,13 @@ pub(super) fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Finds a program of the system by its name.
+/// Finds a binary of the system by its name.
 pub(super) fn find(name: &str) -> Result<PathBuf, AgentError> {
     let found = find_in(&DIRECTORIES, name);
-    found.ok_or_else(|| AgentError::Refused(format!("the program {name} is not installed")))
+    found.ok_or_else(|| AgentError::Refused(format!("the binary {name} is not installed")))
 }
 
-/// The first program of this name.
+/// The first binary of this name.
 pub(super) fn find_in(directories: &[&str], name: &str) -> Option<PathBuf> {
     directories.iter().map(|it| Path::new(it).join(name)).find(|it| is_there(it))
 }
@@ -87,10 +87,10 @@ fn is_there(path: &Path) -> bool {
     rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok()
 }
 
-/// With what rights a program runs that is only tried.
+/// With what rights a binary runs that is only tried.
 #[derive(Debug)]
 pub(super) struct Confined {
-    /// The program itself, as its standard input: others than the agent may see neither where it lies nor what the agent
+    /// The binary itself, as its standard input: others than the agent may see neither where it is nor what the agent
     /// has open.
     pub(super) file: File,
     /// None: the agent's own.
@@ -105,7 +105,7 @@ pub(super) async fn run(call: Call) -> Result<Ended, AgentError> {
     finish(command, call).await
 }
 
-/// As [`run`], with the rights of a service. The program of the call is only what it is called.
+/// As [`run`], with the rights of a service. The binary of the call is only what it is called.
 pub(super) async fn run_confined(call: Call, confined: Confined) -> Result<Ended, AgentError> {
     let mut command = command("/proc/self/fd/0".as_ref(), &call);
     command.arg0(&call.program).stdin(confined.file).envs(confined.environment);
@@ -137,7 +137,7 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
     let (input, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async {
         if let Some(mut input) = input {
-            // A program that does not read all of it says what it wants by its status.
+            // A binary that does not read all of it declares what it wants by its status.
             let _ = input.write_all(&call.input).await;
         }
     };
@@ -219,13 +219,13 @@ async fn keep(
     (retained, more.is_ok_and(|it| it > 0))
 }
 
-/// A program in a directory of ours: a regular file that only its owner, root or ourselves, can have written.
+/// A binary in a directory of ours: a regular file that only its owner, root or ourselves, can have written.
 pub(super) fn vouch(directory: std::os::fd::BorrowedFd<'_>, name: &str) -> Result<(), AgentError> {
     use rustix::fs::{AtFlags, FileType, statat};
 
     let failed = AgentError::failed::<rustix::io::Errno>;
     let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)
-        .map_err(failed(format!("inspect the program {name}")))?;
+        .map_err(failed(format!("inspect the binary {name}")))?;
     let above =
         rustix::fs::fstat(directory.as_fd()).map_err(failed("inspect its directory".to_owned()))?;
     let own = rustix::process::geteuid().as_raw();
@@ -237,7 +237,7 @@ pub(super) fn vouch(directory: std::os::fd::BorrowedFd<'_>, name: &str) -> Resul
         return Ok(());
     }
     Err(AgentError::Refused(format!(
-        "the program {name} can be written by others, or is not a file"
+        "the binary {name} can be written by others, or is not a file"
     )))
 }
 

@@ -1,4 +1,4 @@
-//! Records: what a host says about itself, opaque to the agent but for the number of their format, and for who uses a
+//! Records: what a host reports about itself, opaque to the agent but for the number of their format, and for who uses a
 //! etcd cluster, which goes into the manifests of its snapshots.
 
 use agent_api::Record;

@@ -69,7 +69,7 @@ fn random() -> Result<[u8; 16], AgentError> {
     Ok(bytes)
 }
 
-/// It does not say why.
+/// It does not report why.
 fn unspecified(_: ring::error::Unspecified) -> AgentError {
     AgentError::failed("seal a bundle")(std::io::Error::other("the cipher or the system refuses"))
 }

@@ -56,7 +56,7 @@ fn read_own_files() {
     };
     assert!(last.generation < held.generation && 0 < last.generation);
 
-    // Programs are not kept: one stands for those of the note.
+    // Binaries are not kept: one stands for those of the note.
     let program = dir.path().join("usr/local/lib/ha/etcd/3.6.16/etcd");
     fs::OpenOptions::new().write(true).create_new(true).mode(0o755).open(program).unwrap();
     let seen = artifacts::observe(&root, "etcd");

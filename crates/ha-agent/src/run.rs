@@ -1,4 +1,4 @@
-//! The few programs that a client may run, by number and not by name.
+//! The few binaries that a client may run, by number and not by name.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd as _, AsRawFd as _};
@@ -87,7 +87,7 @@ async fn owner(root: &Arc<Root>, user: String) -> Result<Option<Owner>, AgentErr
 
 fn name(program: Program) -> Result<&'static str, AgentError> {
     match program {
-        Program::Unspecified => Err(AgentError::Invalid("no program is named".to_owned())),
+        Program::Unspecified => Err(AgentError::Invalid("no binary is named".to_owned())),
         Program::Haproxy => Ok("haproxy"),
         Program::Keepalived => Ok("keepalived"),
         Program::Nginx => Ok("nginx"),

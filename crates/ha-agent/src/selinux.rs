@@ -35,7 +35,7 @@ const PORTS: &str = "haproxy_connect_any";
 /// A changed boolean takes a build of the policy.
 const LIMIT: Duration = Duration::from_mins(5);
 
-/// Where the kernel reports SELinux, and where the programs for it lie.
+/// Where the kernel reports SELinux, and where the binaries for it lie.
 #[derive(Clone, Copy)]
 struct System<'a> {
     kernel: &'a str,
@@ -216,7 +216,7 @@ mod tests {
         }
     }
 
-    /// A host with SELinux, whose programs only write down how they were called.
+    /// A host with SELinux, whose binaries only write down how they were called.
     struct Recorded(TempDir);
 
     impl Recorded {

@@ -28,7 +28,7 @@ const PING: Duration = Duration::from_secs(2);
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
-/// Runs the agent as its command line says, to its end.
+/// Runs the agent as its command line specifies, to its end.
 pub(super) fn run() -> ExitCode {
     // A dump would hold keys: its own, and those of the services that it keeps running.
     let no_dump = Rlimit { current: Some(0), ..getrlimit(Resource::Core) };

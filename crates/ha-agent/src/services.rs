@@ -28,7 +28,7 @@ const GOES_DOWN: Duration = Duration::from_secs(15);
 const STATE_LIMIT: Duration = Duration::from_secs(5);
 /// What a service has to end on its own when no caller waits for it.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
-/// Lines of a log, when no caller says how many.
+/// Lines of a log, when no caller specifies how many.
 const LINES: u32 = 100;
 /// More would not fit into the text.
 const MOST_LINES: u32 = 1000;
@@ -41,7 +41,7 @@ pub(super) fn are_systemd(root: &Root) -> bool {
     !root.is_own() && rustix::fs::access(RUNS, rustix::fs::Access::EXISTS).is_ok()
 }
 
-/// Does what is asked of a service, unless that is to look alone, and says how it is then.
+/// Does what is asked of a service, unless that is to observe alone, and reports how it is then.
 pub(super) async fn serve(
     host: &Arc<Host>,
     mut request: ServiceRequest,
@@ -112,12 +112,12 @@ async fn end(
     if let Ok(done) = timeout(GRACE, &mut stopping).await {
         return done;
     }
-    // It may have ended in this moment: whether it has is for systemd to say.
+    // It may have ended in this moment: whether it has is for systemd to report.
     let _ = systemctl(&["kill", "--signal=SIGKILL", "--", unit], LIMIT, None).await;
     stopping.await
 }
 
-/// What systemd says while it goes down is no refusal: the same may work once the host is up again.
+/// What systemd reports while it goes down is no refusal: the same may work once the host is up again.
 async fn judge(ended: program::Ended, doing: &str) -> Result<program::Ended, AgentError> {
     match ended.success(doing) {
         Err(error) if is_going_down().await => Err(AgentError::GoingDown(error.to_string())),
@@ -152,7 +152,7 @@ fn verb(action: Action) -> &'static str {
     }
 }
 
-/// The states of units in the order of their names, with one program for all.
+/// The states of units in the order of their names, with one binary for all.
 pub(super) async fn observe(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> {
     for unit in units {
         name::unit(unit)?;

@@ -1,4 +1,4 @@
-//! `ha-agent probe`, as keepalived starts it. For this test cargo builds the program, which those of the provider start, too.
+//! `ha-agent probe`, as keepalived starts it. For this test cargo builds the binary, which those of the provider start, too.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test starts a program")]
 
 use std::io::{Read as _, Write as _};

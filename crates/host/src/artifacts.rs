@@ -1,4 +1,4 @@
-//! Programs of a release, brought to a host.
+//! Binaries of a release, brought to a host.
 #![expect(clippy::disallowed_methods, reason = "reads what is to be uploaded")]
 
 use std::io::Cursor;

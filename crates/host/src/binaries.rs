@@ -11,7 +11,7 @@ use sha256::Sha256;
 /// Where builds from source have them.
 const VARIABLE: &str = "HA_AGENT_DIRECTORY";
 
-/// Names of files, and the machines they are for, as `uname -m` says and as Rust does.
+/// Names of files, and the machines they are for, as `uname -m` prints and as Rust does.
 const FILES: [(&str, &str); 2] =
     [("ha-agent_linux_amd64", "x86_64"), ("ha-agent_linux_arm64", "aarch64")];
 
@@ -52,16 +52,16 @@ pub enum BinariesError {
         /// Why.
         source: io::Error,
     },
-    /// The system does not say where this program is.
+    /// The system does not report where this binary is.
     #[error("the path of this binary is not known")]
     Lost(#[source] io::Error),
 }
 
 impl Binaries {
-    /// Those in the directory that `HA_AGENT_DIRECTORY` names, else those next to the running program.
+    /// Those in the directory that `HA_AGENT_DIRECTORY` names, else those next to the running binary.
     ///
     /// # Errors
-    /// As [`Binaries::in_directory`], or when the system does not say where this program is.
+    /// As [`Binaries::in_directory`], or when the system does not report where this binary is.
     pub fn find() -> Result<Self, BinariesError> {
         if let Some(directory) = env::var_os(VARIABLE) {
             return Self::in_directory(Path::new(&directory));

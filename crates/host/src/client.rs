@@ -32,7 +32,7 @@ const FORMAT: u32 = 1;
 /// The largest file in one message, and room for what is around it.
 const MESSAGE_LIMIT: usize = (16 << 20) + (64 << 10);
 
-/// What a host says of itself, and how its clock stands to ours.
+/// What a host reports of itself, and how its clock stands to ours.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
     reply: FactsReply,
@@ -79,7 +79,7 @@ struct Inner {
 }
 
 impl Host {
-    /// Speaks to the agent at the other end of a stream, which has said its first line. `caller` is reported to the run that
+    /// Speaks to the agent at the other end of a stream, which has sent its first line. `caller` is reported to the run that
     /// finds a lock taken. `key` is what the host has proven to be, where the way there has such a thing.
     ///
     /// # Errors
@@ -280,8 +280,8 @@ impl Host {
         answer.map(Response::into_inner).map_err(|it| self.explain(&what, it))
     }
 
-    /// Which of the three kinds a failure is of. The code of a status alone cannot tell: tonic gives the same ones to
-    /// what an agent said and to what became of the connection. Only the latter has a source.
+    /// Which of the three kinds a failure is of. The code of a status alone cannot determine: tonic gives the same ones to
+    /// what an agent reported and to what became of the connection. Only the latter has a source.
     pub(super) fn explain(&self, call: &str, status: Status) -> HostError {
         let (host, call) = (self.0.name.clone(), call.to_owned());
         match (broken(&status), status.code()) {

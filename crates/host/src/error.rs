@@ -10,7 +10,7 @@ pub type Cause = Box<dyn Error + Send + Sync>;
 /// Why a host did not do what it was asked to do.
 ///
 /// # Caveats
-/// None of these says that something is absent: that takes an answer.
+/// None of these means that something is absent: that takes an answer.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// It never started: trying again is safe.
@@ -28,7 +28,7 @@ pub enum HostError {
         host: HostName,
         /// What was asked for, without secrets, in the imperative: "put /etc/etcd.conf".
         call: String,
-        /// What the host said.
+        /// What the host reported.
         reason: String,
     },
     /// The connection broke partway: it may have happened. Observe before anything else.

@@ -46,7 +46,7 @@ impl Host {
         let requests = ReceiverStream::new(requests);
         let answers = self.call(call.clone(), async |mut it| {
             let mut answers = it.forward(requests).await?.into_inner();
-            // The first answer says that it is open, or why not.
+            // The first answer states that it is open, or why not.
             answers.message().await?;
             Ok(Response::new(answers))
         });

@@ -1,6 +1,6 @@
 //! Where hosts keep binaries.
 
-/// Before anybody said otherwise.
+/// By default.
 const USUAL: &str = "/usr/local/lib/ha";
 
 /// A directory of hosts for binaries. Its signs mean the same to every shell, unit file and configuration.

@@ -1,4 +1,4 @@
-//! What the provider says to a host, and how that can fail.
+//! What the provider sends to a host, and how that can fail.
 //!
 //! [`Hosts`] keeps one connection to each [`Target`] for the whole process; [`Host`] is such a connection, with the calls
 //! that change nothing; [`Locked`] has those that do. [`Lease`] keeps a host locked over the loss of a connection.

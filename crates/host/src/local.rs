@@ -20,7 +20,7 @@ const MOST: usize = 4096;
 /// Starts the agent for the directory. It ends when the stream is dropped, once its current step is done.
 ///
 /// # Errors
-/// There is no such directory yet and none is to be made, or no such program, or it does not become ready.
+/// There is no such directory yet and none is to be made, or no such binary, or it does not become ready.
 pub(super) async fn open(
     agent: &Path,
     root: &Path,
@@ -80,7 +80,7 @@ async fn first_line(output: &mut (impl AsyncRead + Unpin)) -> io::Result<String>
 async fn last_words(mut child: Child) -> String {
     let mut printed = Vec::new();
     if let Some(errors) = child.stderr.take() {
-        // What cannot be read was not said.
+        // What cannot be read was not reported.
         let _ = errors.take(MOST as u64).read_to_end(&mut printed).await;
     }
     let status = child.wait().await.map_or_else(|it| it.to_string(), |it| it.to_string());

@@ -51,7 +51,7 @@ impl Host {
     /// Takes a lock; never waits. `generation` 0 begins a new run, and the number of an earlier lock continues that one.
     ///
     /// # Errors
-    /// [`HostError::Failed`] names who has it, or says that a later run was there.
+    /// [`HostError::Failed`] names who has it, or reports that a later run was there.
     pub async fn lock(&self, name: &str, generation: u64) -> Result<Locked, HostError> {
         match self.ask_lock(name, generation).await? {
             Asked::Held(locked) => Ok(locked),
@@ -122,7 +122,7 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.remove(request).await).await?.changed)
     }
 
-    /// Renames in place. The same label names the same move. Where it lies now, or that there was nothing.
+    /// Renames in place. The same label names the same move. Where it is now, or that there was nothing.
     ///
     /// # Errors
     /// As every call.
@@ -210,7 +210,7 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.service(request).await).await?.unit)
     }
 
-    /// Runs one of the few programs that an agent runs; its status is for the caller to judge.
+    /// Runs one of the few binaries that an agent runs; its status is for the caller to judge.
     ///
     /// # Errors
     /// It could not be run.
@@ -229,7 +229,7 @@ impl Locked {
         .await
     }
 
-    /// As [`Locked::run`], with all that a request can say. The claim is added.
+    /// As [`Locked::run`], with all that a request can express. The claim is added.
     ///
     /// # Errors
     /// It could not be run.
@@ -242,7 +242,7 @@ impl Locked {
     /// Installs packages of the distribution that are not there; those that are there are kept. Whether any was not.
     ///
     /// # Errors
-    /// The end of what the package manager said.
+    /// The end of what the package manager printed.
     pub async fn ensure_packages(&self, names: &[&str]) -> Result<bool, HostError> {
         let packages = names.iter().map(|&it| it.to_owned()).collect();
         let request = EnsurePackagesRequest { claim: self.claim(), names: packages };

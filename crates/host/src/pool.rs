@@ -32,7 +32,7 @@ impl Target {
         }
     }
 
-    /// Whether both lead to the same machine as far as their words tell, no matter who logs in.
+    /// Whether both lead to the same machine as far as their words report, no matter who logs in.
     pub fn is_same_location(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
             (Transport::Local { root }, Transport::Local { root: other }) => root == other,
@@ -44,7 +44,7 @@ impl Target {
         }
     }
 
-    /// What stands before each path of the host in what its programs are given.
+    /// What stands before each path of the host in what its binaries are given.
     pub fn root(&self) -> &str {
         match &self.transport {
             Transport::Local { root } => root.to_str().unwrap_or_default(),
@@ -137,7 +137,7 @@ fn again(error: &Arc<ConnectError>) -> ConnectError {
 }
 
 impl Hosts {
-    /// None yet. `caller` is reported to the run that finds a lock taken. The agents are those that lie in `directory`; without
+    /// None yet. `caller` is reported to the run that finds a lock taken. The agents are those that are in `directory`; without
     /// one, as [`Binaries::find`] has it.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
         let (agents, connectors) = (OnceLock::new(), HashMap::new());

@@ -46,7 +46,7 @@ impl Locked {
         self.call(call, async |mut it| it.unpack_snapshot(request).await).await
     }
 
-    /// Brings a file of this SHA-256 and size to a path of the host. Whether it was not there.
+    /// Copies a file of this SHA-256 and size to a path of the host. Whether it was not there.
     ///
     /// # Errors
     /// It cannot be read where it comes from, or is another. Then nothing was kept.
@@ -73,7 +73,7 @@ impl Locked {
         let requests = ReceiverStream::new(requests);
         let call = format!("take {path}");
         let taken = self.call(call, async |mut it| it.put_snapshot(requests).await).await;
-        // What the host says of a file that ended too early tells less than why it did.
+        // What the host reports of a file that ended too early reports less than why it did.
         if taken.is_err()
             && sends.is_finished()
             && let Ok(Err(source)) = sends.await
@@ -95,7 +95,7 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.prepare_member(request).await).await?.changed)
     }
 
-    /// Puts it there; the claim is added. Where lies now what was there, if anything was.
+    /// Puts it there; the claim is added. Where the previous one is now, if there was one.
     ///
     /// # Errors
     /// Nothing was prepared with this mark.

@@ -74,17 +74,17 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.install_agent(request).await).await?.changed)
     }
 
-    /// Takes a snapshot now, as the settings of a backup in this file say. Its manifest.
+    /// Takes a snapshot now, as the settings of a backup in this file specify. Its manifest.
     ///
     /// # Errors
     /// The member gives none, it is damaged, or the disk has no room. Then nothing was kept.
     pub async fn back_up(&self, settings: &str) -> Result<Vec<u8>, HostError> {
         let request = BackUpRequest { claim: self.claim(), settings: settings.to_owned().into() };
-        let call = format!("take a snapshot as {settings} says");
+        let call = format!("take a snapshot with {settings}");
         let reply = self.call(call, async |mut it| it.back_up(request).await).await?;
         Ok(reply.manifest.to_vec())
     }
-    /// Brings a snapshot of this name from a store into a directory, with its manifest. The manifest, and whether it was
+    /// Copies a snapshot of this name from a store into a directory, with its manifest. The manifest, and whether it was
     /// brought.
     ///
     /// # Errors

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! `next` is followed by one step, `steps` by all until none is left, each as if it had done what it is for, `warn` by what
-//! a plan warns of. `wait`, `refuse` and `done` say why no step follows. A paragraph may have several `have` for its `want`.
-//! With `UPDATE=1` the tests write down what the planner says now: review that like code.
+//! a plan warns of. `wait`, `refuse` and `done` explain why no step follows. A paragraph may have several `have` for its `want`.
+//! With `UPDATE=1` the tests write down what the planner reports now: review that like code.
 #![expect(clippy::disallowed_methods, reason = "cases are files")]
 
 use std::fmt::Display;
@@ -90,7 +90,7 @@ pub(crate) fn check<C: Case>(directory: &str) {
     assert!(errors.is_empty(), "{}\nUPDATE=1 accepts new answers", errors.join("\n"));
 }
 
-/// The same text with what the planner answers now. Tells of each line from which that differs.
+/// The same text with what the planner answers now. Reports each line from which that differs.
 fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String {
     let (mut answered, mut want, mut have) = (String::new(), String::new(), (0, String::new()));
     let mut lines = text.lines().zip(1..).peekable();
@@ -116,7 +116,7 @@ fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String 
                 match C::read(&want, &have.1).map(|case| answer_of(case, keyword)) {
                     Ok(now) if now == part => {}
                     Ok(now) => {
-                        report(at, format!("the file says\n{part}and the planner\n{now}"));
+                        report(at, format!("the file has\n{part}and the planner\n{now}"));
                         part = now;
                     }
                     Err(error) => report(have.0, error),

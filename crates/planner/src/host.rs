@@ -56,7 +56,7 @@ pub enum Owner {
     Unfinished,
     /// This resource's.
     Ours {
-        /// Whether the record says the spec now.
+        /// Whether the record contains the spec now.
         is_current: bool,
     },
     /// Another one's, or this one's whose state was lost: its name and id.

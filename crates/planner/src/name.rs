@@ -1,4 +1,4 @@
-//! Names and paths that are safe wherever they are printed, and what all resources with data say in the same words.
+//! Names and paths that are safe wherever they are printed, and what all resources with data describe in the same words.
 
 use std::fmt;
 

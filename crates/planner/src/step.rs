@@ -17,7 +17,7 @@ pub enum Next<S, R> {
     Refuse(R),
 }
 
-/// One thing to do: plain data whose text says what it does, in the imperative: "restart etcd on b".
+/// One thing to do: plain data whose text states what it does, in the imperative: "restart etcd on b".
 pub trait Step: fmt::Display + Clone + PartialEq + Send + Sync {
     /// What it means to those who use the cluster.
     fn kind(&self) -> Kind;
@@ -49,7 +49,7 @@ impl Kind {
     pub const ALL: &[Self] =
         &[Self::Prepare, Self::Join, Self::Restart, Self::Remove, Self::MoveAside, Self::Restore];
 
-    /// Whether it is done only if the plan has announced it.
+    /// Whether it is done only if the plan has shown it.
     pub fn is_destructive(self) -> bool {
         match self {
             Self::Prepare | Self::Join | Self::Restart => false,

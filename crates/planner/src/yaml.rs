@@ -1,4 +1,4 @@
-//! YAML that people write, as far as it is needed to find out what a file holds, and YAML for programs. JSON is YAML.
+//! YAML that people write, as far as it is needed to find out what a file holds, and YAML for binaries. JSON is YAML.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -126,7 +126,7 @@ fn quoted(text: &str) -> String {
 /// # Errors
 /// Where it is not YAML, or has what is not understood here.
 pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
-    // The parser takes tabs here and there. Programs in Go take them between brackets, and nowhere else: so it sees spaces,
+    // The parser takes tabs here and there. Binaries in Go take them between brackets, and nowhere else: so it sees spaces,
     // and lines are judged by what begins in them.
     let spaced: String = text.split_inclusive('\n').map(spaced).collect();
     let events = Parser::new_from_str(&spaced);

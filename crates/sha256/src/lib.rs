@@ -1,5 +1,5 @@
 //! SHA-256 by the cryptography that is linked for TLS anyway: in assembly, which is several times as fast as Rust on a
-//! processor without instructions for it. Programs of half a gigabyte are read by it at each plan.
+//! processor without instructions for it. Binaries of half a gigabyte are read by it at each plan.
 
 use std::fmt::Write as _;
 

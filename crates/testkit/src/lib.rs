@@ -1,4 +1,4 @@
-//! What tests of several crates share, and no program: chance that is the same each time, and how many cases a run tries.
+//! What tests of several crates share, and no binary: chance that is the same each time, and how many cases a run tries.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[cfg(feature = "hosts")]

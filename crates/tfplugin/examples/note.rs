@@ -1,6 +1,6 @@
 //! A provider with one resource, `example_note`, which is kept in the state alone.
 //!
-//! `cargo build -p tfplugin --example note` builds it; Terraform looks for the program as `terraform-provider-example`.
+//! `cargo build -p tfplugin --example note` builds it; Terraform looks for the binary as `terraform-provider-example`.
 
 use std::process::ExitCode;
 
@@ -38,7 +38,7 @@ impl Provider for Example {
 tfplugin::model! {
     /// A note.
     pub struct NoteModel {
-        /// What it says.
+        /// What it reports.
         text: Value<String> = required(),
         /// Its length in bytes.
         length: Value<i64> = computed().changes_with(&["text"]),

@@ -14,7 +14,7 @@ pub enum Severity {
     Warning,
 }
 
-/// One problem. The summary says what is not as planned; the detail reports the whole chain, what is
+/// One problem. The summary shows what is not as planned; the detail reports the whole chain, what is
 /// saved and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {

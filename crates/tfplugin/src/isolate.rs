@@ -10,7 +10,7 @@ tokio::task_local! {
     static REPORT: Arc<Mutex<Option<String>>>;
 }
 
-/// A call that panicked: a bug. Says where and why, in a line or, with the symbols at hand, a backtrace.
+/// A call that panicked: a bug. Reports where and why, in a line or, with the symbols at hand, a backtrace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Panicked(String);
@@ -35,7 +35,7 @@ pub async fn isolate<T: Send + 'static>(
 }
 
 /// Keeps the report of a panic for the caller of [`isolate`]. False when there is none, so that another party must
-/// tell.
+/// report.
 pub(super) fn keep(report: &str) -> bool {
     REPORT
         .try_with(|slot| {

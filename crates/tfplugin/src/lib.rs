@@ -1,7 +1,7 @@
 //! A Terraform and OpenTofu plugin library: protocol 6, served over gRPC.
 //!
 //! A provider implements the traits of [`api`], declares its attributes by [`model!`], and hands both to [`serve::run`].
-//! What lies between, from the handshake to the rules that Terraform and OpenTofu enforce on each answer, is done here. The
+//! What is between, from the handshake to the rules that Terraform and OpenTofu enforce on each answer, is done here. The
 //! library knows nothing of any provider; `examples/note.rs` is a small one.
 
 pub mod api;

@@ -89,7 +89,7 @@ impl Type {
                     |(name, of): (&String, _)| Ok((name.clone(), Self::from_value(of)?));
                 of.iter().map(attribute).collect::<Result<_, _>>().map(Self::Object)
             }
-            _ => Err(TypeError::Shape("a list that does not say what it is a type of")),
+            _ => Err(TypeError::Shape("a list that does not state what it is a type of")),
         }
     }
 
@@ -161,7 +161,7 @@ mod tests {
         check(r#""text""#, r#"there is no type "text""#);
         check("1", "found a value that is neither a string nor a list, wanted a type");
         check("{}", "found an object, wanted a type");
-        let unfinished = "found a list that does not say what it is a type of, wanted a type";
+        let unfinished = "found a list that does not state what it is a type of, wanted a type";
         for json in ["[]", r#"["list"]"#, r#"["list","bool","bool"]"#, r#"["tuple","bool"]"#] {
             check(json, unfinished);
         }

@@ -1,4 +1,4 @@
-# What two resolvers say at this moment.
+# What two resolvers report at this moment.
 data "ha_dns_lookup" "api" {
   name    = "api.example.test"
   type    = "A"

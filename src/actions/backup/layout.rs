@@ -1,4 +1,4 @@
-//! Where things lie on a host, and what they are to say.
+//! Where things are on a host, and what they are to contain.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use planner::name::{ClusterName, Name};
 
 use crate::actions::{OwnedResource, etcd};
 
-/// What stands for the program in a stamp, wherever it lies.
+/// What stands for the binary in a stamp, wherever it is.
 pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
 const DIRECTORY: &str = "/etc/etcd-backup";
 /// Of the file with the keys.
@@ -60,7 +60,7 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
-    /// What tells this backup from all others on a host. No name has a `_`.
+    /// What distinguishes this backup from all others on a host. No name has a `_`.
     pub fn called(cluster: &str, name: &str) -> String {
         format!("{cluster}_{name}")
     }
@@ -132,14 +132,14 @@ pub struct HostLayout {
     pub endpoint: SocketAddr,
     /// How many come before it.
     pub rank: u32,
-    /// What stands before each path in what programs are given.
+    /// What stands before each path in what binaries are given.
     pub root: String,
     /// Where the host keeps binaries.
     pub binaries: String,
 }
 
 impl HostLayout {
-    /// The program that stays when the one that speaks to us is gone. All backups of a host share it.
+    /// The binary that stays when the one that speaks to us is gone. All backups of a host share it.
     pub(super) fn program(&self) -> String {
         format!("{}/backup/ha-agent", self.binaries)
     }

@@ -19,7 +19,7 @@ pub const OTHER_AGENT: &str = "the backup agent is of another provider version";
 #[derive(Clone, Debug)]
 pub struct HostObservation {
     pub(super) facts: Facts,
-    /// What its record says of an object of this kind and name.
+    /// What its record states of an object of this kind and name.
     pub(super) marker: Option<Marker>,
     /// What is to lie there.
     pub(super) files: [File; 2],
@@ -68,7 +68,7 @@ impl HostObservation {
         self.host_key.as_deref()
     }
 
-    /// Whether it is as specified, and its record says so.
+    /// Whether it is as specified, and its record shows it.
     pub fn is_joined(&self) -> bool {
         self.facts.owner.is_us() && self.facts.is_written && self.facts.runs
     }

@@ -13,7 +13,7 @@ use crate::engine::{Fleet, chain};
 pub struct Stored {
     /// Those that count, each with the key of its host or the name of the store; the oldest first.
     pub snapshots: Vec<(String, Manifest)>,
-    /// Those that do not, by their names, each with where it lies and why not.
+    /// Those that do not, by their names, each with where it is and why not.
     pub unverified: BTreeMap<String, (String, String)>,
     /// Hosts that did not answer, or the store that could not be read, and why.
     pub unreachable: BTreeMap<String, String>,
@@ -72,7 +72,7 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
             found.through = Some(key);
         }
         Err(why) => {
-            // Hosts often say the same.
+            // Hosts often report the same.
             let why: BTreeSet<_> = why.values().map(|it| chain(it)).collect();
             let why = why.into_iter().collect::<Vec<_>>().join("; ");
             found.unreachable.insert(store.name.clone(), why);

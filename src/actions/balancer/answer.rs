@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use clients::haproxy::{Server, Status, status};
 
-/// A process that hangs takes the connection and says nothing.
+/// A process that hangs takes the connection and sends nothing.
 const LIMIT: Duration = Duration::from_secs(3);
 /// Nginx reports no more.
 const MOST: u64 = 4096;
@@ -34,7 +34,7 @@ pub(super) async fn answer(
     }
 }
 
-/// It speaks first, and then it has nothing more to say.
+/// It speaks first, and then it has nothing more to report.
 async fn read_status(stream: impl AsyncRead + Unpin) -> Option<String> {
     let (mut stream, mut text) = (stream.take(MOST), String::new());
     timeout(LIMIT, stream.read_to_string(&mut text)).await.ok()?.ok()?;

@@ -182,7 +182,7 @@ impl Machines {
         self.hosts.iter().find(|(_, it)| it.is(host)).map(|(at, _)| at.clone())
     }
 
-    /// What the process on a host says to orders.
+    /// What the process on a host answers to commands.
     fn answer(&self, at: &str, orders: &str) -> Option<String> {
         let is_change = !orders.starts_with("show ");
         if is_change {

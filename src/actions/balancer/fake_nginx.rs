@@ -16,7 +16,7 @@ pub(super) fn reads(host: &FakeHost) -> Option<((u32, u32), String)> {
     Some(((process, checks), String::from_utf8(host.file(FILE)?).ok()?))
 }
 
-/// It says what its file has it say, to the client that connects. None: this is no file of it.
+/// It reports what its file has it report, to the client that connects. None: this is no file of it.
 pub(super) fn status_line(config: &str) -> Option<DuplexStream> {
     let (_, text) = config.split_once("return \"")?;
     let text = text.split_once('"')?.0.replace("\\r", "\r").replace("\\n", "\n");

@@ -10,7 +10,7 @@ use super::answer::answer;
 use super::layout::HostLayout;
 use crate::actions::stamp_path;
 
-/// Where the programs lie.
+/// Where the binaries lie.
 const PROGRAMS: &str = "/usr/sbin";
 const KEEPALIVED: &str = "/usr/sbin/keepalived";
 /// One of them comes with the stream module of Nginx, on Debian and Fedora.

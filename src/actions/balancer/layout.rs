@@ -1,4 +1,4 @@
-//! Where things lie on a node, and what they are to say.
+//! Where things are on a node, and what they are to contain.
 
 use std::net::SocketAddr;
 
@@ -25,7 +25,7 @@ pub struct HostLayout {
     pub placement: Placement,
     engine: Engine,
     name: ClusterName,
-    /// As programs find them.
+    /// As binaries find them.
     reported: Files,
     /// As the agent finds them.
     files: Files,
@@ -49,7 +49,7 @@ pub(super) struct Wanted {
     pub(super) hook: Option<File>,
     /// Where the virtual IP is to be.
     pub(super) interface: Option<Interface>,
-    /// Whether keepalived or Nginx runs the agent as a program that stays.
+    /// Whether keepalived or Nginx runs the agent as a binary that stays.
     pub(super) needs_probe: bool,
     /// Where it is.
     pub(super) probe: String,
@@ -158,7 +158,7 @@ impl HostLayout {
         addresses.iter().find(|it| fits(it).is_some())?.interface.parse().ok()
     }
 
-    /// By the addresses of the host and the versions of its programs. Without an interface for the virtual IP there is nothing
+    /// By the addresses of the host and the versions of its binaries. Without an interface for the virtual IP there is nothing
     /// that moves it. None: no unit can hold the spec.
     pub(super) fn wanted(
         &self,

@@ -19,13 +19,13 @@ use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 /// A virtual router advertises itself once a second, unless an administrator has chosen another interval.
 pub(super) const LISTENS: Duration = Duration::from_millis(2500);
 
-/// Who has an address says so within milliseconds.
+/// Who has an address reports it within milliseconds.
 pub(super) const ASKS: Duration = Duration::from_millis(500);
 
 /// What a host that was none of ours is to offer.
 ///
 /// # Errors
-/// It cannot tell whose it is.
+/// It cannot determine whose it is.
 pub async fn needs(
     host: &Locked,
     layout: &HostLayout,

@@ -1,7 +1,7 @@
 //! Balancers: what is seen of their nodes, and how each step of the planner is done.
 //!
 //! [`Balancer`] is the world of one run. A node is checked by its agent, and its proxy by its own socket (`observation`): what
-//! runs is what the process says, not what we remember to have started.
+//! runs is what the process reports, not what we remember to have started.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
 mod answer;

@@ -21,10 +21,10 @@ use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name
 #[derive(Clone, Debug)]
 pub struct HostObservation {
     pub(super) facts: Facts,
-    /// What its record says of an object of this kind and name.
+    /// What its record states of an object of this kind and name.
     pub(super) marker: Option<Marker>,
     pub(super) wanted: Wanted,
-    /// What the programs are installed from.
+    /// What the binaries are installed from.
     pub(super) packages: Vec<&'static str>,
     /// Whether Nginx was there before.
     pub(super) has_nginx: bool,
@@ -32,7 +32,7 @@ pub struct HostObservation {
     pub(super) has_hook: bool,
     /// As the process reports it.
     pub(super) status: Option<Status>,
-    /// Whether the host has the virtual IP.
+    /// Whether the host holds the virtual IP.
     holds: bool,
     /// The link addresses of the host.
     pub(super) links: Vec<String>,
@@ -56,7 +56,7 @@ impl HostObservation {
         self.host_key.as_deref()
     }
 
-    /// Whether it runs the spec, with files that say so.
+    /// Whether it runs the spec, with files that show it.
     pub fn is_current(&self) -> bool {
         let matches_spec = matches!(&self.facts.proxy, Process::Running(it) if it.matches_spec);
         matches_spec && self.facts.on_disk == FileState::Desired
@@ -210,7 +210,7 @@ pub(super) async fn observe(
     })
 }
 
-/// What the process itself says.
+/// What the process itself reports.
 pub(super) async fn ask(
     host: &Host,
     layout: &HostLayout,

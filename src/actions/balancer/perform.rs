@@ -22,7 +22,7 @@ use crate::actions::{
 };
 use crate::engine::most_severe;
 
-/// Lines of the log that say why something did not become ready.
+/// Lines of the log that state why something did not become ready.
 const LINES: u32 = 8;
 
 /// `SIGTERM`: keepalived ends itself so after a test in a session of SSH, though the file is good.
@@ -269,7 +269,7 @@ async fn write(it: &At) -> Result<(), HostError> {
     host.service(Action::ReadUnits, "").await.map(drop)
 }
 
-/// Lets the program itself read a file, next to the one that is in use.
+/// Lets the binary itself read a file, next to the one that is in use.
 async fn check(
     it: &At,
     wanted: &File,
@@ -323,7 +323,7 @@ async fn give_all(
     Ok(())
 }
 
-/// An order that is not obeyed, for the program may be too old for it, is replaced by a reload of the file.
+/// An order that is not obeyed, for the binary may be too old for it, is replaced by a reload of the file.
 async fn change(
     it: &At,
     names: &[Name],

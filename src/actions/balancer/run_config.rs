@@ -9,7 +9,7 @@ use crate::actions::OwnedResource;
 /// The spec, and what stands around it.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
-    /// What the planner brings about.
+    /// What the planner achieves.
     pub desired: Desired,
     /// Whose hosts they are.
     pub own: OwnedResource,

@@ -114,7 +114,7 @@ pub(super) async fn begin(host: &Locked, unit: &str, action: Action) -> Result<(
     }
 }
 
-/// Not even a reboot brings its processes back.
+/// Not even a reboot restores its processes.
 pub(super) async fn stop(it: &At, engine: Engine) -> Result<(), HostError> {
     for unit in it.layout.units(engine).iter().rev() {
         it.host.service(Action::Stop, unit).await?;

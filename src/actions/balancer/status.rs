@@ -1,4 +1,4 @@
-//! How a load balancer is at this moment, as its nodes say. Nothing is changed, and no lock is taken.
+//! How a load balancer is at this moment, as its nodes report. Nothing is changed, and no lock is taken.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

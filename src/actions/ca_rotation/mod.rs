@@ -229,7 +229,7 @@ impl CaSet<'_> {
         Ok(())
     }
 
-    /// [`Rotates::advance_cas`], once all services run as their rings say. Hosts that are behind catch up first.
+    /// [`Rotates::advance_cas`], once all services run as their rings record. Hosts that are behind catch up first.
     pub(super) async fn advance(
         &self,
         fleet: &mut Fleet,

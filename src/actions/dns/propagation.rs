@@ -82,7 +82,7 @@ impl RecordReconciler<'_> {
         Ok(answer.data.iter().filter_map(name).collect())
     }
 
-    /// By the zone itself, or else by this machine. A server that the settings list is asked at the port that they say.
+    /// By the zone itself, or else by this machine. A server that the settings list is asked at the port that they report.
     async fn addresses(&mut self, name: &Name, by: Instant) -> BTreeSet<Server> {
         let mut addresses = BTreeSet::new();
         for ty in [Type::A, Type::Aaaa] {

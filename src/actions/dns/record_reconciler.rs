@@ -188,7 +188,7 @@ impl<'a> RecordReconciler<'a> {
         }
     }
 
-    /// A closer look where a prerequisite did not hold; none when the usual look can tell.
+    /// A closer look where a prerequisite did not hold; none when the usual observation can determine.
     async fn after_unmet(
         &mut self,
         step: Step,

@@ -22,7 +22,7 @@ const MOST_STEPS: usize = 12;
 /// What all wanted hosts are to have.
 ///
 /// # Errors
-/// What no certificate can say, in words.
+/// What no certificate can express, in words.
 pub(super) fn desired(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,

@@ -11,7 +11,7 @@ use crate::actions::{Recorded, is_former, record_name};
 use crate::engine::preflight::{Access, Needs, NetworkNeeds, Port};
 use crate::engine::{Fleet, Stopped};
 
-/// Archive and programs of one version, with room for growth: 3.6 has 24 MB and 61 MB.
+/// Archive and binaries of one version, with room for growth: 3.6 has 24 MB and 61 MB.
 const PROGRAM: u64 = 160 << 20;
 /// The log takes two files of 64 MiB at once (`SegmentSizeBytes` in server/storage/wal/wal.go), the data as much as it has.
 const DATA: u64 = 256 << 20;

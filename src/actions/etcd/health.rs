@@ -1,4 +1,4 @@
-//! What members say of their health and of each other, for a read: no lock is needed.
+//! What members report of their health and of each other, for a read: no lock is needed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
 }
 
 /// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. The member that is asked for
-/// his health says none of that: it is asked to those alone who have a certificate. None when no voter tells in time.
+/// its health reports none of that: it is asked to those alone who have a certificate. None when no voter reports in time.
 pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     let issued = issue(fleet, access, "provider", LIFETIME).await.ok()?;
     let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()?;

@@ -1,4 +1,4 @@
-//! The program of a version, brought to hosts next to the others.
+//! The binary of a version, brought to hosts next to the others.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Where things lie on a host, and the unit of its member.
+//! Where things are on a host, and the unit of its member.
 
 use crate::actions::ca_rotation::{MARK, RING, read_text};
 
@@ -30,7 +30,7 @@ const SEGMENT: &str = ".wal";
 /// server/embed/etcd.go). It is not part of the stamp: systemd reads it from the unit, without a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Where the keys and certificates of a cluster lie.
+/// Where the keys and certificates of a cluster are.
 pub(super) fn certificates(cluster: &str) -> String {
     format!("/etc/etcd-{cluster}")
 }
@@ -73,7 +73,7 @@ pub struct HostLayout {
     pub host: HostName,
     /// Where its member is to be.
     pub placement: Placement,
-    /// What stands before each path in what programs are given.
+    /// What stands before each path in what binaries are given.
     pub root: String,
     /// How the others reach the member.
     pub peer_url: PeerUrl,
@@ -150,7 +150,7 @@ impl HostLayout {
         Self { binaries: binaries.to_owned(), ..self }
     }
 
-    /// Where programs are, by version.
+    /// Where binaries are, by version.
     pub(super) fn programs(&self) -> String {
         format!("{}/etcd", self.binaries)
     }
@@ -167,7 +167,7 @@ impl HostLayout {
     /// speaks to it.
     ///
     /// # Errors
-    /// The host does not tell.
+    /// The host does not report.
     pub(super) async fn with_log(&self, host: &Host) -> Result<Self, HostError> {
         let (Some(path), false) = (self.wal_dir(), self.log_name.is_empty()) else {
             return Ok(self.clone());
@@ -323,7 +323,7 @@ impl HostLayout {
         ])
     }
 
-    /// What a unit says, with its environment, if there is a file with one. None: no run of ours wrote it.
+    /// What a unit contains, with its environment, if there is a file with one. None: no run of ours wrote it.
     pub(super) fn read_unit(
         &self,
         desired: &Desired,

@@ -1,4 +1,4 @@
-//! What the members say, each asked through its own host.
+//! What the members report, each asked through its own host.
 #![expect(clippy::disallowed_methods, reason = "measures how long members have been connected")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,7 +133,7 @@ impl EtcdCluster<'_> {
         self.api_on(self.round.answers.iter().find(|(_, it)| it.id == id.0))
     }
 
-    /// What the member on the host of this key has said of itself.
+    /// What the member on the host of this key has reported of itself.
     pub(super) fn status_on(&self, key: &str) -> Result<Status, HostError> {
         let answer = self.round.answers.get(key);
         answer.map(|it| it.status).ok_or_else(|| self.no_member())
@@ -248,7 +248,7 @@ impl Round {
     }
 }
 
-/// What a quorum reports, without what each member says of itself.
+/// What a quorum reports, without what each member reports of itself.
 pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
     let members = list.members.iter().map(|it| Member {
         id: MemberId(it.id),
@@ -270,7 +270,7 @@ pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
     }
 }
 
-/// What a member said, as the loop understands it: what may have happened is checked again.
+/// What a member reported, as the loop understands it: what may have happened is checked again.
 pub(super) fn explain(host: HostName, error: CallError) -> HostError {
     if error.is_refusal() {
         let reason = crate::engine::chain(&error);

@@ -1,6 +1,6 @@
 //! etcd clusters: what is seen of their hosts and members, and how each step of the planner is done.
 //!
-//! [`EtcdCluster`] is the world of one run. A host is checked by its agent alone (`observation`); what members say goes through
+//! [`EtcdCluster`] is the world of one run. A host is checked by its agent alone (`observation`); what members report goes through
 //! the agents of their hosts (`members`). The journal that the planner reads is a record of its own (`host_state`).
 
 mod access;

@@ -54,7 +54,7 @@ pub struct HostObservation {
     is_newer: bool,
     /// What runs, and the other version that it was started as.
     mislabeled: Option<(Version, Version)>,
-    /// What its record says of an object of this kind and name.
+    /// What its record states of an object of this kind and name.
     pub(super) marker: Option<Marker>,
     /// SHA-256 of what the data there, and what may take its place, are marked with.
     marks: [Vec<u8>; 2],

@@ -21,7 +21,7 @@ use crate::actions::renewal::Renewal;
 pub struct RunConfig {
     /// How errors call the cluster as a whole.
     pub called: HostName,
-    /// What the planner brings about.
+    /// What the planner achieves.
     pub desired: Desired,
     /// How certificates are made.
     pub certificates: CertificateSpec,
@@ -33,7 +33,7 @@ pub struct RunConfig {
     pub generation: u64,
     /// What ran on each member when it was last seen, by its key.
     pub last: BTreeMap<String, Settings>,
-    /// Where the program comes from.
+    /// Where the binary comes from.
     pub programs: Arc<Programs>,
     /// Who has the agents.
     pub hosts: Arc<Hosts>,

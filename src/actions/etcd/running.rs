@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::EtcdCluster;
 use crate::engine::{Answers, most_severe};
 
-/// A member asks each of the others for what their data adds up to, and waits 7 s for one that does not say (`ReqTimeout` of
+/// A member asks each of the others for what their data adds up to, and waits 7 s for one that does not report (`ReqTimeout` of
 /// etcd with our election timeout of 1 s).
 const COMPARES: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
@@ -101,7 +101,7 @@ fn batches(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<B
     batches.filter(|it| !it.is_empty()).collect()
 }
 
-/// Returns when the member on this host, whose metrics are at this address, says how it is, well or not; from then on it answers
+/// Returns when the member on this host, whose metrics are at this address, reports how it is, well or not; from then on it answers
 /// the others too. Or when it had time enough for that.
 async fn until_it_answers(host: &Host, metrics: &str) {
     let answered = async {

@@ -39,11 +39,11 @@ pub struct Report {
 /// How a member is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberReport {
-    /// As itself or the others say.
+    /// As itself or the others report.
     pub id: Option<MemberId>,
     /// Without a vote.
     pub is_learner: Option<bool>,
-    /// What it said of itself. None: it has not answered.
+    /// What it printed of itself. None: it has not answered.
     pub reported: Option<Reported>,
     /// When the first certificate on its host expires.
     pub expires: Option<OffsetDateTime>,
@@ -51,7 +51,7 @@ pub struct MemberReport {
     pub trouble: Option<String>,
 }
 
-/// What a member says of itself.
+/// What a member reports of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reported {
     /// What it runs.

@@ -29,7 +29,7 @@ const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
 /// What these hosts are to have of a CA.
 ///
 /// # Errors
-/// What no certificate can say, in words.
+/// What no certificate can express, in words.
 fn desired(
     run_config: &RunConfig,
     which: CaKind,

@@ -1,4 +1,4 @@
-//! Dry starts: a program is asked for its opinion before anything is restarted with what it is given.
+//! Dry starts: a binary is asked for its opinion before anything is restarted with what it is given.
 
 use host::messages::run_reply::End;
 use host::messages::run_request::Program;
@@ -16,7 +16,7 @@ use super::layout::{Wanted, user};
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 10_000;
 
-/// Lets a program judge its arguments and the files that it is to have, which lie elsewhere for that moment.
+/// Lets a binary judge its arguments and the files that it is to have, which lie elsewhere for that moment.
 ///
 /// # Errors
 /// What it does not take, in its own words.
@@ -99,7 +99,7 @@ async fn attempt(
     match verdict(component, Some(status), &written) {
         Verdict::Fine => Ok(()),
         Verdict::Refused(why) => Err(failed(why)),
-        Verdict::Open => Err(failed("it has not said anything in time".to_owned())),
+        Verdict::Open => Err(failed("it has not answered in time".to_owned())),
     }
 }
 

@@ -100,7 +100,7 @@ impl EncryptionFile {
     }
 }
 
-/// Tells in the facts of each host what its file holds in addition to the key that any of them has.
+/// Reports in the facts of each host what its file holds in addition to the key that any of them has.
 pub(super) fn judge(
     observations: &mut BTreeMap<String, HostObservation>,
     recovery: Option<&Recovery>,

@@ -46,7 +46,7 @@ pub(super) struct Round {
     holders: Option<[Option<String>; 2]>,
 }
 
-/// What an API server that is ready says of the whole.
+/// What an API server that is ready reports of the whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Reported {
     has_admins: Option<bool>,
@@ -223,7 +223,7 @@ async fn ask_server(host: &Host, server: Server, credentials: &Credentials) -> O
     Some(Reported { has_admins: missing.ok().map(|it| it.is_none()), holders })
 }
 
-/// Whether an API server finishes no request any more: it says nothing, or cannot read from etcd.
+/// Whether an API server finishes no request any more: it sends nothing, or cannot read from etcd.
 pub(super) async fn hangs(host: &Host, server: Server, credentials: &Credentials) -> bool {
     let read = async {
         let lease = match server.open(host, credentials).await {
@@ -320,12 +320,12 @@ impl Round {
 /// How an API server is at this moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It says that it is ready.
+    /// It reports that it is ready.
     Ready {
         /// A binding that is gone.
         missing: Option<&'static str>,
     },
-    /// It says that it is not, or does not answer.
+    /// It reports that it is not, or does not answer.
     NotReady,
 }
 
@@ -372,7 +372,7 @@ pub fn binding_drift(health: &BTreeMap<String, Health>) -> Option<String> {
     })
 }
 
-/// Whether drift says that.
+/// Whether drift reports that.
 pub fn is_binding_drift(sentence: &str) -> bool {
     sentence.starts_with(BINDING)
 }

@@ -15,7 +15,7 @@ pub(super) struct HostState {
     pub(super) is_begun: bool,
     /// What was there before the last change of settings, until that has served.
     pub(super) previous: Option<Previous>,
-    /// What each process was started with, by the name of its program.
+    /// What each process was started with, by the name of its binary.
     pub(super) started: BTreeMap<String, Started>,
 }
 
@@ -25,14 +25,14 @@ pub(super) struct HostState {
 pub(super) struct Previous {
     /// Of the API server.
     pub(super) version: String,
-    /// Of the files of each component, as [`Started::stamp`], by the name of its program.
+    /// Of the files of each component, as [`Started::stamp`], by the name of its binary.
     pub(super) parts: BTreeMap<String, Started>,
     /// What came after it has served: nothing needs them any more, and they may be gone already.
     #[serde(default)]
     pub(super) is_over: bool,
 }
 
-/// Program and files of a component.
+/// Binary and files of a component.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Started {

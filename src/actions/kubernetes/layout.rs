@@ -1,4 +1,4 @@
-//! Where things lie on a host, and what its components are to have there.
+//! Where things are on a host, and what its components are to have there.
 
 use crate::actions::ca_rotation::mark_file;
 
@@ -23,7 +23,7 @@ pub(super) fn ca(name: &ClusterName, which: CaKind) -> String {
     format!("{}/pki/{}", dir(name), which.file())
 }
 
-/// All that a control plane has on a host, but for units, programs and logs.
+/// All that a control plane has on a host, but for units, binaries and logs.
 pub(super) fn dir(name: &ClusterName) -> String {
     format!("/etc/kubernetes-{name}")
 }
@@ -55,10 +55,10 @@ pub struct HostLayout {
     pub host: HostName,
     /// Where its API server is to be.
     pub placement: Placement,
-    /// What stands before each path in what programs are given.
+    /// What stands before each path in what binaries are given.
     pub root: String,
     control_plane: ClusterName,
-    /// As programs are given.
+    /// As binaries are given.
     reported: Layout,
     /// As the agent is.
     own: Layout,
@@ -141,7 +141,7 @@ impl HostLayout {
         Self { reported, own, ..self }
     }
 
-    /// As programs are given.
+    /// As binaries are given.
     pub(super) fn reported(&self) -> &Layout {
         &self.reported
     }
@@ -155,12 +155,12 @@ impl HostLayout {
         format!("{UNITS}/{}", self.unit(component))
     }
 
-    /// Where the programs of a version lie.
+    /// Where the binaries of a version lie.
     pub(super) fn programs(&self, version: Version) -> String {
         self.own.programs(version)
     }
 
-    /// All that is there but units, programs and logs.
+    /// All that is there but units, binaries and logs.
     pub(super) fn dir(&self) -> String {
         dir(&self.control_plane)
     }
@@ -200,7 +200,7 @@ impl HostLayout {
         reported.strip_prefix(&self.root).unwrap_or(reported)
     }
 
-    /// Where a component says how it is.
+    /// Where a component reports how it is.
     pub(super) fn socket(&self, desired: &Desired, component: Component) -> SocketAddr {
         let port = |usual: u16| {
             let chosen = desired.extras(component).arguments.as_slice().iter();

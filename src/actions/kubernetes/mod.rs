@@ -2,7 +2,7 @@
 //!
 //! [`ControlPlane`] is the world of one run. A node is checked by its agent alone (`observation`); whether its components serve,
 //! and who leads, they are asked through that agent (`health`). The journal that the planner reads is a record of its own
-//! (`host_state`). What the etcd cluster has to say and to sign is asked of its hosts (`store`).
+//! (`host_state`). What the etcd cluster has to report and to sign is asked of its hosts (`store`).
 
 mod access;
 mod certificates;

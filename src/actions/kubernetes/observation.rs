@@ -46,7 +46,7 @@ pub(super) const LEAVES: [(&str, CaKind); 6] = [
 pub struct HostObservation {
     pub(super) facts: Facts,
     pub(super) pki: BTreeMap<CaKind, Seen>,
-    /// The certificates of the two own CAs in PEM, as they lie there.
+    /// The certificates of the two own CAs in PEM, as they are there.
     pub(super) cas: BTreeMap<CaKind, Vec<u8>>,
     /// The keys that Secrets are encrypted with, and those that rotations have made.
     pub(super) keyring: Keyring,
@@ -132,7 +132,7 @@ impl HostObservation {
         socket
     }
 
-    /// What its record says of an object of this kind and name.
+    /// What its record states of an object of this kind and name.
     pub(super) fn marker(&self) -> Option<&Marker> {
         self.marker.as_ref()
     }

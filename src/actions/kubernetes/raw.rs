@@ -147,7 +147,7 @@ impl Raw<'_> {
         let (layout, run_config) = (self.layout, self.run_config);
         let wanted = self.wanted(component, run_config.desired.version, keyring)?;
         let is_there = |it: &&File| {
-            // No state has a secret, so it is judged by what it says of itself.
+            // No state has a secret, so it is judged by what it reports of itself.
             let has_secret = |found: &[u8]| has_version(&it.content, found);
             self.digest(&it.path) == Some(&Sha256::digest(&it.content)[..])
                 || is_secret_file(&it.path) && self.content(&it.path).is_some_and(has_secret)

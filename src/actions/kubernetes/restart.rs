@@ -38,7 +38,7 @@ impl ControlPlane<'_> {
         keys.iter().map(of).collect()
     }
 
-    /// Lets the programs judge what they are to get.
+    /// Lets the binaries judge what they are to get.
     pub(super) async fn dry_run(
         &mut self,
         keys: &BTreeSet<String>,
@@ -204,7 +204,7 @@ impl ControlPlane<'_> {
         self.note(&keys, |_, it| it.previous = Some(previous.clone())).await
     }
 
-    /// Removes what was kept. The first note says that it is not whole any more, the last one that it is gone.
+    /// Removes what was kept. The first note states that it is not whole any more, the last one that it is gone.
     pub(super) async fn forget(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let over = |it: &mut HostState| it.previous.iter_mut().for_each(|it| it.is_over = true);
         self.note(keys, |_, it| over(it)).await?;

@@ -25,7 +25,7 @@ use crate::actions::{OwnedResource, etcd};
 pub struct RunConfig {
     /// How errors call the control plane as a whole.
     pub called: HostName,
-    /// What the planner brings about.
+    /// What the planner achieves.
     pub desired: Desired,
     /// How certificates are made.
     pub certificates: CertificateSpec,
@@ -35,7 +35,7 @@ pub struct RunConfig {
     pub is_known: bool,
     /// What the API server of each node ran when it was last seen, by its key.
     pub last: BTreeMap<String, Settings>,
-    /// Where the programs come from.
+    /// Where the binaries come from.
     pub programs: Arc<Programs>,
     /// Who has the agents.
     pub hosts: Arc<Hosts>,

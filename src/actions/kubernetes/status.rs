@@ -42,7 +42,7 @@ pub struct Report {
 pub struct NodeReport {
     /// Its host has answered.
     pub is_reachable: bool,
-    /// Its API server says so. None: it has not answered.
+    /// As its API server reports. None: it has not answered.
     pub is_ready: Option<bool>,
     /// Of its API server, as `1.34.4`.
     pub version: Option<String>,
@@ -124,7 +124,7 @@ async fn observe(
     report.version = Some(api.version().await.map_err(|it| chain(&it))?);
     seen.holders = holders(&api).await;
     seen.previous_ca_users = previous_ca_users(&api, access).await;
-    if is_ready { Ok(()) } else { Err("its API server says that it is not ready".to_owned()) }
+    if is_ready { Ok(()) } else { Err("its API server reports that it is not ready".to_owned()) }
 }
 
 /// None where a certificate is missing or cannot be read: what is wrong with it is reported as drift.

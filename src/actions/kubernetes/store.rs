@@ -139,7 +139,7 @@ impl ControlPlane<'_> {
         self.etcd.release().await;
     }
 
-    /// What it takes to stop the API servers, should the data be restored, and to tell who can read it.
+    /// What it takes to stop the API servers, should the data be restored, and to determine who can read it.
     fn as_consumer(&self, secret: Option<&EncryptionKey>) -> Consumer {
         let own = &self.run_config.own;
         let nodes = own.applied.get("nodes").and_then(|it| it.as_object());

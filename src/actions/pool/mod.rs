@@ -44,7 +44,7 @@ const MOST_RESTARTS: u32 = 5;
 /// The spec, and what stands around it.
 #[derive(Debug)]
 pub struct RunConfig {
-    /// What the planner brings about.
+    /// What the planner achieves.
     pub desired: Desired,
     /// Whose hosts they are.
     pub own: OwnedResource,

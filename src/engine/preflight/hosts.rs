@@ -71,7 +71,7 @@ pub enum PreflightError {
     UnknownSpace {
         /// A path on it.
         path: String,
-        /// What the host said.
+        /// What the host reported.
         reason: String,
     },
     /// The mode of a directory above keeps the service out.
@@ -105,7 +105,7 @@ pub enum PreflightError {
         user: String,
         /// What it is to use.
         path: String,
-        /// What the host said.
+        /// What the host reported.
         reason: String,
     },
     /// Another party is there.
@@ -151,7 +151,7 @@ impl Fleet {
     /// not answer are for the planner to judge.
     ///
     /// # Errors
-    /// [`Stopped::PreflightFailed`] names every host that is not fit; [`Stopped::StateUnknown`] one that cannot tell.
+    /// [`Stopped::PreflightFailed`] names every host that is not fit; [`Stopped::StateUnknown`] one that cannot determine.
     pub async fn preflight<F, A>(
         &mut self,
         keys: &BTreeSet<String>,

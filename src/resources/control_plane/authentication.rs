@@ -57,7 +57,7 @@ model! {
         username: Value<MappingModel> = required(),
         /// Groups of the user. Default: none.
         groups: Value<MappingModel> = optional(),
-        /// What tells the user from others who had the same name. Default: nothing.
+        /// What distinguishes the user from others who had the same name. Default: nothing.
         uid: Value<UidModel> = optional(),
         /// More that authorization webhooks and the audit log learn of the user.
         extra: Value<Vec<ExtraModel>> = optional(),
@@ -210,7 +210,7 @@ fn mapping(model: &MappingModel, at: Path, errors: &mut Diagnostics) -> Option<M
         }
         (None, None, Some(expression)) => return Some(Mapping::Expression(expression.clone())),
         (Some(_), None, None) => {
-            "It has no `prefix`: write one that tells its names from others, such as `oidc:`, or `\"\"` for none."
+            "It has no `prefix`: write one that distinguishes its names from others, such as `oidc:`, or `\"\"` for none."
         }
         (None, _, None) => {
             "It has no `claim`: name one, such as `email`, or write an `expression`."

@@ -8,7 +8,7 @@ use super::model::{ControlPlaneModel, complete};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::kubernetes::HostObservation;
 
-/// What only the hosts know, where an import could not tell it.
+/// What only the hosts know, where an import could not determine it.
 pub(super) fn learn(
     state: &mut ControlPlaneModel,
     observations: &BTreeMap<String, HostObservation>,

@@ -16,7 +16,7 @@ use crate::resources::provider::{Client, Unresolved};
 
 const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 
-/// Whether no node has the keys any more, as far as the last read could tell. With a bundle at hand a node that did not
+/// Whether no node has the keys any more, as far as the last read could determine. With a bundle at hand a node that did not
 /// answer has none either: a machine that was built again does not until the plan agrees to its key. An apply looks again,
 /// and takes nothing from a bundle while a host may have the keys.
 pub(super) fn is_lost(

@@ -1,4 +1,4 @@
-//! What to do about what name servers say.
+//! What to do about what name servers report.
 
 use clients::dns::{Code, DnsError, Failed};
 use planner::dns::{Key, Refusal};

@@ -1,4 +1,4 @@
-//! What the types about the DNS share: how the servers are spoken to, and advice about what they say.
+//! What the types about the DNS share: how the servers are spoken to, and advice about what they report.
 
 mod advice;
 
@@ -9,7 +9,7 @@ use tfplugin::path::Path;
 pub(super) use self::advice::{explain, fix_for, stopped};
 use super::provider::{Rfc2136, Unresolved};
 
-/// What the provider block says about the DNS, for messages.
+/// What the provider block specifies about the DNS, for messages.
 ///
 /// # Errors
 /// The key cannot be used.

@@ -40,7 +40,7 @@ model! {
         /// The whole name, in lower case and without a dot at the end.
         fqdn: Value<String> = computed(),
         /// How long each operation may take. An apply tries until then; a read tries as often as
-        /// `dns.rfc2136.retries` says.
+        /// `dns.rfc2136.retries` reports.
         timeouts: Value<Timeouts> = timeouts(180, 180, 30, 180),
     }
 }
@@ -110,7 +110,7 @@ pub(super) fn check_ttl(model: &DnsRecordModel) -> Option<Diagnostic> {
     Some(Diagnostic::warning(summary, detail).hint("30 to 60 s are usual.").at(Path::root("ttl")))
 }
 
-/// An import: what is not on the server is as the defaults say.
+/// An import: what is not on the server is as the defaults specify.
 pub(super) fn imported(key: &Key, records: &Records) -> DnsRecordModel {
     DnsRecordModel {
         id: key.to_string().into(),

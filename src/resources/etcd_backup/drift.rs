@@ -19,7 +19,7 @@ pub(super) fn wants_snapshot(sentence: &str) -> bool {
         || sentence.contains(WAITS)
 }
 
-/// The host of which one says that its agent is to be updated.
+/// The host of which one reports that its agent is to be updated.
 pub(super) fn outdated_agent(sentence: &str) -> Option<&str> {
     sentence.strip_suffix(OTHER_AGENT)?.strip_suffix(": ")
 }

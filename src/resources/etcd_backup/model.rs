@@ -105,7 +105,7 @@ fn loses_hosts(before: &EtcdBackupModel, planned: &EtcdBackupModel) -> bool {
     !hosts(before).all(stays)
 }
 
-/// Whether a snapshot is to be taken, whatever the schedule says.
+/// Whether a snapshot is to be taken, whatever the schedule specifies.
 pub(super) fn needs_snapshot(before: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> bool {
     before.is_none_or(|before| {
         let drift = before.drift.known().into_iter().flatten();

@@ -56,7 +56,7 @@ pub(in crate::resources) fn applied(edit: &Json, drift: &[&str]) -> (EtcdBackupM
     })
 }
 
-/// What a plan says: errors and warnings with their paths, and steps.
+/// What a plan shows: errors and warnings with their paths, and steps.
 async fn reported(prior: Option<(Json, &[&str])>, edit: Json) -> Vec<String> {
     let prior = prior.map(|(edit, drift)| applied(&edit, drift));
     let (found, change) =
@@ -279,7 +279,7 @@ async fn takes_snapshots_only_on_mounted_disks() {
     engine.apply(&machines, Some(&config)).await.unwrap();
     let mut changes = machines.changes();
     changes.retain(|it| it.contains("take a snapshot"));
-    let taken = "192.0.2.2: take a snapshot as /etc/etcd-backup/prod_nightly.json says";
+    let taken = "192.0.2.2: take a snapshot with /etc/etcd-backup/prod_nightly.json";
     assert_eq!(changes, [taken]);
     assert!(!engine.is_content(&machines, Some(&config)).await);
     host.mount("/srv/etcd");
@@ -302,7 +302,7 @@ pub(in crate::resources) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// What a plan says of a store whose keys end.
+/// What a plan shows of a store whose keys end.
 pub(in crate::resources) fn expiring_keys() -> Diagnostic {
     let planned = applied(&json!({"store": "backups", "directory": null}), &[]).0;
     let [access_key, secret_key, token] = ["x", "y", "z"].map(str::to_owned);

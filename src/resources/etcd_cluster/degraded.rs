@@ -32,7 +32,7 @@ impl DegradedMember {
     }
 }
 
-/// What these looks tell; of hosts that were not seen it stays as it was. `is_member` knows the keys of the state.
+/// What these observations report; of hosts that were not seen it stays as it was. `is_member` knows the keys of the state.
 pub(super) fn found(
     before: &Found,
     observations: &BTreeMap<String, HostObservation>,
@@ -61,7 +61,7 @@ pub(super) fn corrupt(cluster: Option<&Cluster>) -> BTreeSet<MemberId> {
     corrupt.map(|(id, _)| *id).collect()
 }
 
-/// Whether an apply can replace them all, as far as an observation can tell.
+/// Whether an apply can replace them all, as far as an observation can determine.
 pub(super) fn are_repairable(found: &Found, members: usize) -> bool {
     let blank = found.values().filter(|it| **it == DegradedMember::Blank).count();
     are_replaceable(blank, members) || found.is_empty()

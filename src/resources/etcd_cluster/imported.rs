@@ -9,7 +9,7 @@ use super::model::{EtcdClusterModel, complete};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::etcd::HostObservation;
 
-/// What only the hosts know, where an import could not tell it.
+/// What only the hosts know, where an import could not determine it.
 pub(super) fn learn(
     state: &mut EtcdClusterModel,
     observations: &BTreeMap<String, HostObservation>,
@@ -23,7 +23,7 @@ pub(super) fn learn(
     if state.cluster_id.is_null()
         && let Some(access) = state.access.known_mut()
     {
-        // What the record does not tell, once `restore` was left out again.
+        // What the record does not report, once `restore` was left out again.
         let last_generation = ours().map(HostObservation::generation).max().unwrap_or_default();
         let last_generation = i64::try_from(last_generation).unwrap_or_default();
         let shown = access.generation.known().copied().unwrap_or_default();

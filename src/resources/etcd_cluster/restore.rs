@@ -219,7 +219,7 @@ impl<'a> Written<'a> {
     }
 }
 
-/// A run that continues tells by it whether the same is specified.
+/// A run that continues learns from it whether the same is specified.
 impl fmt::Display for Written<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (placement, snapshot) = match self {

@@ -81,7 +81,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             return Created::Nothing(explain(&summary, stopped, &saved).into());
         }
         let mut state = wanted.planned;
-        // A creation that was begun before goes on under its own id.
+        // A creation that was begun before continues under its own id.
         *R::id(&mut state) = Value::Known(run_result.id.clone());
         R::update_state(&run_result, &mut state);
         R::complete(&mut state);

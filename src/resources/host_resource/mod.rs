@@ -1,4 +1,4 @@
-//! The life of an object on hosts, which is the same for every type of one. What a type does differently it says in [`HostResource`].
+//! The life of an object on hosts, which is the same for every type of one. What a type does differently it defines in [`HostResource`].
 
 mod crud;
 
@@ -170,7 +170,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     fn title(import_target: &ImportTarget) -> String {
         import_target.name().to_owned()
     }
-    /// The state that the record of a host reports, but for what only an observation can tell.
+    /// The state that the record of a host reports, but for what only an observation can determine.
     ///
     /// # Errors
     /// It makes none.

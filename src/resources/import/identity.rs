@@ -57,7 +57,7 @@ impl HostResourceIdentity {
         }
     }
 
-    /// Whether it is that host as far as the words tell. What one of them leaves out is as the other has it.
+    /// Whether it is that host as far as the words report. What one of them leaves out is as the other has it.
     fn leads_to(&self, host: &HostModel) -> bool {
         let is_local = self.transport.known().is_some_and(|it| it == "local");
         if Some(is_local) != host.is_local() {

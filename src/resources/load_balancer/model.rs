@@ -56,7 +56,7 @@ model! {
         max_connections: Value<i64> = optional().default(8000).changes_online().check(between_of(1, 1_000_000, "connections")),
         /// An address that one of the nodes has.
         virtual_ip: Value<VirtualIpModel> = optional().changes("the address moves host by host"),
-        /// Addresses that are always on the node that has the virtual IP, by a name of your choice, such as one of the other family.
+        /// Addresses that are always on the node that holds the virtual IP, by a name of your choice, such as one of the other family.
         /// The load balancer listens on them, too. Whether other machines have them is not checked.
         additional_virtual_ips: Value<BTreeMap<String, AdditionalVirtualIpModel>> = optional().changes_online(),
         /// Port for metrics, plain HTTP on the address of each node. Default: none.

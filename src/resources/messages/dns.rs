@@ -99,7 +99,7 @@ fn unconfigured() -> Client {
 
 fn asking(servers: &[&FakeServer]) -> Client {
     let servers: Vec<_> = servers.iter().map(|it| it.at.to_string()).collect();
-    let secret = BASE64_STANDARD.encode("a secret that nobody must see");
+    let secret = BASE64_STANDARD.encode("a secret that must not be seen");
     let rfc2136 = json!({
         "servers": servers, "key_name": "ha.", "key_secret": secret, "timeout": "150ms", "retries": 0,
     });
@@ -163,7 +163,7 @@ pub(super) async fn records() -> Vec<String> {
     let location = || read(&json!({"zone": "example.test", "name": "api", "type": "A"}));
     let empty = Wanted::<DnsRecord> { planned: location(), config: location(), private: () };
     found.extend(made(DnsRecord.create(&client, empty, &context()).await));
-    // The record is made, and then no server says which servers the zone has.
+    // The record is made, and then no server reports which servers the zone has.
     let quirks = [
         Quirk::Fine,
         Quirk::Fine,

@@ -77,7 +77,7 @@ fn lists_every_message() {
     let missing = sources::missing(chapters.iter().flat_map(|it| &it.1).map(String::as_str));
     assert!(
         missing.is_empty(),
-        "no sample shows these messages (src/resources/messages/mod.rs tells where to add one):\n{}",
+        "no sample shows these messages (src/resources/messages/mod.rs explains where to add one):\n{}",
         missing.join("\n")
     );
     let stored = fs::read_to_string(FILE).unwrap_or_default();

@@ -20,7 +20,7 @@ const BEFORE: &[&str] = &[
 /// Where messages are looked for, in the repository.
 const SOURCES: &[&str] = &["src", "crates"];
 
-/// Left out, by name: the agent, whose errors come as the reason of a call; what the plugin library says of the protocol and of its
+/// Left out, by name: the agent, whose errors come as the reason of a call; what the plugin library reports of the protocol and of its
 /// process; a command; and what only tests use.
 #[rustfmt::skip]
 const OTHERS: &[&str] = &[

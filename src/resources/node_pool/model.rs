@@ -128,7 +128,7 @@ model! {
 model! {
     /// containerd.
     pub(crate) struct RuntimeModel {
-        /// A static release instead of the package, such as `2.1.4`. It comes as `artifacts` of the provider says, and is verified by
+        /// A static release instead of the package, such as `2.1.4`. It comes as `artifacts` of the provider specifies, and is verified by
         /// its published checksum or the one in `artifacts.checksums`.
         version: Value<String> = optional().check(text("a version such as `2.1.4`", |it| it.parse::<artifacts::Version>().is_ok())),
         /// TOML of configuration version 2 that continues the table `plugins."io.containerd.grpc.v1.cri"`, and may begin others.

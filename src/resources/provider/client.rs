@@ -81,7 +81,7 @@ impl Client {
         self.install_directory.clone()
     }
 
-    /// The host as the configuration file of its connection has it, which `asked` names. `settled` is what the host itself says.
+    /// The host as the configuration file of its connection has it, which `asked` names. `settled` is what the host itself reports.
     ///
     /// # Errors
     /// The file cannot be read or followed.

@@ -53,7 +53,7 @@ fn agent(settings: &ConnectionSettings, reading: &Reading<'_>) -> Option<PathBuf
 pub(super) struct Located(Mutex<BTreeMap<String, Target>>);
 
 impl Located {
-    /// `settled` is what the host itself says, `asked` where it names its connection.
+    /// `settled` is what the host itself reports, `asked` where it names its connection.
     pub(super) fn get(
         &self,
         host: Target,

@@ -188,7 +188,7 @@ impl Readings<'_> {
         })
     }
 
-    /// A bastion; without a connection of its own it is logged in at as at what lies behind it.
+    /// A bastion; without a connection of its own it is logged in at as at what is behind it.
     fn bastion(
         &mut self,
         settings: &BastionSettings,
@@ -243,7 +243,7 @@ impl Readings<'_> {
     }
 }
 
-/// As the rooms below keep it.
+/// As the layers below keep it.
 fn secret(secret: &Secret<String>) -> SecretString {
     secret.expose().as_str().into()
 }

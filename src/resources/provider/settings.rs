@@ -43,9 +43,9 @@ model! {
 model! {
     /// How to log in by SSH. At most one of `private_key`, `private_key_file` and `agent`.
     pub struct ConnectionSettings {
-        /// Who logs in, unless the host says otherwise. Default: `root`.
+        /// Who logs in, unless the host specifies otherwise. Default: `root`.
         user: Value<String> = optional().check(checks::user()),
-        /// Port of the SSH server, unless the host says otherwise. Default: `22`.
+        /// Port of the SSH server, unless the host specifies otherwise. Default: `22`.
         port: Value<u16> = optional().check(checks::port()),
         /// Text of a private key: Ed25519, ECDSA, or RSA with at least 2048 bits. The environment variable `HA_SSH_PRIVATE_KEY`
         /// when no key is chosen.
@@ -69,7 +69,7 @@ model! {
         sudo_password: Value<Secret<String>> = optional().sensitive().check(not_empty()),
         /// Jump hosts, in the order in which they are used.
         bastions: Value<Vec<BastionSettings>> = optional(),
-        /// Configuration file of OpenSSH, such as `~/.ssh/config`, for what neither this object nor the host says. Default: none
+        /// Configuration file of OpenSSH, such as `~/.ssh/config`, for what neither this object nor the host reports. Default: none
         /// is read.
         config_file: Value<String> = optional().check(not_empty()),
         /// Time limit for connecting and logging in. Default: `10s`.

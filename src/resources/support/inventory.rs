@@ -20,7 +20,7 @@ use crate::resources::recorded::value_of;
 pub(super) struct Known {
     /// The type of its resource: `ha_etcd_cluster`.
     pub(super) resource: String,
-    /// How to log in, as the provider block says, without secrets.
+    /// How to log in, as the provider block specifies, without secrets.
     pub(super) provider: Json,
     /// Its attribute `access`.
     pub(super) access: Json,
@@ -41,7 +41,7 @@ pub(in crate::resources) struct Inventory {
 }
 
 impl Inventory {
-    /// Below the directory of the logs. `provider` is what the provider block says, without secrets.
+    /// Below the directory of the logs. `provider` is what the provider block specifies, without secrets.
     pub(in crate::resources) fn new(logs: &Path, provider: Json) -> Self {
         Self { directory: logs.join("objects"), provider }
     }

@@ -1,6 +1,6 @@
 //! `terraform-provider-ha support`: versions, units, logs and status of all hosts in one archive, for a report of a problem.
 //!
-//! It asks the objects that were applied from this machine by this user, in the way that their provider block says. Secrets
+//! It asks the objects that were applied from this machine by this user, in the way that their provider block specifies. Secrets
 //! of that block were not noted, so a key must be in a file, in an SSH agent, or in the environment.
 #![expect(clippy::disallowed_methods, reason = "reads logs, and names the archive after the time")]
 

@@ -1,4 +1,4 @@
-//! What the hosts of an object tell for a report. Nothing is changed on them, and no lock is taken.
+//! What the hosts of an object contribute to a report. Nothing is changed on them, and no lock is taken.
 #![expect(clippy::disallowed_methods, reason = "gives hosts a time limit")]
 
 use std::collections::BTreeMap;
@@ -124,7 +124,7 @@ async fn host_report(
     Ok(text)
 }
 
-/// Logs are written by programs of others. A line that may hold a secret is left out, even if it only speaks of one.
+/// Logs are written by binaries of others. A line that may hold a secret is left out, even if it only speaks of one.
 pub(super) fn without_secrets(text: &str) -> String {
     const WORDS: [&str; 6] =
         ["password", "passphrase", "secret", "token", "private key", "authorization"];

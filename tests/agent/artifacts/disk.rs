@@ -126,7 +126,7 @@ async fn keeps_current_version() {
     });
     for round in 0..50 {
         assert!(host.switch(["2.0.0", "1.0.0"][round % 2]).await.unwrap());
-        // Another program of the version that is in use does not disturb it either.
+        // Another binary of the version that is in use does not disturb it either.
         let name = format!("tool-{round}");
         host.upload(program("1.0.0", &name, b"x"), 1, b"x").await.unwrap();
     }

@@ -115,7 +115,7 @@ fn chunk(data: &[u8]) -> UploadArtifactRequest {
     UploadArtifactRequest { message }
 }
 
-/// A program of a version.
+/// A binary of a version.
 fn program(version: &str, name: &str, content: &[u8]) -> Artifact {
     Artifact {
         project: "etcd".to_owned(),

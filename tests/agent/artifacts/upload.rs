@@ -15,7 +15,7 @@ async fn installs_complete_upload() {
     let size = whole.len();
     for (size, data, text) in [
         (size, &whole[..size / 2], "500000 bytes came, of 1000000"),
-        (size / 2, &whole[..], "or all more than said"),
+        (size / 2, &whole[..], "or all more than stated"),
         (size / 2, &whole[..size / 2], "its 500000 bytes have the SHA-256"),
         (usize::MAX / 2, &whole[..1], "are more than an artifact may have"),
     ] {

@@ -145,7 +145,7 @@ func TestPanicIsAProblemOfOneThingAndNotACrash(t *testing.T) {
 		}`))
 	output := workspace.mustFail(t, "apply", "-auto-approve")
 	if !strings.Contains(output, "with probe_thing.a") {
-		t.Errorf("the problem does not say whose it is:\n%s", output)
+		t.Errorf("the problem does not show whose it is:\n%s", output)
 	}
 	for _, sign := range []string{"did not respond", "Plugin error", "plugin crashed", "probe_thing.b,"} {
 		if strings.Contains(output, sign) {

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-testing/tfversion"
 )
 
-// importable is a thing all of which its file tells.
+// importable is a thing all of which its file reports.
 const importable = `name = "a"
 	note = "one"
 	size = 3`

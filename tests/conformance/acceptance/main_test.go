@@ -18,7 +18,7 @@ import (
 // source has no host, so that each engine looks below its own registry's name.
 const source = "terraform-ha/probe"
 
-// engine is the program under whose hands the provider is.
+// engine is the binary under whose hands the provider is.
 var engine string
 
 func TestMain(m *testing.M) {
@@ -66,7 +66,7 @@ func runWithMirror(m *testing.M) (int, error) {
 	return m.Run(), nil
 }
 
-// mirror lays the provider out as both engines expect it, and returns the configuration that says
+// mirror lays the provider out as both engines expect it, and returns the configuration that specifies
 // so. Launching from a mirror is what a user's engine does; dev_overrides skips a part of it.
 func mirror(dir, binary string) (string, error) {
 	for _, host := range []string{"registry.terraform.io", "registry.opentofu.org"} {

@@ -91,7 +91,7 @@ func (r remote) events(t *testing.T) []string {
 	return strings.Split(strings.TrimSpace(string(text)), "\n")
 }
 
-// count says how often an event was noted.
+// count states how often an event was noted.
 func (r remote) count(t *testing.T, event string) int {
 	t.Helper()
 	count := 0

@@ -86,7 +86,7 @@ func (w workspace) mustPlanNothing(t *testing.T) {
 	}
 }
 
-// stateFile is the state as it lies on disk.
+// stateFile is the state as it is on disk.
 func (w workspace) stateFile(t *testing.T) []byte {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(w.dir, "terraform.tfstate"))
@@ -96,14 +96,14 @@ func (w workspace) stateFile(t *testing.T) []byte {
 	return text
 }
 
-// stored is an object as it lies in the state.
+// stored is an object as it is in the state.
 type stored struct {
 	Status        string         `json:"status"`
 	SchemaVersion int            `json:"schema_version"`
 	Attributes    map[string]any `json:"attributes"`
 }
 
-// thing reads probe_thing.a from the state; ok says whether it is there.
+// thing reads probe_thing.a from the state; ok reports whether it is there.
 func (w workspace) thing(t *testing.T) (thing stored, ok bool) {
 	t.Helper()
 	var state struct {

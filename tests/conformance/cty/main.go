@@ -2,7 +2,7 @@
 // judges what others make of them.
 //
 //	cty write SEED COUNT   one value a line: type, msgpack, JSON, with tabs in between; the last
-//	                       two in base64, JSON empty where it cannot say the same
+//	                       two in base64, JSON empty where it cannot express the same
 //	cty check SEED COUNT   reads such lines (without JSON) and compares them with the same values
 package main
 
@@ -91,7 +91,7 @@ func check(values *source, count int, from io.Reader, to io.Writer) error {
 	return err
 }
 
-// compare says how a line differs from the value it should be.
+// compare reports how a line differs from the value it should be.
 func (it typed) compare(line string) error {
 	ty, encoded, _ := strings.Cut(line, "\t")
 	got, err := ctyjson.UnmarshalType([]byte(ty))

@@ -97,7 +97,7 @@ func TestWrongCookieIsAnsweredWithAHint(t *testing.T) {
 			}
 			text := strings.ToLower(string(output))
 			if !strings.Contains(text, "plugin") && !strings.Contains(text, "provider") {
-				t.Errorf("the hint does not say what this program is: %q", output)
+				t.Errorf("the hint does not explain what this binary is: %q", output)
 			}
 			if strings.Contains(text, "panic") || strings.Contains(text, "|grpc|") {
 				t.Errorf("neither a crash nor a handshake is a hint: %q", output)

@@ -53,6 +53,6 @@ func TestEveryLogLineIsOneThatTheClientUnderstands(t *testing.T) {
 		}
 	}
 	if len(lines) < 3 {
-		t.Errorf("TRACE should tell about the calls, got %q", lines)
+		t.Errorf("TRACE should show the calls, got %q", lines)
 	}
 }

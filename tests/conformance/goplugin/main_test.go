@@ -58,7 +58,7 @@ func (connection) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, conn *grpc
 type started struct {
 	*plugin.Client
 	config *plugin.ClientConfig
-	// events is the client's own log, in which it says how the process ended.
+	// events is the client's own log, in which it reports how the process ended.
 	events *buffer
 	// stderr is what the provider wrote.
 	stderr *buffer
@@ -119,7 +119,7 @@ func (run started) ping(t *testing.T) {
 		t.Fatalf("cannot connect: %v", err)
 	}
 	if err := client.Ping(); err != nil {
-		t.Fatalf("the provider does not say that it is healthy: %v", err)
+		t.Fatalf("the provider does not report that it is healthy: %v", err)
 	}
 }
 

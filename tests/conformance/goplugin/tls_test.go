@@ -78,7 +78,7 @@ func TestOnlyTheClientsOwnCertificateIsLetIn(t *testing.T) {
 	run.ping(t)
 }
 
-// knock connects over TLS; an error says that the provider did not let us in.
+// knock connects over TLS; an error shows that the provider did not let us in.
 func knock(t *testing.T, run started, version uint16, certificates []tls.Certificate) error {
 	t.Helper()
 	address := run.ReattachConfig().Addr

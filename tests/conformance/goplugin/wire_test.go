@@ -139,5 +139,5 @@ func object(t *testing.T, attributes []string, known map[string]any) fields {
 
 func null() fields { return fields{"msgpack": []byte{0xc0}} }
 
-// size says how large a message is on the wire.
+// size states how large a message is on the wire.
 func size(message protoreflect.Message) int { return proto.Size(message.Interface()) }

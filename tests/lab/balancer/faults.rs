@@ -20,7 +20,7 @@ pub(crate) const FAILOVER: Duration = Duration::from_secs(4);
 /// and waits as long as they may take, twice. With the second one it is notified at once.
 const RESTARTED: Duration = Duration::from_secs(5);
 
-/// The holder says so every 5 s. Clients may have gone to another one.
+/// The holder reports it every 5 s. Clients may have gone to another one.
 const REFRESHED: Duration = Duration::from_secs(12);
 
 #[test]

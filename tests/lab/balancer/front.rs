@@ -34,7 +34,7 @@ impl Front {
         Some(Self::on(Lab::with_hosts(hosts)?, engine))
     }
 
-    /// The same on hosts that have no programs, and can install them.
+    /// The same on hosts that have no binaries, and can install them.
     pub(crate) fn bare(engine: Engine, hosts: usize) -> Option<Self> {
         let lab = Lab::with_packages(hosts)?;
         lab.ssh(hosts - 1, "apt-get update -qq && apt-get install -qq -y haproxy >/dev/null");

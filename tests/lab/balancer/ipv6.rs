@@ -56,7 +56,7 @@ fn finds_and_moves_ipv6_virtual_ip() {
         on.lab.ssh(OTHER, &format!("ip -6 address {what} {VIRTUAL_IP}/64 dev host0 nodad"));
     };
     take("add");
-    on.at.apply_fails().prints("says that it has this address already");
+    on.at.apply_fails().prints("reports that it has this address already");
     for host in BOTH {
         on.is_bare(host);
     }

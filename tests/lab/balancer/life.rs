@@ -7,7 +7,7 @@ use super::load::{Load, NoAnswer};
 use crate::engine::Engine;
 use crate::processes::until;
 
-/// Connections that say nothing.
+/// Connections that send nothing.
 const NO_ANSWER: usize = 20;
 
 /// One planned change in which no address moves: no client notices.
@@ -107,7 +107,7 @@ fn changes_are_not_noticed(on: &Front, load: &Load) {
     unnoticed(on, load, "parameters change back");
 }
 
-/// What the program finds fault with, and what it finds no fault with and cannot do.
+/// What the binary finds fault with, and what it finds no fault with and cannot do.
 fn sends_nothing_invalid(on: &Front, load: &Load) {
     let config = "sha256sum /etc/balancer-api/*";
     let before = [0, 1].map(|it| on.lab.ssh(it, config));

@@ -145,7 +145,7 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
     }
 }
 
-/// Connections that say nothing, as a watch of Kubernetes may for long.
+/// Connections that send nothing, as a watch of Kubernetes may for long.
 pub(crate) struct NoAnswer(Vec<Client>);
 
 impl NoAnswer {

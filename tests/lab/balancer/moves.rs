@@ -1,4 +1,4 @@
-//! When hosts got and lost an address, as their kernels tell it. All hosts have one clock, that of this machine.
+//! When hosts got and lost an address, as their kernels report it. All hosts have one clock, that of this machine.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What only hosts and their network can tell, and what is refused because of it: nothing is left behind then.
+//! What only hosts and their network can determine, and what is refused because of it: nothing is left behind then.
 
 use super::front::{Front, LBS};
 use crate::engine::Engine;
@@ -35,7 +35,7 @@ fn detects_conflicts_before_any_change() {
         on.lab.ssh(OTHER, &format!("ip address {what} {}/24 dev host0", on.virtual_ip()));
     };
     take("add");
-    refused("says that it has this address already: end that, or choose another address");
+    refused("reports that it has this address already: end that, or choose another address");
     take("delete");
 
     on.lab.ssh(OTHER, &router(&on));
@@ -58,7 +58,7 @@ fn detects_conflicts_before_any_change() {
     // A host takes it later. Whatever is changed then does not end as if all were well.
     take("add");
     spec("balance = \"roundrobin\"");
-    on.at.apply_fails().prints("says that it has this address, too");
+    on.at.apply_fails().prints("reports that it has this address, too");
     take("delete");
     on.apply_until_clean("no other host has it");
     assert_eq!(on.settled_on(&BOTH).0, holder);

@@ -60,7 +60,7 @@ impl Servers {
         lab.ssh(self.host, &start);
     }
 
-    /// Etcd answers none of them: they serve on, and say that they are not ready.
+    /// Etcd answers none of them: they serve on, and report that they are not ready.
     pub(crate) fn pause_etcd(&self, lab: &Lab) {
         lab.ssh(self.host, "systemd-run --quiet --unit=pause haproxy -db -f /root/pause.cfg");
     }

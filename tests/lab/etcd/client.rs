@@ -193,7 +193,7 @@ impl Worker {
     }
 }
 
-/// Everything that is there, as the first member that answers says.
+/// Everything that is there, as the first member that answers reports.
 async fn all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<String, Vec<u8>> {
     for _ in 0..30 {
         for address in addresses {

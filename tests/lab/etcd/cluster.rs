@@ -45,7 +45,7 @@ impl Cluster {
         Some(Self::on(lab, engine, "root", &key))
     }
 
-    /// `key` is how the block says which key logs in.
+    /// `key` is how the block specifies which key logs in.
     pub(crate) fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
         let artifacts = lab.directory().join("artifacts");
         let programs = programs();
@@ -70,7 +70,7 @@ impl Cluster {
         Self { at, lab, programs }
     }
 
-    /// The directory from which programs are uploaded.
+    /// The directory from which binaries are uploaded.
     pub(crate) fn artifacts(&self) -> PathBuf {
         self.lab.directory().join("artifacts")
     }
@@ -102,7 +102,7 @@ impl Cluster {
         format!("host_key = \"{}\"", fs::read_to_string(file).unwrap().trim())
     }
 
-    /// What etcdctl says of a member, with the credentials of that member.
+    /// What etcdctl prints of a member, with the credentials of that member.
     #[track_caller]
     pub(crate) fn etcdctl(&self, host: usize, arguments: &[&str]) -> String {
         let printed = self.try_etcdctl(host, arguments);
@@ -176,7 +176,7 @@ pub(crate) fn written(key: &str, host: usize) -> Written<'_> {
     Written { key, host, of_host: "", of_member: "" }
 }
 
-/// Where the programs of each version are. `scripts/stage lab` has made them.
+/// Where the binaries of each version are. `scripts/stage lab` has made them.
 fn programs() -> BTreeMap<&'static str, PathBuf> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-binaries");
     let found = crate::program::run(script, &[&["etcd"], &VERSIONS[..]].concat()).unwrap();

@@ -76,7 +76,7 @@ impl Reader {
         fs::write(self.on.at.path("terraform.tfvars"), keys).unwrap();
     }
 
-    /// Types in what the next block says, line by line. What it printed.
+    /// Types in what the next block specifies, line by line. What it printed.
     fn follow(&mut self) -> String {
         let block = self.block("shell");
         block.lines().map(|it| self.type_in(it)).collect()
@@ -88,7 +88,7 @@ impl Reader {
             "terraform apply" => return self.on.at.apply_until_clean().text,
             _ => {}
         }
-        // As `~/.ssh/config` of the user that has these hosts would say it.
+        // As `~/.ssh/config` of the user that has these hosts would report it.
         let options = format!(
             "-F none -o BatchMode=yes -o UserKnownHostsFile={} -i {}",
             self.on.lab.known_hosts().display(),

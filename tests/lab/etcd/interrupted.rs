@@ -99,7 +99,7 @@ fn survives_lost_connections() {
     on.at.apply_until_clean();
     let client = Client::start(&on, &ALL);
 
-    // The last to be reached: its member serves all the time, and no host says goodbye.
+    // The last to be reached: its member serves all the time, and no host signs off.
     let running = during_a_roll(&on, 1);
     on.lab.block(End::Here, End::Host(2));
     on.lab.block(End::Host(2), End::Here);

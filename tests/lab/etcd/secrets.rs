@@ -71,7 +71,7 @@ fn secrets(on: &Cluster, hosts: &[usize]) -> Vec<String> {
         keys.map(|it| fs::read_to_string(home.join(it)).unwrap())
     };
     let text: String = hosts.iter().flat_map(of).collect();
-    // The first line of every key says its kind.
+    // The first line of every key contains its kind.
     let lines = text
         .lines()
         .filter(|it| !it.starts_with("-----") && !it.starts_with("MIGHAgEAMBMGByqGSM49"));

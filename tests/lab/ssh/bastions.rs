@@ -60,7 +60,7 @@ fn verifies_bastions_and_detects_stalls() {
     fails(&closed, true, "cannot reach it");
     lab.heal();
 
-    // No host says goodbye, whether packets are dropped, a machine is frozen, or a bastion is cut off.
+    // No host signs off, whether packets are dropped, a machine is frozen, or a bastion is cut off.
     // With and without something to send, which then waits in the buffers.
     let stalls = |target: &Target, bytes: usize, stall: &dyn Fn()| {
         now(async {

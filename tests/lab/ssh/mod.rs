@@ -73,7 +73,7 @@ async fn try_open(target: &Target) -> Result<Opened, ConnectError> {
     open(target, &agent_binaries()).await
 }
 
-/// Opens, and lets the agent say who it is; the key that the host has proved.
+/// Opens, and lets the agent report who it is; the key that the host has proved.
 fn works(target: &Target) -> String {
     now(async {
         let opened = try_open(target).await.unwrap_or_else(|it| panic!("{}", chain(&it)));

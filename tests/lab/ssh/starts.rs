@@ -31,7 +31,7 @@ fn survives_or_explains_noisy_login() {
     fails(&to(), false, "shell ended with status 7, before anything of ours ran");
     fs::remove_file(&bashrc).unwrap();
 
-    // An agent that is killed says how it ended.
+    // An agent that is killed reports how it ended.
     now(async {
         let mut stream = try_open(&to()).await.unwrap().stream;
         stream.read_u8().await.unwrap();

@@ -267,7 +267,7 @@ fn write(store: &Store, event: &str, wanted: Wanted<Thing>, serial: i64) -> io::
 /// The state that was last applied, as the file has it.
 fn recorded(record: &Record) -> Result<ThingModel, Diagnostics> {
     if record.state.is_empty() {
-        // Another party made the file: what it does not tell is what the defaults say.
+        // Another party made the file: what it does not report is what the defaults specify.
         let mut state = ThingModel {
             name: record.name.clone().into(),
             note: record.note.clone().into(),

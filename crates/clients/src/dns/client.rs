@@ -29,7 +29,7 @@ pub struct Lookup {
     pub server: Server,
     /// Whether it is the first of the settings. Another one may lag behind.
     pub is_first: bool,
-    /// What it said.
+    /// What it printed.
     pub answer: Answer,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Client<'a> {
         self.settings
     }
 
-    /// Asks for records until a server answers that answers for the zone itself, as often as the settings say.
+    /// Asks for records until a server answers that answers for the zone itself, as often as the settings specify.
     ///
     /// # Errors
     /// None did, or not until `by`.
@@ -101,7 +101,7 @@ impl<'a> Client<'a> {
     /// Sends an update to one server after the other until one answers, or may have done it.
     ///
     /// # Errors
-    /// None has answered. When [it may have happened](Failed::may_have_run), only an observation can tell.
+    /// None has answered. When [it may have happened](Failed::may_have_run), only an observation can determine.
     pub async fn update(&mut self, update: &Update, by: Instant) -> Result<Updated, Failed> {
         let mut failed = Failed::default();
         for index in self.order.clone() {
@@ -152,7 +152,7 @@ fn updated(code: ResponseCode) -> Updated {
 /// Asks one server, which may ask others in turn. The question is signed if the server is one of the settings.
 ///
 /// # Errors
-/// It did not answer, as often as the settings say, or not until `by`.
+/// It did not answer, as often as the settings specify, or not until `by`.
 pub async fn ask(
     server: &Server,
     settings: &Settings,

@@ -11,7 +11,7 @@ use super::Server;
 /// Why one server did not.
 ///
 /// # Caveats
-/// None of these says that a record is absent: that takes an answer.
+/// None of these means that a record is absent: that takes an answer.
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     /// Its address is not known.
@@ -41,7 +41,7 @@ pub enum DnsError {
     /// The answer is from another time.
     #[error("its answer was signed {0} seconds from now by the clock of this machine")]
     Stale(u64),
-    /// It says no.
+    /// It refuses.
     #[error("it answered {0}")]
     Answered(Code),
     /// It only passes on what others have reported it.
@@ -72,7 +72,7 @@ pub enum Code {
     BadKey,
     /// BADTIME, 18 of TSIG.
     BadTime {
-        /// How far the clock of the server is ahead of ours, in seconds, if it says so.
+        /// How far the clock of the server is ahead of ours, in seconds, if it reports it.
         ahead: Option<i64>,
     },
     /// Another one.

@@ -27,7 +27,7 @@ pub(super) struct SendOptions<'a> {
 /// Sends the message and waits for its answer, which is proven to be that of the server when there is a key.
 ///
 /// # Errors
-/// There is no such answer, or it says why there is none.
+/// There is no such answer, or it reports why there is none.
 pub(super) async fn exchange(
     server: &Server,
     mut message: Message,
@@ -150,7 +150,7 @@ struct Asked<'a> {
 enum Judged {
     /// It may be from anybody.
     Wrong(DnsError),
-    /// The server says so.
+    /// The server reports it.
     Final(DnsError),
 }
 
@@ -172,7 +172,7 @@ impl Asked<'_> {
         match is_answer(answer.op_code, code) {
             true if is_signed => Ok(answer),
             true => Err(Judged::Wrong(DnsError::Unsigned)),
-            // A server that could not even look at the signature says so without one.
+            // A server that could not even look at the signature shows it without one.
             false => Err(Judged::Final(DnsError::Answered(refusal(code)))),
         }
     }

@@ -46,7 +46,7 @@ pub enum Change {
     Add(Name, u32, RData),
 }
 
-/// What a server said about a question.
+/// What a server reported about a question.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
     /// Whether it answers for the zone itself.

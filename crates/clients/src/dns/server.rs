@@ -35,11 +35,11 @@ pub enum Quirk {
     Lost,
     /// It is done, and the answer never arrives.
     AnswerLost,
-    /// The answer says this, signed.
+    /// The answer contains this, signed.
     Code(ResponseCode),
     /// The answer has no signature.
     Unsigned,
-    /// The answer says this, without a signature.
+    /// The answer contains this, without a signature.
     UnsignedCode(ResponseCode),
     /// The answer is changed on the way.
     Forged,
@@ -74,7 +74,7 @@ pub struct FakeServer {
     pub at: Server,
 }
 
-const SECRET: &[u8] = b"a secret that nobody must see";
+const SECRET: &[u8] = b"a secret that must not be seen";
 
 /// The only key that it knows.
 pub fn key() -> Key {

@@ -69,11 +69,11 @@ impl Credentials {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shows nothing, and trusts the server that answers: for questions whose answers do no harm, to programs that make
+    /// Shows nothing, and trusts the server that answers: for questions whose answers do no harm, to binaries that make
     /// themselves a certificate when they start.
     ///
     /// # Errors
-    /// None that this program can cause.
+    /// None that this binary can cause.
     pub fn none() -> Result<Self, OpenError> {
         let provider = Arc::new(backend());
         let anybody = Arc::new(Anybody(Arc::clone(&provider)));

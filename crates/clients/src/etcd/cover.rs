@@ -19,7 +19,7 @@ impl CoverKey {
     }
 }
 
-/// What a linearizable read of it says.
+/// What a linearizable read of it reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cover {
     /// The newest moment of which there is a verified snapshot. None: of none.
@@ -49,10 +49,10 @@ impl Api {
         })
     }
 
-    /// Says that there is a backup until this moment, unless a host has said so, or more, since `seen`. Whether no host has.
+    /// Reports that there is a backup until this moment, unless a host has reported it, or more, since `seen`. Whether no host has.
     ///
     /// # Errors
-    /// As every call: then it may have been said.
+    /// As every call: then it may have been reported.
     pub async fn set_cover(
         &self,
         key: &CoverKey,
@@ -62,7 +62,7 @@ impl Api {
         let unchanged = Compare::mod_revision(key.0.as_str(), CompareOp::Equal, seen.changed);
         let put = TxnOp::put(key.0.as_str(), until.to_string(), None);
         let txn = Txn::new().when([unchanged]).and_then([put]);
-        let reply = ask("say until when there is a backup", self.0.kv_client().txn(txn)).await?;
+        let reply = ask("record until when there is a backup", self.0.kv_client().txn(txn)).await?;
         Ok(reply.succeeded())
     }
 }

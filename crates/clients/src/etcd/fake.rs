@@ -1,4 +1,4 @@
-//! A member for tests: its protocol, and TLS with the certificates that lie on its host. What it answers is for the test that
+//! A member for tests: its protocol, and TLS with the certificates that are on its host. What it answers is for the test that
 //! plays it.
 
 use std::collections::BTreeMap;
@@ -61,7 +61,7 @@ pub enum Question {
     Count,
 }
 
-/// What it says. A change is done, and no more is reported.
+/// What it reports. A change is done, and no more is reported.
 #[derive(Clone, Debug)]
 pub enum Answer {
     /// To [`Question::Status`].

@@ -1,4 +1,4 @@
-//! What a member says of its health, over plain HTTP, to the client that reaches its port for metrics: no credentials are needed.
+//! What a member reports of its health, over plain HTTP, to the client that reaches its port for metrics: no credentials are needed.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::plain::get;
 
 /// A member without a quorum gives up automatically after 7 s; an observation does not wait for that.
 const LIMIT: Duration = Duration::from_secs(3);
-/// It says far less.
+/// It reports far less.
 const MOST: usize = 64 << 10;
 
 /// The answer of a member (`Health` in `server/etcdserver/api/etcdhttp/health.go`).

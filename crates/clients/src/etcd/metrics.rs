@@ -8,12 +8,12 @@ use tokio::time::timeout;
 use super::plain::get;
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// A member tells some 200 KB.
+/// A member reports some 200 KB.
 const MOST: usize = 8 << 20;
 /// Snapshots of the state of Raft that were written to the disk (server/etcdserver/api/snap/metrics.go).
 const SAVED: &str = "etcd_debugging_snap_save_total_duration_seconds_count";
 
-/// How often the member has written down its state since it was started. None: it does not tell within 10 s.
+/// How often the member has written down its state since it was started. None: it does not report within 10 s.
 pub async fn snapshots_saved(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<u64> {

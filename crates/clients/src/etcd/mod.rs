@@ -1,7 +1,7 @@
 //! The API of etcd: one connection to one member, over any stream.
 //!
 //! Nothing is repeated here. A change of membership whose answer is lost is neither done nor failed: only the next list
-//! tells ([`CallError::is_refusal`]).
+//! reports ([`CallError::is_refusal`]).
 
 mod channel;
 mod cover;
@@ -80,7 +80,7 @@ pub enum CallError {
     Status {
         /// In the imperative.
         call: &'static str,
-        /// What it said.
+        /// What it printed.
         status: Box<Status>,
     },
     /// No answer in time: it may have happened.
@@ -134,7 +134,7 @@ impl Api {
         client.map(|it| Self(Arc::new(it))).map_err(|it| failed("connect", it))
     }
 
-    /// What the member says of itself. No quorum is needed.
+    /// What the member reports of itself. No quorum is needed.
     ///
     /// # Errors
     /// As every call.
@@ -197,7 +197,7 @@ impl Api {
         ask("remove a member", self.0.cluster_client().member_remove(id)).await.map(drop)
     }
 
-    /// Tells the others where a member is.
+    /// Announces to others where a member is.
     ///
     /// # Errors
     /// As every call.
@@ -372,7 +372,7 @@ mod tests {
             let mut status = Status::new(code, "no");
             let reported = failed("x", status.clone().into());
             assert_eq!(reported.is_refusal(), is_refusal, "{code:?}");
-            // The same code, and it was not etcd that said so.
+            // The same code, and it was not etcd that reported it.
             status.set_source(Arc::new(std::io::Error::other("the connection broke")));
             assert!(!failed("x", status.into()).is_refusal(), "{code:?}");
         };

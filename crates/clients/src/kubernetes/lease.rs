@@ -6,7 +6,7 @@ use time::{Date, Month, OffsetDateTime, Time, UtcOffset};
 
 use super::{Answer, Api, CallError};
 
-/// Where they lie.
+/// Where they are.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
 
 /// A lease that a component holds.

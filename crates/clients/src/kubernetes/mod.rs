@@ -54,7 +54,7 @@ pub enum CallError {
         call: String,
         /// Of HTTP.
         status: StatusCode,
-        /// The beginning of what it said.
+        /// The beginning of what it printed.
         reported: String,
     },
     /// The connection broke, or it speaks something else.

@@ -53,11 +53,11 @@ pub struct ObjectStore {
     pub keys: Option<Keys>,
 }
 
-/// Why a text says nothing of a bucket. What it holds is not reported: it may be a key.
+/// Why a text contains nothing of a bucket. What it holds is not reported: it may be a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
     /// Not in this form.
-    #[error("it says no bucket in a form that this version knows")]
+    #[error("it names no bucket in a form that this version knows")]
     Bucket,
     /// Not in this form.
     #[error("it has no keys in a form that this version knows")]

@@ -10,14 +10,14 @@ use super::settings::is_of;
 /// Of the digest in the name of an object, in hexadecimal digits.
 const DIGITS: usize = 16;
 
-/// A snapshot that lies somewhere.
+/// A snapshot that is somewhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// Of its files, without their ends.
     pub name: String,
     /// Its files, and how many bytes each of them has.
     pub files: BTreeMap<String, u64>,
-    /// Id of its cluster in Terraform. None: no manifest says it.
+    /// Id of its cluster in Terraform. None: no manifest contains it.
     pub resource: Option<String>,
     /// Why it does not count is reported in words.
     pub manifest: Result<Manifest, String>,
@@ -94,7 +94,7 @@ impl Found {
     }
 }
 
-/// Those of the cluster that is meant. Data whose manifest is still on its way does not say whose it is: where another cluster
+/// Those of the cluster that is meant. Data whose manifest is still on its way does not show whose it is: where another cluster
 /// has snapshots, too, it is left alone.
 pub fn own(mut found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
     if of.resource.is_empty() {
@@ -121,14 +121,14 @@ pub fn surplus<'a>(
 ) -> impl Iterator<Item = &'a Found> {
     let retained = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
-        // When it was taken follows from what is next to it alone; its name says so, too.
+        // When it was taken follows from what is next to it alone; its name shows it, too.
         Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
     };
     let retained: Vec<_> = all.iter().map(retained).collect();
     forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
 }
 
-/// From the end of a name. One that says none is as old as can be.
+/// From the end of a name. One that reports none is as old as can be.
 fn time_in(name: &str) -> UnixSeconds {
     unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
 }

@@ -67,7 +67,7 @@ pub struct Manifest {
     pub revision: u64,
     /// Of the member.
     pub etcd_version: String,
-    /// Of the program that took it.
+    /// Of the binary that took it.
     pub agent_version: String,
     /// How it is stored.
     pub compression: Compression,
@@ -147,7 +147,7 @@ impl Manifest {
         format!("{}{}", self.name, self.compression.end())
     }
 
-    /// As a text for people and programs.
+    /// As a text for people and binaries.
     ///
     /// # Errors
     /// None that a manifest can cause.

@@ -1,4 +1,4 @@
-//! What tells the agent of a host how to take snapshots: a file that the provider writes.
+//! What distinguishes the agent of a host how to take snapshots: a file that the provider writes.
 
 use serde::{Deserialize, Serialize};
 

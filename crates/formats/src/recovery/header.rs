@@ -24,7 +24,7 @@ pub(super) const MOST: usize = 64 << 10;
 /// The first chunk, which is the last as well.
 const ONLY_CHUNK: [u8; aead::NONCE_LEN] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// A cipher did not do its work. It does not say why.
+/// A cipher did not do its work. It does not report why.
 #[derive(Debug)]
 pub(super) struct Broken;
 

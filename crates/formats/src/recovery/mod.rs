@@ -20,7 +20,7 @@ pub use self::seal::{SealError, Share, seal};
 /// What no two files share.
 pub type FileKey = [u8; 16];
 
-/// Both have the same functions under the same names, and each program has one of them anyway.
+/// Both have the same functions under the same names, and each binary has one of them anyway.
 #[cfg(feature = "aws-lc-rs")]
 use aws_lc_rs as crypto;
 #[cfg(not(feature = "aws-lc-rs"))]

@@ -22,7 +22,7 @@ pub enum SealError {
     /// It would have to be cut.
     #[error("{0} bytes are more than fit into a bundle")]
     Large(usize),
-    /// It does not say why.
+    /// It does not report why.
     #[error("the cipher refuses")]
     Cipher,
 }

@@ -1,4 +1,4 @@
-//! The variables that users have set for a service. Everybody on a host may read a unit, and ask systemd for what it says, so they
+//! The variables that users have set for a service. Everybody on a host may read a unit, and ask systemd for what it reports, so they
 //! are in a file next to it that only root reads. How values are quoted is from `EnvironmentFile=` in systemd.exec(5).
 
 use std::collections::BTreeMap;

@@ -33,9 +33,9 @@ pub struct Service {
     pub name: String,
     /// For people, in one line.
     pub description: String,
-    /// Absolute path of the program.
+    /// Absolute path of the binary.
     pub program: String,
-    /// Passed on unchanged, without the name of the program.
+    /// Passed on unchanged, without the name of the binary.
     pub arguments: Vec<String>,
     /// In addition to what systemd gives to every service. What users have set is in a file of its own, as it may be secret.
     pub environment: BTreeMap<String, String>,
@@ -110,14 +110,14 @@ pub enum Signal {
 pub enum Start {
     /// It runs.
     Simple,
-    /// It says so, over the socket in `NOTIFY_SOCKET`.
+    /// It reports that, over the socket in `NOTIFY_SOCKET`.
     Notify,
 }
 
 /// What a service may not do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hardening {
-    /// Become more than it is, by set-user-ID programs.
+    /// Become more than it is, by set-user-ID binaries.
     Privileges,
     /// Write anywhere but in `writable`, `/dev`, `/proc` and `/sys`.
     System,
@@ -125,12 +125,12 @@ pub enum Hardening {
     Home,
     /// See the temporary files of others.
     Temporary,
-    /// Have memory that is written and run. Not for programs that compile at run time.
+    /// Have memory that is written and run. Not for binaries that compile at run time.
     Memory,
 }
 
 impl Service {
-    /// Runs a program as root, permanently, with nothing special about it.
+    /// Runs a binary as root, permanently, with nothing special about it.
     pub fn new(name: &str, description: &str, program: &str) -> Self {
         Self {
             name: name.to_owned(),

@@ -1,4 +1,4 @@
-//! A service as the text whose digest hosts keep, to know whether a process was started with what its unit says now.
+//! A service as the text whose digest hosts keep, to know whether a process was started with what its unit contains now.
 //!
 //! The text is a stored format: each name and each spelling below stays, whatever the fields and types are called. A field that
 //! comes later is written only where it has another value than its default, else an update would restart every member.

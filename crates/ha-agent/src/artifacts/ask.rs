@@ -1,4 +1,4 @@
-//! Which version a binary is. Its file name, its directory and its checksum don't tell, so it is asked.
+//! Which version a binary is. Its file name, its directory and its checksum don't report, so it is asked.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsString;
@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// Who runs a binary that was never run here: the user of its service may not be there yet. The kernel's `overflowuid`.
 const NOBODY: u32 = 65534;
 
-/// The version, or why the binary doesn't tell it.
+/// The version, or why the binary doesn't report it.
 pub(super) type Answer = Result<String, String>;
 
 /// A file that wasn't written since: device, inode, size, and time in nanoseconds.
@@ -31,7 +31,7 @@ type Identity = (u64, u64, u64, i64, i64);
 /// What was answered since the agent started.
 static ANSWERS: Mutex<BTreeMap<Identity, Answer>> = Mutex::new(BTreeMap::new());
 
-/// The version of an open binary. None: no binary of this name is known to tell it.
+/// The version of an open binary. None: no binary of this name is known to report it.
 ///
 /// Blocks, and must be called where that is allowed.
 pub(super) fn version(file: &File, name: &str) -> Option<Answer> {

@@ -74,7 +74,7 @@ pub(super) fn install(
     extracted.and(swept)
 }
 
-/// Writes the program through to the disk, and makes it executable.
+/// Writes the binary through to the disk, and makes it executable.
 pub(super) fn seal(file: &File) -> rustix::io::Result<()> {
     fchmod(file, EXECUTABLE)?;
     fsync(file)
@@ -107,7 +107,7 @@ fn extract(
     let present = note::read(project, &wanted.version)?;
     if let Some(directory) = project.version(&wanted.version)? {
         for row in present.iter().flatten().filter(|it| !wanted.has(&it.name)) {
-            // One that is gone or no program any more is not carried over.
+            // One that is gone or no binary any more is not carried over.
             if note::open_program(directory.as_fd(), row)?.is_some() {
                 linkat(&directory, &row.name, staging, &row.name, AtFlags::empty())
                     .map_err(failed())?;

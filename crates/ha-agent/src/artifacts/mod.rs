@@ -1,7 +1,7 @@
-//! Programs of projects, side by side by version: brought here, verified, installed as a whole, switched at once.
+//! Binaries of projects, side by side by version: brought here, verified, installed as a whole, switched at once.
 //!
 //! Reading order: `wanted` is what is asked for; `part` the file that it is brought into; `install` makes a version of
-//! it. `project` is the directory of a project, `note` what is remembered of each file, `version` what binaries tell of
+//! it. `project` is the directory of a project, `note` what is remembered of each file, `version` what binaries report
 //! themselves, and `ask` how they are asked.
 
 mod ask;
@@ -119,7 +119,7 @@ async fn receive(
         done += data.len() as u64;
         if data.len() > LARGEST_CHUNK || done > expected {
             let text =
-                format!("a chunk has more than {LARGEST_CHUNK} bytes, or all more than said");
+                format!("a chunk has more than {LARGEST_CHUNK} bytes, or all more than stated");
             return Err(AgentError::Invalid(text));
         }
         if chunks.send(data).await.is_err() {
@@ -170,7 +170,7 @@ fn broken_off(why: &str) -> AgentError {
     AgentError::Refused(format!("the transfer was broken off: {why}"))
 }
 
-/// Tells, once, how much is to come.
+/// Reports, once, how much is to come.
 #[derive(Debug)]
 struct Size(tokio::sync::oneshot::Sender<u64>);
 

@@ -12,7 +12,7 @@ use super::project::{EXECUTABLE, Project};
 use crate::error::AgentError;
 use crate::line;
 
-/// No program can be called so.
+/// No binary can be called so.
 const NAME: &str = ".digests";
 const MOST_BYTES: u64 = 1 << 20;
 
@@ -70,7 +70,7 @@ pub(super) fn is_intact(directory: BorrowedFd<'_>, row: &Row) -> Result<bool, Ag
     }
 }
 
-/// The file, if it is there as a program, whatever it holds.
+/// The file, if it is there as a binary, whatever it holds.
 pub(super) fn open_program(
     directory: BorrowedFd<'_>,
     row: &Row,

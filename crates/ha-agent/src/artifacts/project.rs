@@ -16,7 +16,7 @@ use crate::files::remove::remove_tree;
 use crate::name;
 use crate::path_handle::{HostPath, OWN, Root};
 
-/// Of directories and programs.
+/// Of directories and binaries.
 pub(super) const EXECUTABLE: Mode = Mode::from_bits_retain(0o755);
 
 /// An open directory with the versions of a project.

@@ -1,4 +1,4 @@
-//! Takes named programs out of a tar.gz, and nothing else.
+//! Takes named binaries out of a tar.gz, and nothing else.
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -44,10 +44,10 @@ impl Noted {
     }
 }
 
-/// Lets the binaries of a new version tell what they are, and notes it.
+/// Lets the binaries of a new version report what they are, and notes it.
 ///
 /// # Errors
-/// One that is wanted is of another version, or doesn't tell.
+/// One that is wanted is of another version, or doesn't report.
 pub(super) fn note(
     directory: BorrowedFd<'_>,
     rows: &[Row],

@@ -51,7 +51,7 @@ impl Wanted {
         })
     }
 
-    /// What the note of the version will say of each file, but for its digest if that is another than the artifact's.
+    /// What the note of the version will state of each file, but for its digest if that is another than the artifact's.
     pub(super) fn is_noted_in(&self, rows: &[Row]) -> bool {
         let is_noted = |path: &str, name: &str| {
             let is_so = |it: &Row| (it.path.as_str(), it.name.as_str()) == (path, name);

@@ -133,7 +133,7 @@ impl BackupLoop<'_> {
                 Outcome::OnOtherHost => log("another host has the snapshot of this slot"),
             }
         }
-        // Whatever the cluster says of it.
+        // Whatever the cluster reports of it.
         self.covered = Some(slot);
         Ok(None)
     }

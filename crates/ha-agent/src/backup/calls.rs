@@ -20,14 +20,14 @@ use crate::program::ended;
 
 const MOST_SETTINGS: u64 = 1 << 20;
 
-/// Takes a snapshot now, as the settings in a file say, and brings it to their store.
+/// Takes a snapshot now, as the settings in a file specify, and copies it to their store.
 pub(crate) async fn back_up(
     host: &Arc<Host>,
     mut request: BackUpRequest,
 ) -> Result<BackUpReply, AgentError> {
     let claim = request.claim.take();
     let path = HostPath::parse(&request.settings)?;
-    let journaled = JournaledChange::new(format!("take a snapshot as {path} says"), &request);
+    let journaled = JournaledChange::new(format!("take a snapshot with {path}"), &request);
     let at = Arc::clone(host);
     let work = async move {
         let from = path.clone();

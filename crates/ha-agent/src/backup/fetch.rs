@@ -17,7 +17,7 @@ use crate::part::Part;
 use crate::path_handle::{HostPath, Root};
 use crate::snapshot::WAITING;
 
-/// Brings it, proven by its manifest.
+/// Copies it, proven by its manifest.
 pub(crate) async fn fetch(
     host: &Arc<Host>,
     mut request: FetchBackupRequest,

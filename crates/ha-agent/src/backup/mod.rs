@@ -1,7 +1,7 @@
-//! Snapshots of etcd that this host takes automatically, as a file of settings says.
+//! Snapshots of etcd that this host takes automatically, as a file of settings specifies.
 //!
 //! `backup_daemon` is the service: it sleeps until a slot is due. `take` takes one snapshot, from the member to the disk, and
-//! `upload` brings it to a store if there is one. `snapshot_dir` is the directory where they lie, `store` the bucket, `objects` the
+//! `upload` copies it to a store if there is one. `snapshot_dir` is the directory where they are, `store` the bucket, `objects` the
 //! client of its service, and `s3_error` what that answers; `calls` is what a client may ask for, and `fetch` the way back
 //! from a store.
 

@@ -1,4 +1,4 @@
-//! What a service of S3 has said, without what may be secret. Pure.
+//! What a service of S3 has reported, without what may be secret. Pure.
 //!
 //! Its answers may name the access key, and what was signed with the other one: of them the status and the code are reported.
 //! The client hands them on as texts alone (object_store 0.14, `client/retry.rs`).
@@ -11,7 +11,7 @@ use crate::error::chain;
 
 /// Before the status of an answer, and its body.
 const STATUS: &str = "status code: ";
-/// Before the body of an answer that says to be a success.
+/// Before the body of an answer that claims to be a success.
 const RESPONSE: &str = "error response: ";
 /// No status that HTTP knows has a longer name.
 const LONGEST: usize = 48;

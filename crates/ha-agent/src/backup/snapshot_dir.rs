@@ -22,7 +22,7 @@ use crate::part::{Part, names};
 use crate::path_handle::{HostPath, Root};
 use crate::record::{get_records, put_record};
 
-/// Says why a store did not take what is here.
+/// Reports why a store did not take what is here.
 const WAITS: &str = "waits.txt";
 const OWNER_ONLY: Mode = Mode::RUSR.union(Mode::WUSR);
 

@@ -70,7 +70,7 @@ impl Store {
         Ok(own(found, of))
     }
 
-    /// Brings a snapshot of this host, whose digest is that of its manifest.
+    /// Copies a snapshot of this host, whose digest is that of its manifest.
     ///
     /// # Guarantees
     /// It counts with the last step, and none that counts is replaced. What broke off does not count. Where another cluster has
@@ -367,7 +367,7 @@ mod tests {
         let manifest = Manifest { name: text("p.n.1"), size: 4, sha256, ..Manifest::empty() };
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"data").unwrap();
-        // It has taken the manifest, and says that there is none: that is no success.
+        // It has taken the manifest, and states that there is none: that is no success.
         let printed = store.upload(file.try_clone().unwrap(), &manifest).await.unwrap_err();
         let printed = tonic::Status::from(printed).message().to_owned();
         assert_eq!(printed, "p.n.1 is not in the bucket, which has taken it");

@@ -39,7 +39,7 @@ pub(super) enum Outcome {
     OnOtherHost,
 }
 
-/// A member, as it says itself.
+/// A member, by its own report.
 pub(super) struct Voter {
     pub(super) api: Api,
     pub(super) status: StatusResponse,
@@ -147,7 +147,7 @@ fn clean_up(
     Ok(Outcome::Stored(Box::new(manifest)))
 }
 
-/// As this host remembers who uses the cluster. What it does not know or cannot read it does not tell.
+/// As this host remembers who uses the cluster. What it does not know or cannot read it does not report.
 async fn encryption_keys(
     root: &Arc<Root>,
     settings: &Settings,
@@ -159,7 +159,7 @@ async fn encryption_keys(
     Ok(known.unwrap_or_default().encryption_keys())
 }
 
-/// Says in the cluster that there is this one. False: there was one of its moment, or a later one. What the cluster takes
+/// Reports in the cluster that there is this one. False: there was one of its moment, or a later one. What the cluster takes
 /// no note of counts all the same: one too many is better than none.
 pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
     cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {

@@ -14,7 +14,7 @@ use crate::path_handle::{HostPath, Root};
 
 const MOST_KEYS: u64 = 64 << 10;
 
-/// Brings all that waits on this host to the store, the newest first. The names of those that the store had from another
+/// Copies all that waits on this host to the store, the newest first. The names of those that the store had from another
 /// host already.
 ///
 /// # Guarantees

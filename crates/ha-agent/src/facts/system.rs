@@ -1,7 +1,7 @@
 //! The operating system and the machine.
 #![expect(
     clippy::disallowed_methods,
-    reason = "reads what the kernel and the distribution say about themselves"
+    reason = "reads what the kernel and the distribution report about themselves"
 )]
 
 use std::fs;
@@ -17,7 +17,7 @@ pub(super) fn observe() -> Result<FactsReply, AgentError> {
     let kernel = uname();
     let text = |it: &std::ffi::CStr| it.to_string_lossy().into_owned();
     Ok(FactsReply {
-        // Absent in a bare container; then there is nothing to say about it.
+        // Absent in a bare container; then there is nothing to report about it.
         os: Some(release()?),
         architecture: text(kernel.machine()),
         kernel: text(kernel.release()),
@@ -31,7 +31,7 @@ pub(super) fn observe() -> Result<FactsReply, AgentError> {
     })
 }
 
-/// What the distribution says about itself.
+/// What the distribution reports about itself.
 pub(crate) fn release() -> Result<OperatingSystem, AgentError> {
     Ok(operating_system(&optional("/etc/os-release")?))
 }

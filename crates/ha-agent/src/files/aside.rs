@@ -11,7 +11,7 @@ use crate::error::AgentError;
 use crate::name;
 use crate::path_handle::{HostPath, PathHandle};
 
-/// Renames to the name with `.aside-` and the label. Reports whether it did, and where it lies, if anything does.
+/// Renames to the name with `.aside-` and the label. Reports whether it did, and where it is, if anything is.
 ///
 /// What is in a mount point moves into a directory of that name inside of it.
 ///

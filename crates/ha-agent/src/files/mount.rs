@@ -32,7 +32,7 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
             return Ok(it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
         }
         Err(Errno::NOENT) => return Ok(false),
-        // Linux before 5.8 does not tell.
+        // Linux before 5.8 does not report.
         Ok(_) | Err(Errno::NOSYS) => {}
         Err(error) => return Err(error),
     }

@@ -115,7 +115,7 @@ mod tests {
             server_name: "kubernetes".to_owned(),
             path: "/readyz".to_owned(),
         };
-        // It accepts, and says nothing.
+        // It accepts, and sends nothing.
         let checker = Checker::new(&Checks { page: Some(page), ..checks }).unwrap();
         let error = checker.check(at).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);

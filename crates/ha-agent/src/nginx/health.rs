@@ -1,4 +1,4 @@
-//! What rows of checks say of backends, by the rules of HAProxy. Pure.
+//! What rows of checks report of backends, by the rules of HAProxy. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub(super) struct Health {
 struct Backend {
     /// Since when it fails. None: it does not.
     failing: Option<Instant>,
-    /// Checks in a row that say otherwise.
+    /// Checks in a row that report otherwise.
     against: u8,
 }
 

@@ -52,7 +52,7 @@ fn prepare(args: &Nginx) -> io::Result<Vec<OwnedFd>> {
     listens(&config).into_iter().map(bound).collect()
 }
 
-/// Stays open in the program that this one becomes.
+/// Stays open in the binary that this one becomes.
 fn bind(address: SocketAddr) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK;

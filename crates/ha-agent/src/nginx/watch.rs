@@ -34,7 +34,7 @@ struct Watch {
 pub(crate) fn watch(args: &Nginx) -> io::Result<()> {
     let source = fs::read_to_string(&args.config)?;
     let checks = Checks::of(&source)
-        .ok_or_else(|| io::Error::other("the configuration says nothing of health checks"))?;
+        .ok_or_else(|| io::Error::other("the configuration has no health checks"))?;
     let checker = Checker::new(&checks)?;
     let mut watch = Watch::new(source, checks, args.run.clone());
     watch.apply();

@@ -24,7 +24,7 @@ const DISTRIBUTIONS: [(&str, Manager); 9] = [
     ("sles", Manager::Zypper),
 ];
 
-/// What a program is called where it does not have its usual name. Its options are the same.
+/// What a binary is called where it does not have its usual name. Its options are the same.
 pub(super) fn other_name(program: &str) -> Option<&'static str> {
     (program == "dnf").then_some("dnf5")
 }
@@ -36,7 +36,7 @@ impl Manager {
         words.find_map(|word| Some(DISTRIBUTIONS.iter().find(|(name, _)| name == word)?.1))
     }
 
-    /// Program and arguments, before the names. Asks nothing, waits up to five minutes for the process that has the packages,
+    /// Binary and arguments, before the names. Asks nothing, waits up to five minutes for the process that has the packages,
     /// keeps configuration files that were changed. `env` sets what has no option.
     pub(super) fn install(self) -> &'static [&'static str] {
         match self {
@@ -95,7 +95,7 @@ impl Manager {
         }
     }
 
-    /// The line of a failed run that says that another process holds a lock. apt waits for those of dpkg alone
+    /// The line of a failed run that reports that another process holds a lock. apt waits for those of dpkg alone
     /// (`DPkg::Lock::Timeout`), and never for those of its lists and its downloads; dnf 5 never waits for that of rpm.
     pub(super) fn locked(stderr: &[u8]) -> Option<String> {
         const LOCKED: [&str; 5] = [

@@ -149,7 +149,7 @@ async fn call_unlocked(command: &[&str], limit: Duration) -> Result<Ended, Agent
     }
 }
 
-/// A package manager says at the end what went wrong.
+/// A package manager prints at the end what went wrong.
 fn success(ended: Ended, doing: &str) -> Result<(), AgentError> {
     let tail = |text: &[u8]| text[text.len().saturating_sub(1500)..].to_vec();
     let (stderr, stdout) = (tail(&ended.stderr), tail(&ended.stdout));
@@ -161,10 +161,10 @@ fn words(names: &[String]) -> Vec<&str> {
     names.iter().map(String::as_str).collect()
 }
 
-/// The first word is the program.
+/// The first word is the binary.
 async fn call(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
     let [name, arguments @ ..] = command else {
-        return Err(AgentError::Invalid("no program is named".to_owned()));
+        return Err(AgentError::Invalid("no binary is named".to_owned()));
     };
     let program = program::find(name).or_else(|error| match manager::other_name(name) {
         Some(other) => program::find(other).map_err(|_| error),

@@ -15,7 +15,7 @@ use super::ca::Ca;
 use super::{failed, subject};
 use crate::error::AgentError;
 
-/// A certificate as the request says, for the public key of its CSR. `now`: nanoseconds since 1970.
+/// A certificate as the request specifies, for the public key of its CSR. `now`: nanoseconds since 1970.
 ///
 /// # Guarantees
 /// It is never that of a CA, and ends no later than the one that signs it.

@@ -17,7 +17,7 @@ const SECOND: i64 = 1_000_000_000;
 
 /// One that a known CA has signed.
 pub(super) struct Leaf {
-    /// What it says, but for its times.
+    /// What it reports, but for its times.
     request: SignRequest,
     public_key: Vec<u8>,
     /// In seconds since 1970.
@@ -77,7 +77,7 @@ impl Leaf {
         now < begins || (ends - now) * 5 < (ends - begins) * 2 && ends < self.latest_end
     }
 
-    /// Whether it says the same as an earlier one, is valid, and ends later.
+    /// Whether it reports the same as an earlier one, is valid, and ends later.
     pub(super) fn succeeds(&self, earlier: &Self, now: i64) -> bool {
         (&self.request, &self.public_key) == (&earlier.request, &earlier.public_key)
             && self.valid.contains(&(now / SECOND))

@@ -137,7 +137,7 @@ fn public_digest(key: &rcgen::KeyPair) -> bytes::Bytes {
     Sha256::digest(key.subject_public_key_info()).to_vec().into()
 }
 
-/// For `map_err`: the crate that makes certificates says what it failed of, never what it was given.
+/// For `map_err`: the crate that makes certificates reports what it failed of, never what it was given.
 fn failed(doing: &'static str) -> impl FnOnce(rcgen::Error) -> AgentError {
     move |error| AgentError::failed(doing)(std::io::Error::other(error))
 }

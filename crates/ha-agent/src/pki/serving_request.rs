@@ -1,7 +1,7 @@
 //! Whether a kubelet may have the serving certificate that it asks for. Pure.
 //!
 //! The CA of the API servers signs it, and a kubelet writes its addresses into its Node object itself. So it must not get a name of
-//! the API or of another node, whatever that object says.
+//! the API or of another node, whatever that object contains.
 
 use std::net::IpAddr;
 

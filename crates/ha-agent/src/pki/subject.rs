@@ -16,7 +16,7 @@ const LONGEST_DNS_NAME: usize = 253;
 /// Clocks of other hosts may be behind by so much.
 pub(super) const BACKDATED: Duration = Duration::minutes(5);
 
-/// A certificate for a subject, with nothing else said.
+/// A certificate for a subject, with nothing else reported.
 pub(super) fn params(subject: Option<&Subject>) -> Result<CertificateParams, AgentError> {
     let Some(subject) = subject else {
         return Err(AgentError::Invalid("there is no subject in the request".to_owned()));

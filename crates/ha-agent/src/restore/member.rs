@@ -48,7 +48,7 @@ pub(crate) async fn prepare(
         let ended = ended.await?;
         if ended.end != Some(End::Status(0)) {
             let printed = String::from_utf8_lossy(&ended.stderr);
-            let last = printed.lines().last().unwrap_or("it says nothing").to_owned();
+            let last = printed.lines().last().unwrap_or("it sends nothing").to_owned();
             return Err(AgentError::Refused(format!(
                 "etcdutl does not restore the snapshot: {last}"
             )));
@@ -58,7 +58,7 @@ pub(crate) async fn prepare(
     host.change(claim, journaled, work).await
 }
 
-/// What is to be replaced: the log first, for the mark lies with the data. A log that is there too goes with it.
+/// What is to be replaced: the log first, for the mark is with the data. A log that is there too goes with it.
 pub(super) fn directories(data: &Bytes, log: &Bytes) -> Result<Vec<HostPath>, AgentError> {
     let all = [log, data].into_iter().filter(|it| !it.is_empty());
     let apart = all.filter(|it| below(data, it).is_none());

@@ -1,6 +1,6 @@
 //! A snapshot of etcd becomes the data of a member on this host.
 //!
-//! `unpack` proves one that is stored and lays it open, `carry` brings it from host to host, `member` makes a data directory
+//! `unpack` proves one that is stored and lays it open, `carry` copies it from host to host, `member` makes a data directory
 //! of it, `switch` puts that in the place of the one that is there. `draft` is a file that is not whole yet.
 
 mod carry;

@@ -50,7 +50,7 @@ fn swap_in(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberRep
     Ok(reply)
 }
 
-/// Whether there was something to put, and where lies what was there.
+/// Whether there was something to put, and where the previous one is.
 type Put = (bool, Option<HostPath>);
 
 fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
@@ -91,7 +91,7 @@ fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, 
         fsync(&from).map_err(failed())?;
     }
     entries.retain(|it| it.as_c_str() != CLEARED);
-    // It has the mark, which says that all is there.
+    // It has the mark, which states that all is there.
     entries.sort_by_key(|it| it.as_c_str() == c"member");
     let into = mount::open(handle.parent(), handle.name()).map_err(failed())?;
     for entry in &entries {

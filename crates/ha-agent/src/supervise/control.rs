@@ -24,11 +24,11 @@ use crate::services::GRACE;
 
 /// Between two checks of a state that is about to change.
 const STEP: Duration = Duration::from_millis(5);
-/// A program that ends so soon after a signal has not understood it.
+/// A binary that ends so soon after a signal has not understood it.
 const SHORT_TIME: Duration = Duration::from_millis(100);
 /// For supervisors to read their units again.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
-/// A supervisor says one sentence.
+/// A supervisor reports one sentence.
 const LONGEST: u64 = 64 << 10;
 
 /// Does it and waits until it is done.
@@ -120,7 +120,7 @@ async fn start(root: &Root, unit: &str) -> Result<(), AgentError> {
     }
 }
 
-/// Starts a supervisor that lives on without us. What it says first.
+/// Starts a supervisor that lives on without us. What it reports first.
 async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("ha-agent").args(["supervise", "--unit", unit]);

@@ -1,4 +1,4 @@
-//! Becomes the program of a service. A step of its own, since only the process itself can tie its life to its parent's.
+//! Becomes the binary of a service. A step of its own, since only the process itself can tie its life to its parent's.
 #![expect(clippy::disallowed_methods, reason = "becomes another program")]
 
 use std::io;
@@ -22,12 +22,12 @@ pub(crate) fn launch(args: &Launch) -> io::Error {
 }
 
 fn prepare(args: &Launch) -> io::Result<()> {
-    // Kept by the program. A change of the user would undo it: that has happened before.
+    // Kept by the binary. A change of the user would undo it: that has happened before.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid().map(|it| it.as_raw_nonzero().get()) != Some(args.parent) {
         return Err(io::Error::other("the supervisor is gone"));
     }
-    // What the program leaves behind is found by its session.
+    // What the binary leaves behind is found by its session.
     setsid()?;
     if args.open_files > 0 {
         let most = getrlimit(Resource::Nofile).maximum;

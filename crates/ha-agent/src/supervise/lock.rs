@@ -41,7 +41,7 @@ pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentE
         }
         sleep(STEP).await;
     }
-    // A supervisor that was killed took its program along, but not what that had started.
+    // A supervisor that was killed took its binary along, but not what that had started.
     if let Some(State { main: Some(main), boot: earlier, .. }) = State::read(root, unit)?
         && earlier == boot()?
     {
@@ -51,7 +51,7 @@ pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentE
     Ok(Some(file.into()))
 }
 
-/// Kills what is left of the session of a program.
+/// Kills what is left of the session of a binary.
 pub(super) async fn remove_leftovers(main: Process) -> Result<(), AgentError> {
     let began = Instant::now();
     while main.is_alive() || !main.kill_session() {

@@ -1,4 +1,4 @@
-//! Hears a service say that it is ready, as sd_notify(3) describes it.
+//! Hears a service report that it is ready, as sd_notify(3) describes it.
 #![expect(clippy::disallowed_methods, reason = "asks the kernel for a random name")]
 
 use std::fs;
@@ -11,7 +11,7 @@ use rustix::net::sockopt::set_socket_passcred;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::io::Interest;
 
-/// Longer than any that says "ready".
+/// Longer than any that reports "ready".
 const LONGEST: usize = 4096;
 
 /// A socket without a place in the file system: its name is short whatever the root is, and it goes with us.
@@ -27,14 +27,14 @@ impl Notify {
         let random = fs::read_to_string("/proc/sys/kernel/random/uuid")?;
         let name = format!("ha-agent/{}", random.trim());
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
-        // Anybody on the machine can write here; the kernel says who did.
+        // Anybody on the machine can write here; the kernel reports who did.
         set_socket_passcred(&socket, true)?;
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixDatagram::from_std(socket)?;
         Ok(Self { socket, address: format!("@{name}") })
     }
 
-    /// Returns when this process has said so.
+    /// Returns when this process has reported it.
     pub(super) async fn ready(&self, process: i32) -> io::Result<()> {
         loop {
             let heard = self.socket.async_io(Interest::READABLE, || self.receive()).await?;

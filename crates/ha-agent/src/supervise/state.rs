@@ -103,7 +103,7 @@ impl State {
         put(&handle(root, SUBDIRECTORY, &format!("{unit}{SUFFIX}"))?, wanted).map(drop)
     }
 
-    /// Whether its supervisor runs: a state that says "running" may have outlived it.
+    /// Whether its supervisor runs: a state "running" may have outlived it.
     pub(super) fn is_live(&self) -> Result<bool, AgentError> {
         Ok(self.boot == boot()? && self.supervisor.is_alive())
     }

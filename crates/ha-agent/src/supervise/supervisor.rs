@@ -27,7 +27,7 @@ use crate::options::Supervised;
 use crate::path_handle::Root;
 use crate::program::describe;
 
-/// A program that ends so soon has not started.
+/// A binary that ends so soon has not started.
 const SHORT_TIME: Duration = Duration::from_millis(100);
 /// How long a service may take to be ready, and each command before it. systemd's default too.
 const START_LIMIT: Duration = Duration::from_secs(90);
@@ -246,7 +246,7 @@ impl Supervisor<'_> {
         Ok((!status.success()).then(failure))
     }
 
-    /// The program itself.
+    /// The binary itself.
     async fn main(&mut self, setting: &Setting) -> Result<End, AgentError> {
         let program = self.definition.program.clone();
         let failed = || AgentError::failed::<io::Error>(format!("run {program}"));
@@ -275,7 +275,7 @@ impl Supervisor<'_> {
         Ok(end)
     }
 
-    /// Stays with the program until it has ended, and says why it was made to, if that is a failure.
+    /// Stays with the binary until it has ended, and reports why it was made to, if that is a failure.
     async fn watch(
         &mut self,
         child: &mut Child,

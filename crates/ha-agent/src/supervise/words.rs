@@ -1,4 +1,4 @@
-//! What a supervisor says, and what it is asked.
+//! What a supervisor reports, and what it is asked.
 #![expect(clippy::disallowed_methods, reason = "opens /dev/null")]
 
 use std::fs::File;

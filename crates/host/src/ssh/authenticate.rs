@@ -186,7 +186,7 @@ pub(super) async fn authenticate(
         match log_in(session, user, it).await {
             Ok(()) => return Ok(()),
             Err(error) if session.handle.is_closed() => return Err(error),
-            // That the host said no tells more than that an agent has no such key.
+            // That the host refused shows more than that an agent has no such key.
             Err(error) if !matches!(refusal, SshError::Denied { .. }) => refusal = error,
             Err(_) => (),
         }
@@ -313,7 +313,7 @@ fn judge(session: &Session, answer: AuthResult) -> Result<(), SshError> {
     if partial {
         return Err(SshError::Partial { wants: offers });
     }
-    // The library tells a lost session as a failure without methods.
+    // The library reports a lost session as a failure without methods.
     if offers.is_empty() && session.handle.is_closed() {
         return Err(ended(session));
     }
@@ -324,7 +324,7 @@ fn names(methods: &MethodSet) -> String {
     methods.iter().map(Into::<&'static str>::into).collect::<Vec<&str>>().join(", ")
 }
 
-/// Why the session ended in the middle of the login. A host that boots says so in its banner, and closes.
+/// Why the session ended in the middle of the login. A host that boots shows that in its banner, and closes.
 fn ended(session: &Session) -> SshError {
     match session.seen.end() {
         Some(End::Message(text)) => SshError::Disconnected { text },

@@ -143,7 +143,7 @@ pub(super) enum SshError {
     Lost { cause: String, text: String },
 }
 
-/// How a program on a host ended, for texts: nothing where the host did not say.
+/// How a binary on a host ended, for texts: nothing where the host did not report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Status {
     #[default]
@@ -198,7 +198,7 @@ impl From<russh::SendError> for SshError {
     }
 }
 
-/// Whether the peer has gone away, in contrast to having said something that does not fit.
+/// Whether the peer has gone away, in contrast to having reported something that does not fit.
 fn is_loss(error: &russh::Error) -> bool {
     use russh::Error as Ssh;
     matches!(

@@ -26,9 +26,9 @@ pub(super) struct Trust {
     pub(super) name: Name,
     /// The one key it may have; the files are not asked then.
     pub(super) pin: Option<Key>,
-    /// What all files say together.
+    /// What all files contain together.
     known: KnownHosts,
-    /// What each of them says.
+    /// What each of them reports.
     files: Vec<(PathBuf, KnownHosts)>,
     pub(super) policy: HostKeyPolicy,
 }
@@ -89,7 +89,7 @@ impl Trust {
     ) -> Self {
         let parse = |(path, text): (PathBuf, String)| {
             let known = KnownHosts::parse(&text);
-            // Who accepts new keys must not be refused for lines that say nothing of the key that is shown.
+            // Who accepts new keys must not be refused for lines that contain nothing of the key that is shown.
             let is_lax =
                 policy == HostKeyPolicy::AcceptNew && path == Path::new(SYSTEM_KNOWN_HOSTS);
             (path, if is_lax { known.comparable(is_checked) } else { known })

@@ -10,7 +10,7 @@ use sha1::Sha1;
 
 use sha256::Sha256;
 
-/// What a file says.
+/// What a file contains.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownHosts(Vec<Line>);
 
@@ -21,7 +21,7 @@ pub(super) struct Key {
     blob: Vec<u8>,
 }
 
-/// What a file says about a key that a host has shown.
+/// What a file states about a key that a host has shown.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Known,
@@ -51,12 +51,12 @@ enum Hosts {
 }
 
 impl KnownHosts {
-    /// Reads the text of a file. Never fails: a line that makes no sense says nothing.
+    /// Reads the text of a file. Never fails: a line that makes no sense is ignored.
     pub(super) fn parse(text: &str) -> Self {
         Self(text.lines().filter_map(line).collect())
     }
 
-    /// What several files say.
+    /// What several files contain.
     pub(super) fn joined<'a>(files: impl Iterator<Item = &'a Self>) -> Self {
         Self(files.flat_map(|it| it.0.iter().cloned()).collect())
     }

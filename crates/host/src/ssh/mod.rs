@@ -1,7 +1,7 @@
 //! A host by SSH: connect, verify, log in, place the agent, start it, and hand over its standard input and output.
 //!
 //! Reading order: `session` goes from hop to hop; at each, `wire` carries the bytes, `host_key` judges who answers by
-//! what `known_hosts` says, and `authenticate` logs in, with a
+//! what `known_hosts` reports, and `authenticate` logs in, with a
 //! `private_key` that was read; for an `rsa` one we sign. At the end `start` runs the `script` that places and starts the
 //! agent, and `stdio` is what remains of it all. `error` lists what can go wrong.
 //!
@@ -37,7 +37,7 @@ pub use self::config::{ConfigError, ConfigFile, Keyword, locate};
 /// Keys of hosts that the administrator of this machine knows.
 pub const SYSTEM_KNOWN_HOSTS: &str = "/etc/ssh/ssh_known_hosts";
 
-/// How to log in, as the provider's configuration says it once for many hosts.
+/// How to log in, as the provider's configuration sets it once for many hosts.
 #[derive(Clone, Debug)]
 pub struct Connection {
     /// The user where a host or bastion names none.
@@ -64,7 +64,7 @@ pub struct Connection {
     pub connect_timeout: Duration,
     /// How long a create or an update waits for a host that may be starting.
     pub boot_wait: Duration,
-    /// Says what this leaves open, once [`locate`] has asked it.
+    /// Reports what this leaves open, once [`locate`] has asked it.
     pub config: Option<ConfigFile>,
     /// What [`locate`] has taken from there, for texts.
     pub origin: Option<String>,
@@ -121,7 +121,7 @@ pub struct Bastion {
     pub host_key: Option<String>,
     /// How to log in.
     pub connection: Arc<Connection>,
-    /// What was reported of this host itself, and is not for a configuration file to say.
+    /// What was reported of this host itself, and is not for a configuration file to specify.
     pub settled: Vec<Keyword>,
 }
 

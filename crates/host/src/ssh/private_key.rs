@@ -1,5 +1,5 @@
 //! Reads private keys in the formats that people keep them in: OpenSSH, PEM (PKCS #1, PKCS #8, SEC 1) and PuTTY. A format
-//! that only other programs read is named, with the command that converts it.
+//! that only other binaries read is named, with the command that converts it.
 //!
 //! The SSH library reads what is in the formats of OpenSSH and PuTTY. In PEM it decrypts some keys only, and leaves those by
 //! RSA to the `rsa` crate (RUSTSEC-2023-0071).
@@ -59,7 +59,7 @@ pub(super) fn parse(
     }
 }
 
-/// What is no private key, or one that only other programs read.
+/// What is no private key, or one that only other binaries read.
 fn refusal(text: &str) -> Option<SshError> {
     let text = text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
     let is_public = text.contains("-- BEGIN SSH2 PUBLIC KEY")

@@ -16,7 +16,7 @@ const DIGITS: usize = 16;
 /// Agents of other versions are removed this many days after they were placed; who needs one places it again.
 const DAYS: u32 = 7;
 
-/// What the script says before the agent speaks.
+/// What the script sends before the agent speaks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Word {
     /// The login shell is past; sudo comes next.
@@ -125,7 +125,7 @@ fn script(rise: Rise, nonce: &Nonce, agents: &Binaries, directory: &InstallDirec
     .concat()
 }
 
-/// Reads what stands behind the nonce. `None`: nothing that the script or the agent says.
+/// Reads what stands behind the nonce. `None`: nothing that the script or the agent reports.
 pub(super) fn word(line: &str) -> Option<Word> {
     match line.split_once(' ').unwrap_or((line, "")) {
         ("login", "") => Some(Word::Login),
@@ -136,7 +136,7 @@ pub(super) fn word(line: &str) -> Option<Word> {
             let found = FAILURES.iter().find(|(word, _)| *word == what);
             found.map(|(_, text)| Word::Failed(text))
         }
-        // The agent says the number of its format, which its greeting will say again.
+        // The agent reports the number of its format, which its greeting will report again.
         (format, "") if format.parse::<u32>().is_ok() => Some(Word::Hello),
         _ => None,
     }
@@ -243,7 +243,7 @@ mod tests {
         check("1", Some(Word::Hello));
         check("1 2", None);
         check("", None);
-        // Each word that the script can say has its sentence.
+        // Each word that the script can report has its sentence.
         let (_directory, agents) = agents();
         let script = script(Rise::Root, &Nonce::new().unwrap(), &agents, &usual());
         let printed = script.split("fail ").skip(1).filter_map(|it| it.split([';', ' ']).next());

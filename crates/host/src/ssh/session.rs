@@ -23,7 +23,7 @@ use super::wire::{ConnectionGuard, GuardedStream, Prompt};
 use super::{Connection, SYSTEM_KNOWN_HOSTS, Target};
 use crate::Stream;
 
-/// A peer that says nothing is asked after this long, and given up after the third question: 12 s.
+/// A peer that sends nothing is asked after this long, and given up after the third question: 12 s.
 const KEEPALIVE: Duration = Duration::from_secs(4);
 const QUESTIONS: usize = 2;
 /// While a write hangs nothing is asked. Answers to questions count as activity, so only a dead peer is that quiet.
@@ -336,7 +336,7 @@ impl Seen {
         at(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What the peer had to say before the login.
+    /// What the peer sent before the login.
     pub(super) fn banner(&self) -> String {
         self.observe(|it| it.banner.clone())
     }

@@ -26,7 +26,7 @@ const FIRST_WORD: Duration = Duration::from_secs(30);
 const SILENCE: Duration = Duration::from_secs(3);
 /// From there to the agent. A few megabytes over any line that is worth to be called one, and a disk that syncs them.
 const UPLOAD_LIMIT: Duration = Duration::from_mins(5);
-/// How long a script that gives up may take to say why.
+/// How long a script that gives up may take to report why.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
 /// What is on its way to the host meanwhile.
@@ -172,7 +172,7 @@ impl Talk {
                 Event::Word(Word::Need(machine)) => {
                     let content = content(agents, machine).await?;
                     let write = Arc::clone(&self.write);
-                    // Whether it arrived is for the script to say.
+                    // Whether it arrived is for the script to report.
                     sending = Box::pin(async move { drop(write.data_bytes(content).await) });
                 }
                 Event::Word(Word::Machine(machine)) => return Err(SshError::Machine { machine }),

@@ -19,7 +19,7 @@ const MOST_OUTPUT: usize = 16 << 10;
 /// Extended data of this kind is stderr, RFC 4254 section 5.2.
 const STDERR: u32 = 1;
 
-/// What a program said next to its output.
+/// What a binary printed next to its output.
 #[derive(Debug, Default)]
 pub(super) struct ShellOutput {
     stderr: Tail,

@@ -94,7 +94,7 @@ pub(super) struct ConnectionGuard {
 const GREETING: usize = 200;
 
 impl ConnectionGuard {
-    /// The first bytes of the peer. The SSH library drops what is no version of SSH, which is where sshd says why it hangs up.
+    /// The first bytes of the peer. The SSH library drops what is no version of SSH, which is where sshd reports why it hangs up.
     pub(super) fn greeting(&self) -> &[u8] {
         self.greeting.get().map_or(&[], Vec::as_slice)
     }

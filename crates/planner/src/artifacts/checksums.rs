@@ -35,7 +35,7 @@ pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
     }
 }
 
-/// The digest and the name of the file without directories. A `*` before the name says that it was read as bytes.
+/// The digest and the name of the file without directories. A `*` before the name means that it was read as bytes.
 fn parse(line: &str) -> Result<(Digest, Option<&str>), ChecksumError> {
     let (digest, name) = match line.split_once(char::is_whitespace) {
         None => (line, None),

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Whose programs are installed.
+/// Whose binaries are installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Project {
     /// One archive with the server and its tools.
     Etcd,
-    /// Each program is a file of its own.
+    /// Each binary is a file of its own.
     Kubernetes,
     /// One archive with the runtime, its shim and its client.
     Containerd,
@@ -25,7 +25,7 @@ impl Project {
     }
 }
 
-/// What the programs run on, in addition to Linux.
+/// What the binaries run on, in addition to Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Architecture {
     /// x86 with 64 bits.
@@ -105,7 +105,7 @@ pub struct Release {
 /// What is installed of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it is in the archive. Absent: the file is no archive but this one program.
+    /// Where it is in the archive. Absent: the file is no archive but this one binary.
     pub path: Option<String>,
     /// What it is called on the host.
     pub name: String,
@@ -127,7 +127,7 @@ impl Release {
         }
     }
 
-    /// One program of Kubernetes, as `kubelet`.
+    /// One binary of Kubernetes, as `kubelet`.
     pub fn kubernetes(version: Version, architecture: Architecture, program: &'static str) -> Self {
         Self { project: Project::Kubernetes, version, architecture, name: program }
     }

@@ -79,7 +79,7 @@ impl Source {
         let path = url.split('?').next().unwrap_or_default();
         let is_of = |key: &str| path.strip_suffix(key).is_some_and(|it| it.ends_with('/'));
         let given = self.checksums.iter().filter(|(key, _)| is_of(key));
-        // The longest says the most.
+        // The longest is the most specific.
         let checksum = match given.max_by_key(|(key, _)| key.len()) {
             Some((_, digest)) => Checksum::Given(*digest),
             None => Checksum::Published(self.checksums_url.render(release)),

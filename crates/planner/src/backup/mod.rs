@@ -38,7 +38,7 @@ pub struct Observed {
     pub former: BTreeMap<Name, Option<Facts>>,
     /// Whether there is a state.
     pub is_known: bool,
-    /// Whether a snapshot is to be taken, whatever the schedule says.
+    /// Whether a snapshot is to be taken, whatever the schedule specifies.
     pub needs_snapshot: bool,
 }
 

@@ -118,7 +118,7 @@ impl VirtualIp {
     }
 }
 
-/// Where the programs come from.
+/// Where the binaries come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Install {
     /// From the distribution.
@@ -156,7 +156,7 @@ pub struct Spec {
     pub metrics_port: Option<u16>,
     /// Who may read them.
     pub metrics_access: MetricsAccess,
-    /// Of the programs.
+    /// Of the binaries.
     pub install: Install,
     /// Nodes whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
@@ -231,7 +231,7 @@ impl Desired {
         found
     }
 
-    /// The files that so many connections need: one to the client and one to the backend, and a few for the program.
+    /// The files that so many connections need: one to the client and one to the backend, and a few for the binary.
     pub fn open_files(&self) -> u64 {
         2 * u64::from(self.max_connections) + 100
     }

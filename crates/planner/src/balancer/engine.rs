@@ -1,4 +1,4 @@
-//! The programs that can lead clients to API servers.
+//! The binaries that can lead clients to API servers.
 
 use std::fmt;
 

@@ -1,11 +1,11 @@
 //! A load balancer of TCP connections: HAProxy or Nginx on each of its nodes, and an address that keepalived moves between them. What
 //! is specified, what was seen, the one next step, and the files that follow. Pure.
 //!
-//! [`next`] brings a load balancer where it is specified to be, [`leave`] ends it. [`predict`] says what a step is expected to
+//! [`next`] brings a load balancer where it is specified to be, [`leave`] ends it. [`predict`] shows what a step is expected to
 //! do, for the steps of a plan.
 //!
 //! # To those who observe
-//! - What a proxy runs is what its process says: its `description` is the [`Digest`] of what it was started with, and its
+//! - What a proxy runs is what its process reports: its `description` is the [`Digest`] of what it was started with, and its
 //!   backends are those that it has, with what was changed while it runs.
 //! - A host that did not answer completely is unobserved. A file that cannot be read is no absent file.
 //! - Whose addresses are ours: a host of this resource, whether it stays or leaves, also at an address that it had before.
@@ -17,15 +17,15 @@
 //! | `Listen` | long enough for two advertisements of the usual virtual router, once a second each. Nothing is changed |
 //! | `Confirm` | every host asks again who holds the virtual IP, but those that have it |
 //! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
-//! | `Write` | the program itself has found no error in the new configuration; otherwise nothing is changed. Nothing reads the files yet |
-//! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to tell that it runs with the file. That it does not is for the next observation |
+//! | `Write` | the binary itself has found no error in the new configuration; otherwise nothing is changed. Nothing reads the files yet |
+//! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to report that it runs with the file. That it does not is for the next observation |
 //! | `AddBackends`, `DropBackends` | by the socket of the process. Where that refuses, the process reads its file instead |
 //! | `DrainBackends` | checks end first: one that fails later would cut connections |
-//! | `Replace` | the other engine has ended before this one starts, and no boot brings it back |
-//! | `CleanUp` | the configuration goes last: until then it tells whose the units are |
+//! | `Replace` | the other engine has ended before this one starts, and no boot restores it |
+//! | `CleanUp` | the configuration goes last: until then it shows whose the units are |
 //! | `Rollback` | the copy takes the place of file and CA, and the process reads it or is started; without one, the other engine is started again |
 //! | `SaveLastGood` | the copy is what the process runs |
-//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived` | enabled and started, reloaded, or stopped and disabled: not even a reboot brings the address back to a node that is to have none |
+//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived` | enabled and started, reloaded, or stopped and disabled: not even a reboot restores the address to a node that is to have none |
 //! | `RemoveKeepalived`, `Decommission`, `Destroy` | keepalived ends before the proxy. The record goes last |
 
 mod desired;

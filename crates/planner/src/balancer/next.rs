@@ -13,7 +13,7 @@ use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
 
-/// What a phase has to say. None: nothing is left to do in it.
+/// What a phase reports. None: nothing is left to do in it.
 type PhaseResult = Option<Next<Step, Refusal>>;
 
 /// The one next step towards what is desired.

@@ -19,7 +19,7 @@ pub struct Observed {
     pub is_known: bool,
     /// Nodes whose process this run has made to read the file that is there now.
     pub tried: BTreeSet<Name>,
-    /// Nodes where this run has put back what ran before, and what the program said.
+    /// Nodes where this run has put back what ran before, and what the binary printed.
     pub failed: BTreeMap<Name, String>,
     /// Whether it is too early to give up on backends that do not answer.
     pub is_early: bool,
@@ -35,7 +35,7 @@ pub struct Observed {
 /// Who is on the network of the virtual IP, and none of ours.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkConflicts {
-    /// Link addresses of those who say that they hold the virtual IP. A host of ours that did not answer may be one: then
+    /// Link addresses of those who report that they hold the virtual IP. A host of ours that did not answer may be one: then
     /// there are none.
     pub owners: BTreeSet<String>,
     /// Addresses of those who advertise a virtual router of the same number.
@@ -54,7 +54,7 @@ pub enum Node {
     Seen(Box<Facts>),
 }
 
-/// What a host says of itself.
+/// What a host reports of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// Which machine it is.
@@ -63,15 +63,15 @@ pub struct Facts {
     pub owner: Owner,
     /// A file of others in the place of one of ours.
     pub foreign: Option<String>,
-    /// Whether the programs are there.
+    /// Whether the binaries are there.
     pub has_programs: bool,
-    /// Of the programs.
+    /// Of the binaries.
     pub versions: Versions,
     /// The most open files that a service may have there.
     pub most_files: u64,
     /// Whether an interface of it is there for the virtual IP, if one is specified.
     pub has_network: bool,
-    /// What its files say: all of them, those of the services too.
+    /// What its files contain: all of them, those of the services too.
     pub on_disk: FileState,
     /// The copy of the configuration that was last seen to work.
     pub good: FileState,
@@ -85,7 +85,7 @@ pub struct Facts {
     pub holds: bool,
 }
 
-/// What lies somewhere.
+/// What is somewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileState {
     /// Nothing.
@@ -164,7 +164,7 @@ pub enum Keepalived {
 }
 
 impl Node {
-    /// What it says, if it answered.
+    /// What it reports, if it answered.
     pub fn seen(&self) -> Option<&Facts> {
         match self {
             Self::Seen(facts) => Some(facts),

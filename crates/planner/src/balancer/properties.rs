@@ -1,4 +1,4 @@
-//! Whatever is specified: the files say that, and nothing else. Read back by the rules of the programs, not by ours.
+//! Whatever is specified: the files state that, and nothing else. Read back by the rules of the binaries, not by ours.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -49,7 +49,7 @@ fn after<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().position(|it| *it == key).map(|at| words[at + 1])
 }
 
-/// What the file of a node says of the spec, with what it cannot say as specified.
+/// What the file of a node reports of the spec, with what it cannot express as specified.
 fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
     let all = sections(text);
     let (global, defaults) = (&all["global"], &all["defaults"]);
@@ -108,7 +108,7 @@ fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
 }
 
 /// One directive, or one end of a block, is on each line of a file of Nginx. A sign that quotes, ends a directive or names a
-/// variable is nowhere but where it belongs (`ngx_conf_read_token`). What the process will tell.
+/// variable is nowhere but where it belongs (`ngx_conf_read_token`). What the process will report.
 fn judge_nginx(text: &str) -> formats::nginx::Status {
     let mut status = None;
     for line in text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')) {

@@ -186,7 +186,7 @@ fn metrics_rules(access: &MetricsAccess) -> String {
     text
 }
 
-/// Where an API server says whether it is ready.
+/// Where an API server reports whether it is ready.
 const READY: &str = "/readyz";
 
 /// The same with one question to etcd, not two. While etcd stalls, an API server answers within two seconds, but only one
@@ -347,7 +347,7 @@ backend back
     stick store-request src
     server cp1 ";
         assert!(found.contains(lines), "{found}");
-        // What another page says is not known.
+        // What another page contains is not known.
         let mut other = spec();
         if let Protocol::Https { path, .. } = &mut other.check.protocol {
             *path = "/health".parse().unwrap();

@@ -109,7 +109,7 @@ pub enum Refusal {
     /// The map is empty.
     #[error("a load balancer has at least one backend")]
     NoBackends,
-    /// Nginx could not tell of all.
+    /// Nginx could not report all.
     #[error(
         "{0} backends are more than {MOST_BACKENDS}, which Nginx takes: remove some, or set `engine` to \"haproxy\""
     )]
@@ -198,7 +198,7 @@ pub enum Refusal {
     Foreign {
         /// The host.
         name: Name,
-        /// What its record says.
+        /// What its record contains.
         owner: String,
     },
     /// A later provider has been there.
@@ -219,7 +219,7 @@ pub enum Refusal {
         /// On the host.
         path: String,
     },
-    /// The system would not let the program open them.
+    /// The system would not let the binary open them.
     #[error(
         "a service on {name} may not have files for so many connections, but for {fits} of them: lower max_connections, or raise the limit of the host (fs.nr_open, and in a container that of its first process)"
     )]
@@ -231,12 +231,12 @@ pub enum Refusal {
     },
     /// Two would have it.
     #[error(
-        "{} says that it has this address already: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
+        "{} reports that it has this address already: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
     )]
     AddressTaken(BTreeSet<String>),
     /// Two have it.
     #[error(
-        "{} says that it has this address, too, and clients reach one or the other: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
+        "{} reports that it has this address, too, and clients reach one or the other: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
     )]
     AddressShared(BTreeSet<String>),
     /// The two would take each other for one.
@@ -256,7 +256,7 @@ pub enum Refusal {
     NoHolder {
         /// Of the load balancer.
         name: ClusterName,
-        /// What keepalived says, by node.
+        /// What keepalived reports, by node.
         faults: BTreeMap<Name, String>,
     },
     /// Nothing may be installed.
@@ -283,7 +283,7 @@ pub enum Refusal {
         /// The first one that works.
         least: Version,
     },
-    /// The program refused what it had found no error in.
+    /// The binary refused what it had found no error in.
     #[error("{name} does not serve with this configuration, and no other node gets it: {printed}")]
     DidNotComeUp {
         /// The node.

@@ -16,9 +16,9 @@ pub enum Step {
     Confirm { hosts: Vec<Name> },
     /// Write the record of an unfinished creation.
     TakeOwnership { hosts: Vec<Name> },
-    /// Install the programs.
+    /// Install the binaries.
     Install { hosts: Vec<Name> },
-    /// Write files and services, once the program itself has found no error in them.
+    /// Write files and services, once the binary itself has found no error in them.
     Write { host: Name },
     /// Start a proxy that does not run.
     Start { host: Name, engine: Engine },

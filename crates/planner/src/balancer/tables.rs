@@ -1,7 +1,7 @@
 //! What follows from what, one line each.
 //!
 //! A node is `key:marks`, and fine but for its marks: `n` no resource's, `u` of an unfinished creation, `o` with an old
-//! record, `f` foreign, `p` without programs, `c` with few files, `N` without a network for the virtual IP; `d` other files, `D` no files; `a` no service, `s` stopped, `S` starting,
+//! record, `f` foreign, `p` without binaries, `c` with few files, `N` without a network for the virtual IP; `d` other files, `D` no files; `a` no service, `s` stopped, `S` starting,
 //! `x` stuck, `w` serves otherwise, `r` with too little room, `h` the other engine serves in its place, `H` its files are left; `g` another copy, `G` no copy; `K` no keepalived, `k` stopped, `i` not informed;
 //! `^` holds the virtual IP; `t` tried, `e` put back; `?` unreachable, `!` unreachable and behind. `-` before it: it is to leave.
 
@@ -211,14 +211,15 @@ fn listens_before_keepalived_changes() {
     check("lb1:^ lb2", None, None, "done");
     check("lb1:? lb2:?", None, None, "done");
     let taken =
-        "refuse virtual_ip.address: 02:00:00:00:00:07 says that it has this address already";
+        "refuse virtual_ip.address: 02:00:00:00:00:07 reports that it has this address already";
     check("lb1:npDaGK lb2:npDaGK", Some(&owner), None, taken);
     let taken = "refuse virtual_ip.router_id: 10.0.0.9 advertises a virtual router of this number";
     check("lb1:npDaGK lb2:npDaGK", Some(&router), None, taken);
 
     check("lb1:o^ lb2", None, None, "ask from lb2 whether others hold the virtual IP, too");
     check("lb1:u^ lb2:u", Some(&no_conflicts), Some(&no_conflicts), "record on lb1, lb2");
-    let shared = "refuse virtual_ip.address: 02:00:00:00:00:07 says that it has this address, too";
+    let shared =
+        "refuse virtual_ip.address: 02:00:00:00:00:07 reports that it has this address, too";
     check("lb1:o^ lb2", None, Some(&owner), shared);
     // With no node left to ask there is no answer.
     check("lb1:o^ lb2:?", None, None, "record on lb1");

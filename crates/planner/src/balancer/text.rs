@@ -34,7 +34,7 @@ pub enum TextError {
     #[error("a time is of whole milliseconds, from 1ms to 24 days")]
     Time,
     /// A command that no unit can hold.
-    #[error("a command is the absolute path of a program and its arguments, without line feeds")]
+    #[error("a command is the absolute path of a binary and its arguments, without line feeds")]
     Command,
     /// An interval that no message can hold.
     #[error("virtual router advertisements come every 10ms to 40s, in steps of 10ms")]
@@ -192,14 +192,14 @@ impl fmt::Display for Advertisement {
 /// The number of a virtual router on its network.
 pub type RouterId = NonZeroU8;
 
-/// What runs on a node that has taken over: the path of a program, and arguments in which `{address}` and `{host}` stand for the
+/// What runs on a node that has taken over: the path of a binary, and arguments in which `{address}` and `{host}` stand for the
 /// virtual IP and for the name of the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command(Vec<String>);
 
 impl Command {
     /// # Errors
-    /// It names no program by its path, or has something in it that ends a line.
+    /// It names no binary by its path, or has something in it that ends a line.
     pub fn new(words: &[String]) -> Result<Self, TextError> {
         let is_path = words.first().is_some_and(|it| it.len() > 1 && it.starts_with('/'));
         let is_line = !words.iter().any(|it| it.contains(char::is_control));

@@ -12,7 +12,7 @@ use super::text::{CaBundle, Interface};
 use crate::host::BINARIES;
 use crate::name::{ClusterName, DirPath, Name, TextError};
 
-/// Where a host keeps what the programs read. The paths of a local host have its root in front.
+/// Where a host keeps what the binaries read. The paths of a local host have its root in front.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     name: ClusterName,
@@ -72,7 +72,7 @@ impl Files {
     }
 
     /// The service, started so that it may connect where SELinux is enforcing. The domains of keepalived and of the agent as a
-    /// program that stays may not.
+    /// binary that stays may not.
     pub(super) fn connecting(&self, mut service: Service) -> Service {
         if self.enforces_selinux {
             let program = std::mem::replace(&mut service.program, ENV.to_owned());
@@ -121,7 +121,7 @@ impl Files {
         format!("{}/keepalived.conf", self.directory)
     }
 
-    /// The agent as a program that stays.
+    /// The agent as a binary that stays.
     pub fn probe(&self) -> String {
         format!("{}{}/probe/ha-agent", self.root, self.binaries)
     }
@@ -153,7 +153,7 @@ impl Files {
     }
 }
 
-/// Starts another program, and has no domain of SELinux of its own.
+/// Starts another binary, and has no domain of SELinux of its own.
 const ENV: &str = "/usr/bin/env";
 
 /// No node serves clients until a proxy that ended is started again.
@@ -162,7 +162,7 @@ pub(super) const SOON: Duration = Duration::from_millis(200);
 /// A proxy ends its processes at once when it is asked to.
 pub(super) const PROXY_ENDS: Duration = Duration::from_secs(10);
 
-/// keepalived says goodbye and ends. What hangs is killed then: until all of it has ended, the address stays.
+/// keepalived signs off and ends. What hangs is killed then: until all of it has ended, the address stays.
 const KEEPALIVED_ENDS: Duration = Duration::from_secs(2);
 
 /// `haproxy-api`: what runs the proxy of this load balancer, whatever else the host runs.
@@ -176,7 +176,7 @@ pub fn proxy_units(engine: Engine, name: &ClusterName) -> Vec<String> {
     [proxy_unit(engine, name)].into_iter().chain(checks).collect()
 }
 
-/// What these units are to say.
+/// What these units are to contain.
 pub fn proxy_services(desired: &Desired, files: &Files) -> Vec<Service> {
     match desired.engine {
         Engine::Haproxy => vec![haproxy(desired, files)],
@@ -268,12 +268,12 @@ fn flush(at: IpAddr, interface: &Interface) -> Vec<String> {
     words.map(str::to_owned).to_vec()
 }
 
-/// `address-change-api`: what tells others where the virtual IP is.
+/// `address-change-api`: what announces to others where the virtual IP is.
 pub fn change_unit(name: &ClusterName) -> String {
     format!("address-change-{name}")
 }
 
-/// Runs the command of the user on the node that has the virtual IP. keepalived does not know of it, so nothing that the command
+/// Runs the command of the user on the node that holds the virtual IP. keepalived does not know of it, so nothing that the command
 /// does holds the address up. None: none is specified.
 pub fn address_change(desired: &Desired, key: &Name, files: &Files) -> Option<Service> {
     let virtual_ip = desired.virtual_ip.as_ref()?;

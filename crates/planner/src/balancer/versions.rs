@@ -1,11 +1,11 @@
-//! What the installed programs know. Their files are written for the version that is there.
+//! What the installed binaries know. Their files are written for the version that is there.
 
 use std::fmt;
 
 use super::desired::{Desired, Protocol};
 use super::engine::Engine;
 
-/// A release of a program.
+/// A release of a binary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(u16, u16, u16);
 
@@ -58,7 +58,7 @@ impl fmt::Display for Version {
 }
 
 impl Versions {
-    /// Whether a backend can be given no new connections because of what its check says.
+    /// Whether a backend can be given no new connections because of what its check reports.
     pub(super) fn keeps_unready(self) -> bool {
         self.haproxy.is_some_and(|it| since::ERROR_STATUS_OK <= it)
     }

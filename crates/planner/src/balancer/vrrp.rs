@@ -19,7 +19,7 @@ const FAULT: &str = "    unicast_fault_no_peer\n";
 /// The node that has the address keeps it, so that a node that comes back moves nothing. Without a living proxy a node does
 /// not take part. None: no virtual IP is specified. `interface` is where the address of the node is.
 ///
-/// A virtual IPv6 address is deprecated from the start, which keepalived 2.0.20 and newer can say: otherwise the host would
+/// A virtual IPv6 address is deprecated from the start, which keepalived 2.0.20 and newer can express: otherwise the host would
 /// connect from it, and etcd refuses members that come from an address that their certificate does not name.
 pub fn vrrp(
     desired: &Desired,

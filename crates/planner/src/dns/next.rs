@@ -19,7 +19,7 @@ pub struct Desired {
     pub adopts: bool,
 }
 
-/// What a server that answers for the zone says.
+/// What a server that answers for the zone reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observed {
     /// There is no such set.

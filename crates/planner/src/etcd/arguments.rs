@@ -192,7 +192,7 @@ const ALLOWED: &[(&str, u16, u16)] = &[
     ("watch-progress-notify-interval", 6, 7),
 ];
 
-/// etcd adds what it says to the gates that the provider sets.
+/// etcd adds what it reports to the gates that the provider sets.
 const FEATURE_GATES: &str = "feature-gates";
 
 /// Those that the provider sets.

@@ -50,7 +50,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     (!unreachable.is_empty()).then_some(Next::Refuse(Refusal::Unreachable(unreachable)))
 }
 
-/// New settings alone: each member stays at its version, whose program is there.
+/// New settings alone: each member stays at its version, whose binary is there.
 pub(super) fn settings(view: &View) -> PhaseResult {
     let candidates: Vec<_> =
         view.member_views.iter().filter_map(|it| candidate(view, it, |runs| runs)).collect();
@@ -140,7 +140,7 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
     }
     let (host, peer_url) = (member_view.name.clone(), view.url(member_view));
     if !member.peer_urls.contains(&peer_url) {
-        // Should the run break off now, no list could tell the next one where this member is.
+        // Should the run break off now, no list could inform the next one where this member is.
         if cluster.voters() == 2 {
             return Next::Refuse(Refusal::OneOfTwoMoves(host));
         }

@@ -13,7 +13,7 @@ use crate::name::List;
 /// What a host reported of its member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberHealth {
-    /// What the member says is wrong with it, in etcd's words. None: nothing, or it does not answer.
+    /// What the member reports is wrong with it, in etcd's words. None: nothing, or it does not answer.
     pub ailment: Option<String>,
     /// What was started there.
     pub version: Option<Version>,
@@ -44,7 +44,7 @@ pub enum HealthIssue {
 }
 
 /// Everything to know, the most severe first. The words are those of `checkHealth` in
-/// `server/etcdserver/api/etcdhttp/health.go`; an alarm hides what it would say otherwise.
+/// `server/etcdserver/api/etcdhttp/health.go`; an alarm hides what it would report otherwise.
 pub fn health_issues(
     desired: &Desired,
     reports: &BTreeMap<Name, MemberHealth>,

@@ -2,7 +2,7 @@
 //!
 //! [`next`] brings a cluster where it is specified to be and keeps it there, [`leave`] ends it. The phases are files, in
 //! the order in which they are asked: `bootstrap` (no quorum was ever seen), `finish`, `rescue`, `space`, `grow`,
-//! `shrink`, `change`, `renew`. `view` finds out which member belongs to which key. [`predict`] says what a step is expected to
+//! `shrink`, `change`, `renew`. `view` finds out which member belongs to which key. [`predict`] shows what a step is expected to
 //! do, for the steps of a plan.
 //!
 //! # To those who observe
@@ -26,13 +26,13 @@
 //! | `TakeOwnership` | the record (unfinished, with the id and one token for all: that of the hosts that have one, otherwise a new one) is on disk before anything else is |
 //! | `CleanUp` | only with an unfinished record and no quorum in the journal: stops the unit, puts data aside, removes certificates, CA, seeds, and the record last |
 //! | `IssueCertificates` | asks the planner of certificates until it is content with these hosts; nothing restarts |
-//! | `InstallRelease` | the program is next to the others, its digest verified; nothing runs it |
-//! | `Prepare` | user, directories, unit, settings. Before a quorum: the seeds, with state `new`. After: state `existing` with the full list, and the journal says that a quorum was seen |
+//! | `InstallRelease` | the binary is next to the others, its digest verified; nothing runs it |
+//! | `Prepare` | user, directories, unit, settings. Before a quorum: the seeds, with state `new`. After: state `existing` with the full list, and the journal states that a quorum was seen |
 //! | `Bootstrap` | each host has reached the others on their port for members; then starts them at the same time, and waits for none: none is ready before there is a quorum |
-//! | `RecordFormed` | the journal says that a quorum was seen and which cluster it is; state `existing` with the full list takes the place of `new` |
+//! | `RecordFormed` | the journal states that a quorum was seen and which cluster it is; state `existing` with the full list takes the place of `new` |
 //! | `Start` | starts the units. Refuses where the data directory is not that of a listed member, for etcd then panics or makes a second cluster |
 //! | `Restart` | ends a process that hangs, if need be with SIGKILL, and starts it |
-//! | `Reconfigure` | writes settings and program, then restarts that unit alone, and waits until it has joined. A stop takes up to 15 s: etcd waits for watchers |
+//! | `Reconfigure` | writes settings and binary, then restarts that unit alone, and waits until it has joined. A stop takes up to 15 s: etcd waits for watchers |
 //! | `AddLearner` | its host and those of the members have reached each other on that port; the journal of that host has the address first; then `MemberAdd` as a learner with this peer URL |
 //! | `StartLearner` | only with an empty data directory, what is left of a log put aside, and with the list of that moment |
 //! | `Promote` | `MemberPromote`; etcd refuses a learner that is behind |

@@ -10,7 +10,7 @@ use super::view::{View, others};
 use super::{bootstrap, change, finish, grow, renew, rescue, shrink, space};
 use crate::Next;
 
-/// What a phase has to say. None: nothing is left to do in it.
+/// What a phase reports. None: nothing is left to do in it.
 pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 
 /// The one next step towards what is desired.
@@ -30,7 +30,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     }
 }
 
-/// What is refused for want of a host that only lacks a disk says so.
+/// What is refused for want of a host that only lacks a disk reports it.
 pub(super) fn name_disk(observed: &Observed, refusal: Refusal) -> Refusal {
     let mut missing = observed.missing_disks.iter();
     let disk = match &refusal {

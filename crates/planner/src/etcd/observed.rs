@@ -24,7 +24,7 @@ pub struct Observed {
     pub known: Option<ClusterId>,
     /// The voters of the last list that the state or a journal knows of, with the member that may have been given a vote since.
     pub last_voters: BTreeSet<MemberId>,
-    /// What the cluster itself says. None when no linearizable list could be had.
+    /// What the cluster itself reports. None when no linearizable list could be had.
     pub cluster: Option<Cluster>,
     /// Hosts without a disk on which there was data of their member. They count as unreachable.
     pub missing_disks: BTreeMap<Name, Disk>,
@@ -91,7 +91,7 @@ pub enum Host {
     Seen(Box<Facts>),
 }
 
-/// What a host says of itself.
+/// What a host reports of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// Which machine it is.
@@ -102,22 +102,22 @@ pub struct Facts {
     pub owner: Owner,
     /// The token that its record holds: one per incarnation of a cluster.
     pub token: Option<Token>,
-    /// Whether its journal says that a quorum was once seen.
+    /// Whether its journal states that a quorum was once seen.
     pub is_formed: bool,
     /// What is in the data directory (and the separate one of the log).
     pub data: Option<Data>,
     /// The service.
     pub unit: Unit,
-    /// The seeds in the file that a first start reads, while that file says `new`.
+    /// The seeds in the file that a first start reads, while that file contains `new`.
     pub seeds: Option<BTreeMap<Name, PeerUrl>>,
-    /// The releases whose programs are there, verified.
+    /// The releases whose binaries are there, verified.
     pub installed: BTreeSet<Version>,
     /// Where the others look for the member, by the journal: written before each change of its peer URL is asked for,
     /// when it is added, and with the first start.
     pub reported: Option<IpAddr>,
-    /// What its files say.
+    /// What its files contain.
     pub on_disk: Option<Settings>,
-    /// Whether the address that its files say is none of the host any more, so that no process can bind to it.
+    /// Whether the address that its files contain is none of the host any more, so that no process can bind to it.
     pub is_address_gone: bool,
     /// What the process was started with. None when none runs.
     pub running: Option<Settings>,
@@ -133,7 +133,7 @@ pub struct MemberId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u64);
 
-/// What tells one incarnation of a cluster from another.
+/// What distinguishes one incarnation of a cluster from another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub String);
 
@@ -146,7 +146,7 @@ pub struct Data {
     pub member: MemberId,
 }
 
-/// Program and settings of a member.
+/// Binary and settings of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Load balancer software.
@@ -180,7 +180,7 @@ pub enum Alarm {
     Corrupt,
 }
 
-/// A member as the list has it, and what it says itself.
+/// A member as the list has it, and what it reports itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// For life.
@@ -195,7 +195,7 @@ pub struct Member {
     pub status: Option<Status>,
 }
 
-/// What a member that serves says of itself.
+/// What a member that serves reports of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Whether it leads.
@@ -211,7 +211,7 @@ pub struct Status {
 }
 
 impl Host {
-    /// What it says, if it answered.
+    /// What it reports, if it answered.
     pub fn seen(&self) -> Option<&Facts> {
         match self {
             Self::Seen(facts) => Some(facts),

@@ -186,7 +186,7 @@ fn clean(facts: &mut Facts) {
     };
 }
 
-/// The files of these hosts say the spec.
+/// The files of these hosts report the spec.
 fn put(desired: &Desired, observed: &mut Observed, hosts: &[Name], version: Version) {
     for name in hosts {
         if let Some(Host::Seen(facts)) = observed.hosts.get_mut(name)

@@ -212,7 +212,7 @@ pub enum Refusal {
     Foreign {
         /// The host.
         name: Name,
-        /// What its record says.
+        /// What its record contains.
         owner: String,
     },
     /// A later provider has been there.
@@ -236,9 +236,9 @@ pub enum Refusal {
         "the members belong to cluster {found}, and the state knows {known}: correct `host` of the members, or import cluster {found}"
     )]
     OtherCluster {
-        /// What the members say.
+        /// What the members report.
         found: ClusterId,
-        /// What the state says.
+        /// What the state contains.
         known: ClusterId,
     },
     /// An administrator added a member by other means.

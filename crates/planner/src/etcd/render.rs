@@ -19,7 +19,7 @@ pub struct Files {
 /// What a member is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rendered {
-    /// After the program's name. No secret is among them.
+    /// After the binary's name. No secret is among them.
     pub arguments: Vec<String>,
     /// Name and value. The first cluster is not in it: see [`initial_cluster`].
     pub environment: Vec<(String, String)>,

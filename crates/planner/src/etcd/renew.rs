@@ -15,7 +15,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !due.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: due }));
     }
-    // Last of all: a record that is complete says that there is nothing to continue.
+    // Last of all: a record that is complete reports that there is nothing to continue.
     let stale = names_of(&hosts, |it| it.owner != Owner::Ours { is_current: true });
     (!stale.is_empty()).then_some(Next::Act(Step::Record { hosts: stale }))
 }

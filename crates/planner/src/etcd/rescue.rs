@@ -71,7 +71,7 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
 }
 
 /// Members whose hosts have other addresses now. Where they would be a quorum, all that is missing is that they find each other,
-/// and without a quorum no member can tell them where.
+/// and without a quorum no member can inform them where.
 fn unfindable(
     desired: &Desired,
     observed: &Observed,
@@ -116,7 +116,7 @@ fn unknown_to_all(desired: &Desired, observed: &Observed) -> Refusal {
     }
 }
 
-/// A member must be where the others look for it, and without a list no member can tell them of another place. One that is alone
+/// A member must be where the others look for it, and without a list no member can inform them of another place. One that is alone
 /// goes where it is to be.
 fn relocate(
     name: &Name,

@@ -18,7 +18,7 @@ pub enum Step {
     CleanUp { hosts: Vec<Name> },
     /// Make and renew keys and certificates.
     IssueCertificates { hosts: Vec<Name> },
-    /// Put the programs of a version next to those that are there.
+    /// Put the binaries of a version next to those that are there.
     InstallRelease { hosts: Vec<Name>, version: Version },
     /// Write files and unit, and start nothing.
     Prepare { hosts: Vec<Name>, version: Version },
@@ -30,7 +30,7 @@ pub enum Step {
     Start { hosts: Vec<Name> },
     /// Restart a member that hangs.
     Restart { host: Name },
-    /// Give a member its settings and program, and restart it.
+    /// Give a member its settings and binary, and restart it.
     Reconfigure { host: Name, version: Version },
     /// Add a member without a vote.
     AddLearner { host: Name, peer_url: PeerUrl },
@@ -50,7 +50,7 @@ pub enum Step {
     MoveAside { host: Name },
     /// Stop what was a member, put its data aside, and wipe its copy of the CA.
     Decommission { host: Name },
-    /// Tell the others where a member will be.
+    /// Announce to others where a member will be.
     UpdatePeerUrl { host: Name, member: MemberId, peer_url: PeerUrl },
     /// Keep a snapshot on the host of the member, once it is verified.
     Snapshot { from: Name, cluster: ClusterName },

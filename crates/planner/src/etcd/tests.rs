@@ -1,4 +1,4 @@
-//! What the planner decides: the cases below `cases/etcd`, and what only Rust can say.
+//! What the planner decides: the cases below `cases/etcd`, and what only Rust can express.
 
 use super::notation::{EtcdCase, observe, want};
 use super::*;

@@ -1,7 +1,7 @@
 //! What a user may add to the command lines and environments of the components.
 //!
-//! What the provider sets, and what would open the cluster, is refused here, with the attribute that says it instead. Which
-//! flags there are at all is in `options`; their values are judged by the program itself, in a dry start before anything restarts.
+//! What the provider sets, and what would open the cluster, is refused here, with the attribute that sets it instead. Which
+//! flags there are at all is in `options`; their values are judged by the binary itself, in a dry start before anything restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,12 +9,12 @@ use std::fmt;
 use super::oidc_flags;
 use crate::name::is_variable;
 
-/// A program of the control plane, in the order in which a node gets a new version.
+/// A binary of the control plane, in the order in which a node gets a new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Component {
     /// Serves the API.
     ApiServer,
-    /// Brings about what objects ask for.
+    /// Achieves what objects ask for.
     ControllerManager,
     /// Gives pods their nodes.
     Scheduler,
@@ -165,7 +165,7 @@ impl Component {
     /// Every component, in order.
     pub const ALL: &[Self] = &[Self::ApiServer, Self::ControllerManager, Self::Scheduler];
 
-    /// The name of its program.
+    /// The name of its binary.
     pub fn program(self) -> &'static str {
         match self {
             Self::ApiServer => "kube-apiserver",
@@ -256,7 +256,7 @@ fn error_of(
     let Some(flag) = flag else {
         return Some(ArgumentError::Malformed(argument.escape_debug().to_string()));
     };
-    // The programs read `_` as `-`.
+    // The binaries read `_` as `-`.
     let flag = flag.replace('_', "-");
     if UNSAFE.contains(&flag.as_str()) || flag.starts_with("insecure-") {
         return Some(ArgumentError::Unsafe(flag));
@@ -314,7 +314,7 @@ mod tests {
         check(ApiServer, "--a b=2", "`--a b=2` is not written as --flag=value");
         let owned = "--etcd-servers belongs to the provider: use etcd";
         check(ApiServer, "--etcd-servers=https://192.0.2.9:2379", owned);
-        // The programs read both spellings.
+        // The binaries read both spellings.
         check(ApiServer, "--etcd_servers=https://192.0.2.9:2379", owned);
         let anonymous = "--anonymous-auth belongs to the provider: use anonymous_paths";
         check(ApiServer, "--anonymous-auth=true", anonymous);

@@ -26,7 +26,7 @@ pub struct Jwt {
     pub username: Mapping,
     /// Their groups.
     pub groups: Option<Mapping>,
-    /// What tells the user from others of that name.
+    /// What distinguishes the user from others of that name.
     pub uid: Option<Mapping>,
     /// Keys, each with the expression of its value.
     pub extra: Vec<(String, String)>,
@@ -73,7 +73,7 @@ pub struct Rule {
     pub message: Option<String>,
 }
 
-/// Kubernetes keeps these names for itself, and `system:masters` may do everything: whatever an issuer says, no client gets them.
+/// Kubernetes keeps these names for itself, and `system:masters` may do everything: whatever an issuer reports, no client gets them.
 const RESERVED: [(&str, &str); 2] = [
     ("!user.username.startsWith('system:')", "names of users may not begin with system:"),
     (
@@ -132,7 +132,7 @@ fn has_issuers(path: &str) -> bool {
     path.ends_with("/authentication.yaml")
 }
 
-/// Whether a start may make only a part of this file effective, so that its digest does not tell what runs.
+/// Whether a start may make only a part of this file effective, so that its digest does not report what runs.
 pub fn is_read_in_part(path: &str) -> bool {
     is_secret_file(path) || has_issuers(path)
 }

@@ -14,7 +14,7 @@ pub const ADMINISTRATORS: &str = "ha:cluster-admins";
 /// Who is asked first: each with its type and its name.
 pub const OWN_AUTHORIZERS: [(&str, &str); 2] = [("Node", "node"), ("RBAC", "rbac")];
 
-/// Another program that is asked what neither Node nor RBAC allows.
+/// Another binary that is asked what neither Node nor RBAC allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
     /// As metrics call it.

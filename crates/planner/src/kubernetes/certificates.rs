@@ -12,7 +12,7 @@ use crate::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 pub enum CaKind {
     /// For the API and its clients.
     Cluster,
-    /// For the one who may say in whose name a request is made.
+    /// For the one who may choose in whose name a request is made.
     FrontProxy,
     /// That of the etcd cluster, which is on its hosts and never made here.
     Etcd,

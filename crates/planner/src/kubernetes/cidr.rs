@@ -38,7 +38,7 @@ impl Cidr {
         self.first.is_ipv6()
     }
 
-    /// How many bits tell its addresses apart.
+    /// How many bits distinguish its addresses.
     pub fn host_bits(self) -> u8 {
         width(self.first) - self.length
     }

@@ -13,7 +13,7 @@ use crate::Next;
 use crate::host::{Certificates, Owner, Unit};
 use crate::name::Name;
 
-/// Claim, certify, prepare; API servers, administrators, controllers; and the record last, which says that it is whole.
+/// Claim, certify, prepare; API servers, administrators, controllers; and the record last, which states that it is whole.
 pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     let observed = view.observed;
     let unobserved: Vec<_> =

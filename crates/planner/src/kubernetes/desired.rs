@@ -113,7 +113,7 @@ pub struct Spec {
     pub endpoint: Endpoint,
     /// Where its objects are kept.
     pub etcd: Etcd,
-    /// Below which they lie.
+    /// Below which they are.
     pub etcd_prefix: Prefix,
     /// By name.
     pub nodes: BTreeMap<Name, Placement>,
@@ -141,7 +141,7 @@ pub struct Spec {
     pub audit: Option<Audit>,
     /// Of Secrets.
     pub encryption: Encryption,
-    /// Decrypts Secrets, and encrypts them if `encryption` says so.
+    /// Decrypts Secrets, and encrypts them if `encryption` requests it.
     pub kms: Option<Kms>,
     /// The keys that are to encrypt and sign.
     pub rotations: Generations,
@@ -161,7 +161,7 @@ pub struct Spec {
     pub tls_min_version: TlsVersion,
     /// None: those with authenticated encryption.
     pub tls_cipher_suites: Option<Vec<Suite>>,
-    /// From the moment that an API server says it is not ready until it takes no more connections.
+    /// From the moment that an API server reports it is not ready until it takes no more connections.
     pub shutdown_delay: Duration,
     /// Of controller managers and schedulers.
     pub metrics: Metrics,

@@ -1,4 +1,4 @@
-//! A dry start: a program tells on its own which of its arguments and files it does not take, before anything is restarted
+//! A dry start: a binary reports on its own which of its arguments and files it does not take, before anything is restarted
 //! with them.
 //!
 //! An API server has no mode for that. It judges all it was given before it needs etcd, so it is started where there is
@@ -26,15 +26,15 @@ pub struct Scratch {
 pub enum Verdict {
     /// All was taken.
     Fine,
-    /// Something was not; what, in the program's words.
+    /// Something was not; what, in the binary's words.
     Refused(String),
-    /// It has said neither yet.
+    /// It has reported neither yet.
     Open,
 }
 
 /// No server answers there.
 const NOWHERE: &str = "https://127.0.0.1:1";
-/// What an API server says next after it has judged everything. It may be ended then.
+/// What an API server reports next after it has judged everything. It may be ended then.
 pub const LOADED: &str = "mutating admission controller(s)";
 /// On from 1.36, and then an API server waits for etcd before it reads what else it was given.
 const PEER_PROXY: &str = "--feature-gates=UnknownVersionInteroperabilityProxy=false";

@@ -45,7 +45,7 @@ impl EncryptionKey {
         &self.0
     }
 
-    /// Tells keys from each other, and nothing of them: half a digest, in hexadecimal digits.
+    /// Distinguishes keys from each other, and nothing of them: half a digest, in hexadecimal digits.
     pub fn fingerprint(&self) -> String {
         let digest = Sha256::digest(format!("fingerprint of {}", self.0));
         let mut text = Digest::new(digest).to_string();

@@ -28,7 +28,7 @@ pub const SIGNER_FILES: [&str; 3] = [
 /// The plugin that needs a configuration.
 pub(super) const EVENT_RATE_LIMIT: &str = "EventRateLimit";
 
-/// After the name of the program. No secret is among them.
+/// After the name of the binary. No secret is among them.
 pub fn flags(
     desired: &Desired,
     component: Component,
@@ -115,7 +115,7 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
     if placement.is_local {
         lines.push("--endpoint-reconciler-type=none".to_owned());
     }
-    // With the file, the flag may not be there at all, whatever it says.
+    // With the file, the flag may not be there at all, whatever it reports.
     lines.push(if authentication::is_needed(desired) {
         format!("--authentication-config={}", at.config("authentication.yaml"))
     } else {

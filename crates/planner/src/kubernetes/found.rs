@@ -13,7 +13,7 @@ use super::observed::Settings;
 use super::unit::service;
 use crate::host::Placement;
 
-/// What the unit, its environment and the files of a component say. None: there is no unit, or no run of ours wrote it.
+/// What the unit, its environment and the files of a component report. None: there is no unit, or no run of ours wrote it.
 ///
 /// `contents` has what was found at the paths that [`files`] names. Without an encryption key nothing is known of the file that
 /// holds it, and nothing is current.

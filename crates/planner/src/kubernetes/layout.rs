@@ -50,17 +50,17 @@ impl Layout {
         &self.binaries
     }
 
-    /// Where the programs of this version lie.
+    /// Where the binaries of this version lie.
     pub fn programs(&self, version: Version) -> String {
         format!("{}{}/kubernetes/{version}", self.root, self.binaries)
     }
 
-    /// Where the program of this version lies.
+    /// Where the binary of this version is.
     pub fn program(&self, component: Component, version: Version) -> String {
         format!("{}/{component}", self.programs(version))
     }
 
-    /// The version whose program this is. None: it is another program.
+    /// The version whose binary this is. None: it is another binary.
     pub fn version(&self, component: Component, program: &str) -> Option<Version> {
         let version: Version = program.rsplit('/').nth(1)?.parse().ok()?;
         (self.program(component, version) == program).then_some(version)

@@ -1,12 +1,12 @@
 //! A Kubernetes control plane against an etcd of its own: the spec, what was seen, the one next step, and what its
 //! nodes run and read. Pure.
 //!
-//! [`Desired`] holds no spec that could not be followed. [`flags`], [`files`], [`service`] and [`CaKind`] say what is on
+//! [`Desired`] holds no spec that could not be followed. [`flags`], [`files`], [`service`] and [`CaKind`] show what is on
 //! a node, and [`settings`] reads it back; values follow upstream (kubeadm) and the CIS benchmark. What [`dry_run_unit`]
-//! says is tried by [`verdict`] before anything restarts with it. [`next`] brings a control plane where it is specified to
+//! reports is tried by [`verdict`] before anything restarts with it. [`next`] brings a control plane where it is specified to
 //! be and keeps it there, [`leave`] ends it. The phases are files, in the order in which they are asked: `create` (it was
 //! never whole), `recover` (it was, and no host has its keys any more), `rescue`, `grow`, `shrink`, `change`, `renew` with
-//! `bundle` and `rotation`. [`predict`] says what a step is expected to do, for the
+//! `bundle` and `rotation`. [`predict`] shows what a step is expected to do, for the
 //! steps of a plan.
 //!
 //! # To those who observe
@@ -29,15 +29,15 @@
 //! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
 //! | `CleanUp` | only where the journal has no beginning: removes units, files, certificates, keys, and the record last |
 //! | `IssueCertificates` | asks the planner of certificates, for each CA, until it is content with these hosts; the CA of etcd is never made. Keys of service accounts and Secrets are copied from a host that has begun, otherwise from any that has them, and made only where none does. What is read by a component belongs to its user. Nothing restarts |
-//! | `Reset` | as `CleanUp`, whatever the journal says; but keys that are left are renamed to `*.aside-*` |
+//! | `Reset` | as `CleanUp`, whatever the journal contains; but keys that are left are renamed to `*.aside-*` |
 //! | `Recover` | CAs, the key of service accounts and that of Secrets lie there as the bundle has them |
-//! | `InstallRelease` | the programs lie next to the others, their digests verified; nothing runs them |
-//! | `Prepare` | users, directories, files, units; the settings have passed a dry start of the program |
-//! | `Begin`, `Join` | the journal says that it was begun; then the API server is started, and no component is waited for |
+//! | `InstallRelease` | the binaries lie next to the others, their digests verified; nothing runs them |
+//! | `Prepare` | users, directories, files, units; the settings have passed a dry start of the binary |
+//! | `Begin`, `Join` | the journal states that it was begun; then the API server is started, and no component is waited for |
 //! | `BindAdmins` | the group of the administrators is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to what it needs, with a certificate of a few minutes that lives in memory alone |
 //! | `Start` | starts those that do not run, with what is on disk |
 //! | `Restart` | ends a process that hangs, if need be with SIGKILL, and starts it |
-//! | `Reconfigure` | the settings have passed a dry start; what was there is kept and noted as previous, unless something is already; then files and programs are written and these components restarted, and no component is waited for |
+//! | `Reconfigure` | the settings have passed a dry start; what was there is kept and noted as previous, unless something is already; then files and binaries are written and these components restarted, and no component is waited for |
 //! | `Confirm` | credentials for webhooks that no API server asks any more are gone; then the journal has no previous any more |
 //! | `Rollback` | the run remembers it as failed; then the kept files take the place of the new ones, and all three are restarted with them |
 //! | `Decommission` | stops the API server last; removes units and files, wipes keys, and removes the record last |

@@ -45,7 +45,7 @@ pub enum Node {
     Seen(Box<Facts>),
 }
 
-/// What a host says of itself.
+/// What a host reports of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// Which machine it is.
@@ -54,11 +54,11 @@ pub struct Facts {
     pub owner: Owner,
     /// The keys of the control plane that it has.
     pub keys: Option<KeysId>,
-    /// What its keyring says.
+    /// What its keyring contains.
     pub rotation: Rotation,
-    /// Whether its journal says that an API server was to be started there: written before the first start is asked for.
+    /// Whether its journal states that an API server was to be started there: written before the first start is asked for.
     pub is_begun: bool,
-    /// The releases whose programs are there, verified.
+    /// The releases whose binaries are there, verified.
     pub installed: BTreeSet<Version>,
     /// In the order of [`Component::ALL`].
     pub parts: [Part; 3],
@@ -118,9 +118,9 @@ pub enum StoredBundle {
 /// One component of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Its service. An API server serves when `/readyz` says so, the others when `/healthz` does.
+    /// Its service. An API server serves when `/readyz` reports it, the others when `/healthz` does.
     pub unit: Unit,
-    /// What its files say.
+    /// What its files contain.
     pub on_disk: Option<Settings>,
     /// What the process was started with. None when none runs.
     pub running: Option<Settings>,
@@ -130,7 +130,7 @@ pub struct Part {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeysId(pub String);
 
-/// Program and settings of a component.
+/// Binary and settings of a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Load balancer software.
@@ -142,7 +142,7 @@ pub struct Settings {
 /// What is in etcd below the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// No host could tell.
+    /// No host could determine.
     Unknown,
     /// Nothing.
     Absent,
@@ -171,7 +171,7 @@ pub enum Leader {
 }
 
 impl Node {
-    /// What it says, if it answered.
+    /// What it reports, if it answered.
     pub fn seen(&self) -> Option<&Facts> {
         match self {
             Self::Seen(facts) => Some(facts),

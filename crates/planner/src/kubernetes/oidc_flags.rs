@@ -1,6 +1,6 @@
 //! The flags with which an API server took one OIDC issuer, as the attribute that takes their place.
 
-/// The block that means the same as these arguments. Examples stand for what they do not say.
+/// The block that means the same as these arguments. Examples stand for what they do not report.
 pub(super) fn block(arguments: &[String]) -> String {
     let value = |wanted: &str| {
         arguments.iter().find_map(|it| {

@@ -7,7 +7,7 @@ use std::mem::replace;
 use super::arguments::Component;
 use super::version::{MINORS, Version};
 
-/// Read from the programs and their sources.
+/// Read from the binaries and their sources.
 const TABLE: &str = include_str!("options.txt");
 
 /// What a name is the name of.

@@ -102,7 +102,7 @@ pub enum Refusal {
     /// Too many ranges, or of one family.
     #[error("there is one range, or one of each family")]
     Families(Subject),
-    /// A range of a size that programs do not take.
+    /// A range of a size that binaries do not take.
     #[error("{range} is not between /{shortest} and /{longest}")]
     Size {
         /// Which list.
@@ -174,7 +174,7 @@ pub enum Refusal {
     Foreign {
         /// The host.
         name: Name,
-        /// What its record says.
+        /// What its record contains.
         owner: String,
     },
     /// A later provider has been there.

@@ -20,7 +20,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(next) = super::rotation::advance(view) {
         return Some(next);
     }
-    // A record that is complete says that there is nothing to continue.
+    // A record that is complete reports that there is nothing to continue.
     let stale = view.names_of(|it| it.owner != Owner::Ours { is_current: true });
     if !stale.is_empty() {
         return Some(Next::Act(Step::Record { hosts: stale }));

@@ -36,7 +36,7 @@ impl Generations {
     }
 }
 
-/// What a keyring says, without its keys. It is stored.
+/// What a keyring contains, without its keys. It is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     /// Rises with each phase. 0: there is no keyring.

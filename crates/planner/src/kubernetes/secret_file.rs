@@ -1,4 +1,4 @@
-//! Credentials that API servers have for webhooks, and keys of certificates. No state has them, so the first line of such a file says
+//! Credentials that API servers have for webhooks, and keys of certificates. No state has them, so the first line of such a file contains
 //! which version it is and proves the rest: what is on a host is judged without them.
 
 use std::fmt;
@@ -53,7 +53,7 @@ pub fn has_version(wanted: &[u8], found: &[u8]) -> bool {
     version(found).is_some_and(|it| Some(it) == version(wanted))
 }
 
-/// The part that says which version it is. None: it is not as it was written.
+/// The part that states which version it is. None: it is not as it was written.
 pub(super) fn version(content: &[u8]) -> Option<&[u8]> {
     let (first, rest) = std::str::from_utf8(content).ok()?.split_once('\n')?;
     let (version, _) = first.split_once(DIGEST)?;

@@ -22,7 +22,7 @@ pub enum Step {
     Recover { hosts: Vec<Name> },
     /// Make and copy keys, make and renew certificates.
     IssueCertificates { hosts: Vec<Name> },
-    /// Put the programs of a version next to those that are there.
+    /// Put the binaries of a version next to those that are there.
     InstallRelease { hosts: Vec<Name>, version: Version },
     /// Write files and units, and start nothing.
     Prepare { hosts: Vec<Name>, version: Version },
@@ -36,7 +36,7 @@ pub enum Step {
     Start { hosts: Vec<Name>, components: Vec<Component> },
     /// Restart a component that hangs.
     Restart { host: Name, component: Component },
-    /// Give components their settings and programs, and restart them.
+    /// Give components their settings and binaries, and restart them.
     Reconfigure { host: Name, components: Vec<Component>, version: Version },
     /// Note that what a node was given serves.
     Confirm { hosts: Vec<Name>, version: Version },

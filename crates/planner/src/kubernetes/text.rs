@@ -1,4 +1,4 @@
-//! Texts that end up in flags and files, each with one safe form. What they mean is judged by the programs.
+//! Texts that end up in flags and files, each with one safe form. What they mean is judged by the binaries.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

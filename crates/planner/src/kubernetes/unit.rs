@@ -38,7 +38,7 @@ pub fn service(
     if 0 < desired.etcd.generation {
         it.environment.insert(GENERATION.to_owned(), desired.etcd.generation.to_string());
     }
-    // `systemctl start` would wait for etcd, and says ready 1.2 s before `/readyz` does: so the start is not notified.
+    // `systemctl start` would wait for etcd, and reports ready 1.2 s before `/readyz` does: so the start is not notified.
     it.open_files = Some(65_536);
     it.stop_timeout = match component {
         Component::ApiServer => desired.shutdown_delay + REST_OF_STOP,

@@ -21,7 +21,7 @@ pub type Digest = [u8; 32];
 /// A line of base64 in PEM, RFC 7468.
 const LINE: usize = 64;
 
-/// What a certificate says, as far as it matters here. Equal when they are the same certificate.
+/// What a certificate contains, as far as it matters here. Equal when they are the same certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Certificate {
     /// The common names of its subject; one, usually.
@@ -34,7 +34,7 @@ pub struct Certificate {
     pub addresses: BTreeSet<IpAddr>,
     /// There are alternative names of other kinds too.
     pub has_other_names: bool,
-    /// What it may be used for; empty when it does not say.
+    /// What it may be used for; empty when it does not report.
     pub usages: BTreeSet<Usage>,
     /// It may sign others.
     pub is_ca: bool,

@@ -1,4 +1,4 @@
-//! What a certificate is wanted to say.
+//! What a certificate is wanted to contain.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -41,7 +41,7 @@ pub struct Profile {
     lifetime: Duration,
 }
 
-/// Why no certificate can say that.
+/// Why no certificate can express that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
     /// Of the subject: what, and how it was given.
@@ -76,7 +76,7 @@ impl Profile {
     /// A certificate for a subject that is found under these names: IP addresses and DNS names in any mixture.
     ///
     /// # Errors
-    /// No certificate can say that, or should.
+    /// No certificate can express that, or should.
     pub fn new(
         (common_name, organization): (&str, Option<&str>),
         names: impl IntoIterator<Item = impl AsRef<str>>,

@@ -111,7 +111,7 @@ pub enum RotationError {
     /// By the clock.
     #[error("`ca.certificate` has expired or is not valid yet")]
     NotValid,
-    /// Clients could not tell which of them signs.
+    /// Clients could not determine which of them signs.
     #[error(
         "`ca.certificate` and the present CA are in one chain: first rotate to a CA that the hosts make"
     )]

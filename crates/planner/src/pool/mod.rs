@@ -1,6 +1,6 @@
 //! A pool of Kubernetes nodes (ADR 0024). Pure.
 //!
-//! [`next`] and [`leave`] decide, [`predict`] says what a step is expected to do. [`Settings`] renders the files of a host, [`node`]
+//! [`next`] and [`leave`] decide, [`predict`] shows what a step is expected to do. [`Settings`] renders the files of a host, [`node`]
 //! reads and changes Node objects, and [`objects`] has what else a cluster needs for nodes.
 
 mod addons;

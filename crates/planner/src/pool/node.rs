@@ -1,4 +1,4 @@
-//! Node objects and their pods: what they say, and the merge patches that change them.
+//! Node objects and their pods: what they report, and the merge patches that change them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -216,7 +216,7 @@ pub fn token(id: &str, secret: &str, expiration: &str) -> Object {
         (SYSTEM, &format!("bootstrap-token-{id}")),
         json!({ "type": "bootstrap.kubernetes.io/token" }),
     );
-    // After the digest, which is to tell nothing of it.
+    // After the digest, which is to reveal nothing of it.
     object.body["stringData"] = data;
     object
 }

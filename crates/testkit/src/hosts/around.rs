@@ -1,4 +1,4 @@
-//! What happens around a host in memory: the test that runs its programs, and the test that lets its calls fail.
+//! What happens around a host in memory: the test that runs its binaries, and the test that lets its calls fail.
 
 use std::sync::{Arc, Weak};
 
@@ -10,22 +10,22 @@ use tokio_util::sync::CancellationToken;
 use super::state::{Entry, UNITS};
 use super::{Failure, FakeHost};
 
-/// The programs and the network of hosts in memory.
+/// The binaries and the network of hosts in memory.
 pub trait Around: Send + Sync {
-    /// A call comes to the host. `change` is what it changes, as the transcript will have it; None: it only looks. Programs
+    /// A call comes to the host. `change` is what it changes, as the transcript will have it; None: it only looks. Binaries
     /// continue to where they are by now. How the call fails, if it does.
     fn comes(&self, host: &FakeHost, change: Option<&str>) -> Option<Failure>;
 
     /// A connection to a port or to a socket of the host. None: no process listens there.
     fn connect(&self, host: &FakeHost, address: &str) -> Option<DuplexStream>;
 
-    /// A program is to check a file of the host. What it finds wrong; None: nothing.
+    /// A binary is to check a file of the host. What it finds wrong; None: nothing.
     fn check(&self, _host: &FakeHost, _program: Program, _path: &str) -> Option<Rejection> {
         None
     }
 }
 
-/// How a program ends that rejects a file.
+/// How a binary ends that rejects a file.
 pub struct Rejection {
     /// Its exit status.
     pub status: i32,
@@ -81,7 +81,7 @@ impl FakeHost {
         running.map(|(name, it)| (name.clone(), it.process(), it.read.clone())).collect()
     }
 
-    /// What tells one reading of its files by a service from the next: the number of its process, and how often that was
+    /// What distinguishes one reading of its files by a service from the next: the number of its process, and how often that was
     /// asked to read them again. None: it does not run.
     pub fn reads(&self, unit: &str) -> Option<(u32, u32)> {
         let state = self.state();
@@ -144,7 +144,7 @@ impl FakeHost {
         self.state().records.insert(name.clone(), Record { name, format, content });
     }
 
-    /// Where the unit file of a service lies.
+    /// Where the unit file of a service is.
     pub fn unit_path(unit: &str) -> String {
         format!("{UNITS}/{unit}")
     }

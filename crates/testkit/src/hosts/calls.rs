@@ -128,7 +128,7 @@ impl Agent for Calls {
         let path = request.arguments.last().map(|it| String::from_utf8_lossy(it));
         let rejection = self.host.check(request.program(), &path.unwrap_or_default());
         let (status, stderr) = rejection.map(|it| (it.status, it.output)).unwrap_or_default();
-        // Whatever it is waited for to say, it says.
+        // Whatever it is waited for to report, it reports.
         let (end, stdout) = (Some(run_reply::End::Status(status)), request.until);
         let ended = RunReply { end, stdout, stderr: stderr.into(), ..RunReply::default() };
         self.change(request.claim, line, |_| Ok(ended)).await
@@ -297,7 +297,7 @@ impl Agent for Calls {
 
     async fn back_up(&self, request: Request<BackUpRequest>) -> Answer<BackUpReply> {
         let BackUpRequest { claim, settings } = request.into_inner();
-        let line = format!("take a snapshot as {} says", text(&settings));
+        let line = format!("take a snapshot with {}", text(&settings));
         self.change(claim, line, |_| Ok(BackUpReply::default())).await
     }
 

@@ -18,7 +18,7 @@ const WAITING: usize = 4;
 
 type Replies = mpsc::Sender<Result<ForwardReply, Status>>;
 
-/// That it is open, and what its service says.
+/// That it is open, and what its service reports.
 pub(super) async fn answers(
     host: &FakeHost,
     mut requests: Streaming<ForwardRequest>,

@@ -1,7 +1,7 @@
 //! A host in memory, for tests: what it was asked to change is in a transcript, and it fails when asked to.
 //!
 //! The real client speaks to it, over a pipe instead of a connection, so a test of a planner with its actions runs all
-//! of that. It runs no program and serves no socket; what happens [around](Around) it may do so for it.
+//! of that. It runs no binary and serves no socket; what happens [around](Around) it may do so for it.
 
 mod around;
 mod calls;

@@ -189,7 +189,7 @@ pub(super) fn describe(state: &State, path: &[u8]) -> Key {
     }
 }
 
-/// The digest of a key. Each is read once: to tell it takes longer than anything else that an observation asks for.
+/// The digest of a key. Each is read once: to determine it takes longer than anything else that an observation asks for.
 fn known(state: &State, path: &str) -> Option<bytes::Bytes> {
     static KNOWN: Mutex<BTreeMap<Vec<u8>, bytes::Bytes>> = Mutex::new(BTreeMap::new());
     let content = &state.files.get(path)?.content;

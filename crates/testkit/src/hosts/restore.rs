@@ -93,7 +93,7 @@ impl State {
         })
     }
 
-    /// Says of which cluster the data is, for the test that plays etcd.
+    /// Reports which cluster the data is, for the test that plays etcd.
     pub(super) fn prepare_member(
         &mut self,
         request: &PrepareMemberRequest,

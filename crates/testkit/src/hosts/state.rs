@@ -23,7 +23,7 @@ pub(super) const UNITS: &str = "/etc/systemd/system";
 #[derive(Clone)]
 pub(super) struct State {
     pub(super) machine: String,
-    /// The program that answers the calls.
+    /// The binary that answers the calls.
     pub(super) agent: Vec<u8>,
     pub(super) files: BTreeMap<String, Entry>,
     /// Where disks are mounted, and what is on those that are not.
@@ -216,7 +216,7 @@ impl State {
         Project { name: name.to_owned(), ..project }
     }
 
-    /// Trusts that the artifact is what its digest says. Whether it was not there yet.
+    /// Trusts that the artifact is what its digest claims. Whether it was not there yet.
     pub(super) fn install(&mut self, artifact: &Artifact) -> bool {
         let file = |it: &agent_api::Member| InstalledFile {
             name: it.name.clone(),
@@ -266,7 +266,7 @@ impl State {
             process: unit.process(),
             restarts: 0,
             stale: unit.is_active && text.is_some_and(|it| it.content != unit.read),
-            // It is what the notes of the provider say.
+            // It is what the notes of the provider specify.
             version: String::new(),
         }
     }

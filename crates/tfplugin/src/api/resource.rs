@@ -156,7 +156,7 @@ pub struct Applied<R: Resource> {
     pub state: R::Model,
     /// What to keep next to it.
     pub private: R::Private,
-    /// An error says that the object is not as planned.
+    /// An error shows that the object is not as planned.
     pub diags: Diagnostics,
 }
 
@@ -164,7 +164,7 @@ pub struct Applied<R: Resource> {
 pub enum Created<R: Resource> {
     /// The object exists. With an error Terraform marks it as tainted, and will destroy it.
     Made(Applied<R>),
-    /// Nothing is recorded; an apply starts again. The errors say what was done and what to do.
+    /// Nothing is recorded; an apply starts again. The errors show what was done and what to do.
     Nothing(Diagnostics),
 }
 
@@ -180,7 +180,7 @@ pub enum Read<R: Resource> {
 
 /// The end of a delete.
 pub enum Deleted<R: Resource> {
-    /// Nothing remains; warnings may tell what was kept aside.
+    /// Nothing remains; warnings may report what was kept aside.
     Gone(Diagnostics),
     /// This remains, for the reason reported.
     Remains(Applied<R>),

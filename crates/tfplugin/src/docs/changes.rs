@@ -65,9 +65,9 @@ pub(super) fn legend(attributes: &[Attribute]) -> String {
     }
 }
 
-const LEGEND: &str = "Each argument says under *Change* what an apply does when its value changes";
+const LEGEND: &str = "Each argument shows under *Change* what an apply does when its value changes";
 const NESTED: &str = "For an argument that holds objects this is what adding or removing one does; \
-                      the arguments inside say it for themselves.";
+                      the arguments inside state it for themselves.";
 
 /// Which words occur, and whether there are objects inside of arguments.
 #[derive(Default)]

@@ -67,7 +67,7 @@ fn facts(attribute: &Attribute) -> Vec<String> {
         format!("create {create}, update {update}, read {read}, delete {delete}")
     }));
     facts.extend(rules.checks.iter().map(|it| format!("must be {}", it.wanted())));
-    // Of one that says nothing a change does what one of the object around it does.
+    // Of one that reports nothing a change does what one of the object around it does.
     if rules.change != Change::Inherited {
         facts.push(format!("change: {}", rules.change));
     }

@@ -48,7 +48,7 @@ fn is_html(before: Option<char>, it: char, after: &str) -> bool {
     it == '<' && starts && !is_link && before != Some('\\')
 }
 
-/// Puts a backslash before each character outside of code for which `escapes` says so, by the
+/// Puts a backslash before each character outside of code for which `escapes` is true, by the
 /// character before it and the text after it.
 fn outside_code(text: &str, escapes: impl Fn(Option<char>, char, &str) -> bool) -> String {
     let mut out = String::with_capacity(text.len());

@@ -48,7 +48,7 @@ pub fn pages<P: Provider>(
 }
 
 /// What users may rely on: a file for the provider block and one for each type that it serves, as
-/// `resources/ha_etcd_cluster.txt`. A line for each attribute says what it holds, who sets it, its default, what it must
+/// `resources/ha_etcd_cluster.txt`. A line for each attribute specifies what it holds, who sets it, its default, what it must
 /// be, and what a change does; `{}` and `[]` stand for one object of many.
 pub fn contract<P: Provider>(registry: &Registry<P>, provider: &str) -> Vec<Page> {
     let block = P::Config::schema(0);

@@ -1,5 +1,5 @@
 //! Turns events and their spans into lines.
-#![expect(clippy::disallowed_methods, reason = "a log line tells the time")]
+#![expect(clippy::disallowed_methods, reason = "a log line has the time")]
 
 use std::fmt;
 use std::sync::Arc;

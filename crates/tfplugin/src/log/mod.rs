@@ -72,7 +72,7 @@ pub(super) fn start(about: &About, environment: impl Fn(&str) -> Option<String>)
 }
 
 /// How to follow an apply, for the first who asks: one plan shows the steps of many resources. An engine installs providers
-/// where no shell looks for programs, so the command has the whole path.
+/// where no shell looks for binaries, so the command has the whole path.
 pub(super) fn take_watch_command() -> Option<String> {
     if !SHOWS_WATCH.swap(false, Ordering::Relaxed) {
         return None;

@@ -1,4 +1,4 @@
-//! Tells of a panic in the form that Terraform shows to its user.
+//! Reports a panic in the form that Terraform shows to its user.
 
 use std::backtrace::Backtrace;
 use std::io::{self, Write as _};

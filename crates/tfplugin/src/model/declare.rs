@@ -4,7 +4,7 @@
 ///
 /// Each field is `name: Type = rules`; its doc comment is the description of the attribute. The
 /// rules are those of [`tfplugin::schema`](crate::schema): `required()`, `optional()`,
-/// `computed()` and what can be said of them. `Type` is nearly always a `Value<T>`.
+/// `computed()` and what can be stated of them. `Type` is nearly always a `Value<T>`.
 #[macro_export]
 macro_rules! model {
     (

@@ -63,7 +63,7 @@ pub trait Typed: Sized {
     /// Reads a value; every error inside it is reported at its own path.
     ///
     /// # Errors
-    /// The value is no `Self`, and `errors` says why.
+    /// The value is no `Self`, and `errors` explains why.
     fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics)
     -> Result<Got<Self>, Faulty>;
 
@@ -82,7 +82,7 @@ pub trait Model: Clone + fmt::Debug + Default + Send + Sync + 'static {
     /// Reads an object; every error inside it is reported at its own path.
     ///
     /// # Errors
-    /// A value in the object does not fit, and `errors` says which.
+    /// A value in the object does not fit, and `errors` shows which.
     fn decode_object(
         object: &BTreeMap<String, Datum>,
         at: &Trail<'_>,
@@ -130,7 +130,7 @@ impl Model for Nothing {
 /// A whole block as a model.
 ///
 /// # Errors
-/// The block holds a value that does not fit; the diagnostics say where and why.
+/// The block holds a value that does not fit; the diagnostics show where and why.
 pub fn decode<M: Model>(block: &Datum) -> Result<M, Diagnostics> {
     let mut errors = Diagnostics::new();
     let none = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What holds for the plan, and for what the gate says of it, under every schema.
+//! What holds for the plan, and for what the gate reports of it, under every schema.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Checks of single values: each says in the documentation what it wants, and in a diagnostic
+//! Checks of single values: each states in the documentation what it wants, and in a diagnostic
 //! what it got.
 
 use std::fmt;

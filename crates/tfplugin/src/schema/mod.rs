@@ -53,7 +53,7 @@ pub enum Shape {
     Nested(Nesting, Vec<Attribute>),
 }
 
-/// How many objects a nested attribute holds, and how they are told apart.
+/// How many objects a nested attribute holds, and how they are distinguished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nesting {
     /// One.

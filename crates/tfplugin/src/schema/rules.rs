@@ -63,11 +63,11 @@ pub enum Change {
     Refuse,
     /// Destroyed and created.
     Replace,
-    /// As the text says; decided by the resource.
+    /// As the text describes; decided by the resource.
     Described(&'static str),
 }
 
-/// What to do instead of a refused change when the attribute says nothing better.
+/// What to do instead of a refused change when the attribute offers nothing better.
 pub const DEFAULT_ALTERNATIVE: &str =
     "Set it back, or create a second resource next to this one and move over.";
 
@@ -84,7 +84,7 @@ pub enum Follows {
     Constant(Datum),
 }
 
-/// How long each operation may take unless the configuration says otherwise.
+/// How long each operation may take unless the configuration specifies otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeoutDefaults {
     /// For create.
@@ -162,7 +162,7 @@ impl Rules {
         Self { write_only: true, ..self }
     }
 
-    /// Still works; the text says what to use instead.
+    /// Still works; the text states what to use instead.
     #[must_use]
     pub fn deprecated(self, instead: &'static str) -> Self {
         Self { deprecated: Some(instead), ..self }
@@ -198,7 +198,7 @@ impl Rules {
         Self { change: Change::Replace, ..self }
     }
 
-    /// A change does what the text says, and the resource decides it.
+    /// A change does what the text contains, and the resource decides it.
     #[must_use]
     pub fn changes(self, text: &'static str) -> Self {
         Self { change: Change::Described(text), ..self }

@@ -8,7 +8,7 @@ use super::{About, handshake};
 
 /// The variable to set, ready for a shell, and what to do with it.
 ///
-/// `Test` tells Terraform that the process is not its own: it never ends it, and one process serves many runs.
+/// `Test` informs Terraform that the process is not its own: it never ends it, and one process serves many runs.
 pub(super) fn reattach(about: &About, process: u32, socket: &Path) -> String {
     let providers = json!({
         about.source(): {

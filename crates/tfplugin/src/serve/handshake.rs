@@ -59,7 +59,7 @@ pub(super) fn offer(environment: impl Fn(&str) -> Option<String>) -> Result<Offe
     })
 }
 
-/// The line that tells the client where and how to call. `certificate` is the server's own, in DER form.
+/// The line that shows the client where and how to call. `certificate` is the server's own, in DER form.
 pub(super) fn line(offer: &Offer, socket: &Path, certificate: Option<&[u8]>) -> String {
     let certificate = certificate.map(|der| STANDARD_NO_PAD.encode(der)).unwrap_or_default();
     let socket = socket.display();

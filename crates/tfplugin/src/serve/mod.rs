@@ -6,7 +6,7 @@
 //! # Guarantees
 //! - No client but the client that started the process can call it, unless that client switched TLS off.
 //! - Nothing is written to stdout after the handshake line, and a full stderr blocks nothing.
-//! - Ctrl-C does not end the process in the middle of an operation: the client tells by `StopProvider`.
+//! - Ctrl-C does not end the process in the middle of an operation: the client reports by `StopProvider`.
 //! - The process does not outlive its parent, except to let running mutations reach a safe point.
 //!
 //! # Caveats
@@ -148,7 +148,7 @@ enum StartError {
     Tls(#[from] TlsError),
     #[error("cannot make a place to be called at")]
     Socket(#[from] SocketError),
-    #[error("cannot tell the client where to call")]
+    #[error("cannot inform the client where to call")]
     Announce(#[source] io::Error),
 }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Lifecycle;
 
-/// How often the parent is looked for where the kernel cannot tell of its end.
+/// How often the parent is looked for where the kernel cannot report its end.
 const PARENT_POLL: Duration = Duration::from_millis(500);
 /// The thread that watches only waits.
 const WATCH_STACK: usize = 64 << 10;
@@ -109,7 +109,7 @@ impl Reported {
 /// What Ctrl-C does. It reaches the whole process group, so a plugin gets it together with its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CtrlC {
-    /// The client decides, and tells us by `StopProvider`.
+    /// The client decides, and informs us by `StopProvider`.
     Ignored,
     /// There is nothing but the human at the keyboard.
     Ends,
@@ -118,7 +118,7 @@ pub(super) enum CtrlC {
 /// Listens to signals from now on.
 ///
 /// Handlers, and not the disposition "ignore": the latter would be inherited by every child. SIGPIPE needs none: Rust
-/// ignores it in this process and restores it in children. A hangup says nothing new: if it ends the client, the
+/// ignores it in this process and restores it in children. A hangup means nothing new: if it ends the client, the
 /// watch of the parent notices, and under nohup no process is to end.
 pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
@@ -142,7 +142,7 @@ pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
 
 /// Reports when the parent process is gone. A client that was killed cannot end its plugins.
 ///
-/// Not `PR_SET_PDEATHSIG`: its signal comes when the *thread* that started us ends, and the threads of a Go program
+/// Not `PR_SET_PDEATHSIG`: its signal comes when the *thread* that started us ends, and the threads of a Go binary
 /// come and go. A thread of ours does the waiting, since tokio has no safe way to wait for such a descriptor.
 pub(super) fn watch_parent(endings: Endings) -> io::Result<()> {
     // None: the parent lives in another pid namespace and cannot be checked.

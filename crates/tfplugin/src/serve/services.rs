@@ -43,7 +43,7 @@ impl<P: Provider> Services<P> {
         }
     }
 
-    /// Hands the request to its service. What is not served is "unimplemented", as every gRPC server says it.
+    /// Hands the request to its service. What is not served is "unimplemented", as every gRPC server reports it.
     pub(super) async fn answer(self, request: Request) -> Response {
         match request.uri().path().split('/').nth(1).unwrap_or_default() {
             ProviderServer::<P>::NAME => call(self.provider, request).await,

@@ -79,7 +79,7 @@ fn status(service: &str) -> ServingStatus {
     }
 }
 
-/// A stream that says at most one thing, and then stays open until the server drains its connections.
+/// A stream that contains at most one thing, and then stays open until the server drains its connections.
 pub(super) struct Open<T> {
     first: Option<T>,
     end: Pin<Box<WaitForCancellationFutureOwned>>,

@@ -13,7 +13,7 @@ pub(super) enum Wanted {
     Unknown(String),
 }
 
-/// Go programs take one dash or two, so both are taken here.
+/// Go binaries take one dash or two, so both are taken here.
 pub(super) fn wanted(mut arguments: impl Iterator<Item = String>) -> Wanted {
     let Some(argument) = arguments.next() else { return Wanted::Serve };
     match argument.as_str() {

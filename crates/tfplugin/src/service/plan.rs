@@ -110,7 +110,7 @@ impl<P: Provider> Shared<P> {
             if !change.replace.is_empty() {
                 change.diags.extend(resource.protects(prior));
             } else if !change.steps.iter().any(|it| it.starts_with("restart ")) {
-                // Otherwise the resource says which hosts restart.
+                // Otherwise the resource reports which hosts restart.
                 change.steps.splice(0..0, plan::restarts(&changes));
             }
         }

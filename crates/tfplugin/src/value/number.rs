@@ -1,7 +1,7 @@
 //! Exact decimal numbers of any length.
 //!
 //! Terraform computes with 512-bit floats and sends integers, doubles or decimal strings. No
-//! arithmetic is done here, so a number is kept as what it says: an `i64`, or canonical decimals.
+//! arithmetic is done here, so a number is kept as what it reports: an `i64`, or canonical decimals.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -9,7 +9,7 @@ pub enum Value<T> {
     #[default]
     Null,
     /// Set, or to be set, but known only after apply. Also when an element inside is unknown and
-    /// `T` cannot say so.
+    /// `T` cannot express that.
     Unknown,
     /// Set and known.
     Known(T),

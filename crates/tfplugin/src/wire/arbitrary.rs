@@ -69,10 +69,10 @@ fn value(ty: &Type, dynamics: u32, unknowns: bool) -> BoxedStrategy<Datum> {
     prop_oneof![1 => Just(Datum::Null), 1 => unknown(ty), 6 => known].boxed()
 }
 
-/// A value with its type, which is not dynamic itself: that would say nothing.
+/// A value with its type, which is not dynamic itself: that would add nothing.
 fn dynamic(dynamics: u32, unknowns: bool) -> impl Strategy<Value = Datum> {
     types()
-        .prop_filter("a type that says something", |ty| *ty != Type::Dynamic)
+        .prop_filter("a type that is specific", |ty| *ty != Type::Dynamic)
         .prop_flat_map(move |ty| (Just(ty.clone()), value(&ty, dynamics, unknowns)))
         .prop_map(|it| Datum::Dynamic(Box::new(it)))
 }

@@ -69,7 +69,7 @@ fn dynamic(parts: &Map<String, Value>) -> Result<Datum, WireError> {
     let ty = Type::from_value(part("type")?)
         .map_err(|it| WireError::new(format!("no type ({it})"), "a type"))?;
     let datum = read(part("value")?, &ty)?;
-    // The value inside has already said what type it is, or that it has none.
+    // The value inside has already stated what type it is, or that it has none.
     if ty == Type::Dynamic {
         return Ok(datum);
     }

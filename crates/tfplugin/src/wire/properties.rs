@@ -9,7 +9,7 @@ use super::{decode, decode_state, encode};
 use crate::proto::tfplugin6::DynamicValue;
 use crate::types::Type;
 
-/// Whatever it says, it says it without a panic.
+/// Whatever it reports, it reports it without a panic.
 fn read_all(bytes: &[u8], ty: &Type) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     let msgpack = DynamicValue { msgpack: bytes.clone(), json: bytes::Bytes::new() };

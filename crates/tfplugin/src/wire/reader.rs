@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         let ty = Type::from_json(json)
             .map_err(|it| WireError::new(format!("no type ({it})"), "a type in JSON"))?;
         let datum = self.value(&ty, depth)?;
-        // The value inside has already said what type it is, or that it has none.
+        // The value inside has already stated what type it is, or that it has none.
         if ty == Type::Dynamic {
             return Ok(datum);
         }

@@ -66,7 +66,7 @@ fn invalid(ty: &Type) -> WireError {
     WireError::new("a refinement of another type", super::error::wanted(ty))
 }
 
-/// The payload, if there is anything to say that the client would read.
+/// The payload, if there is anything to report that the client would read.
 pub(super) fn write(refined: &Refinements, ty: &Type) -> Result<Option<Vec<u8>>, WireError> {
     let Refinements { null, prefix, lower, upper, min_length, max_length } = refined;
     let of_string = prefix.is_some();

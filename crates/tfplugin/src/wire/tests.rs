@@ -132,7 +132,7 @@ fn keeps_refinements() {
             it.max_length = Some(9);
         }),
     );
-    // What a later version says is skipped, with all that follows.
+    // What a later version contains is skipped, with all that follows.
     reads(string, &[0xc7, 4, 12, 0x82, 1, 0xc2, 7], &refined(|it| it.null = Some(false)));
     let other = "found a refinement of another type, wanted a string";
     refuses(string, &[0xd6, 12, 0x81, 5, 1, 0], other);

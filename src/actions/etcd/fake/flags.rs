@@ -15,7 +15,7 @@ pub(super) struct Flags {
     pub(super) wal_dir: Option<String>,
     /// Where it makes that.
     wal_home: Option<String>,
-    /// Where it listens for members, and what it tells them.
+    /// Where it listens for members, and what it reports to them.
     pub(super) peer_url: String,
     pub(super) client: SocketAddr,
     pub(super) metrics: SocketAddr,
@@ -35,7 +35,7 @@ impl Flags {
     /// From the unit of this name.
     ///
     /// # Errors
-    /// What etcd would say before it ends.
+    /// What etcd would report before it ends.
     pub(super) fn read(unit: &str, text: &[u8]) -> Result<Self, String> {
         let name = unit.trim_end_matches(".service");
         let text = std::str::from_utf8(text).map_err(|it| it.to_string())?;
@@ -85,7 +85,7 @@ impl Flags {
         own.into_iter().chain(&self.wal_home).chain(&self.peer_files)
     }
 
-    /// What tells whose data is there.
+    /// What shows whose data is there.
     pub(super) fn data(&self) -> String {
         format!("{}/member/id", self.data_dir)
     }

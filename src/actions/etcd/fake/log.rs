@@ -4,7 +4,7 @@ use super::cluster::{Cluster, Present};
 use super::programs::Programs;
 
 impl Programs {
-    /// What `/metrics` says of the state that it has written down.
+    /// What `/metrics` reports of the state that it has written down.
     pub(super) fn metrics(&self, at: &str) -> Option<String> {
         let process = self.running.get(at)?;
         let entries = self.clusters.get(&process.cluster)?.entries;

@@ -49,7 +49,7 @@ pub(super) struct Process {
 /// Why a member does not do what it is asked.
 pub(super) enum Declined {
     Answered(Status),
-    /// It says nothing until it gives up: there is no quorum.
+    /// It sends nothing until it gives up: there is no quorum.
     Late,
 }
 

@@ -1,4 +1,4 @@
-//! What members hold on their disks, and what they say when that is too much.
+//! What members hold on their disks, and what they report when that is too much.
 
 use clients::etcd::AlarmType;
 
@@ -23,7 +23,7 @@ impl Cluster {
 }
 
 impl Programs {
-    /// What `/health` says.
+    /// What `/health` reports.
     pub(super) fn health(&self, at: &str) -> Option<&'static str> {
         let cluster = self.clusters.get(&self.running.get(at)?.cluster)?;
         Some(match cluster.has_quorum {

@@ -59,7 +59,7 @@ pub struct RestoreRequest {
 pub struct Restore<'a, 'b> {
     cluster: &'a mut EtcdCluster<'b>,
     requested: RestoreRequest,
-    /// Once it was proven, and the key of the host where it lies.
+    /// Once it was proven, and the key of the host where it is.
     found: Option<(Found, String)>,
     reach: Reach<'a>,
     /// Control planes, by their ids.

@@ -77,7 +77,7 @@ impl Restore<'_, '_> {
         }
     }
 
-    /// Below it lies what is not proven yet.
+    /// Below it is what is not proven yet.
     pub(super) fn unproven(&self) -> String {
         format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
     }

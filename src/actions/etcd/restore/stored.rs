@@ -47,7 +47,7 @@ impl Restore<'_, '_> {
         self.prove_unproven(key, brought, (&path, &manifest_file)).await
     }
 
-    /// The one to restore, with where it lies; `none` begins to say that there is none.
+    /// The one to restore, with where it is; `none` begins to report that there is none.
     fn chosen(
         &self,
         mut found: Stored,
@@ -72,7 +72,7 @@ impl Restore<'_, '_> {
         };
         found.snapshots.retain(|it| is_ours(&it.1));
         let newest = found.snapshots.pop();
-        // Only the name tells whose they are, while the cluster itself has just been thought of.
+        // Only the name shows whose they are, while the cluster itself has just been thought of.
         let is_other = |it: &&(String, Manifest)| {
             newest.as_ref().is_some_and(|newest| newest.1.cluster_resource != it.1.cluster_resource)
         };

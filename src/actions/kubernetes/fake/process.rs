@@ -27,7 +27,7 @@ impl Process {
     /// From the unit of this name.
     ///
     /// # Errors
-    /// What it would say before it ends.
+    /// What it would report before it ends.
     pub(super) fn read(
         host: &FakeHost,
         unit: &str,

@@ -183,7 +183,7 @@ impl Programs {
                 .filter(|((at, it), _)| *it == component && is_able(at))
                 .map(|((at, _), it)| (at.clone(), it.number))
                 .collect();
-            self.leases[number].advance(component, &able, now);
+            self.leases[number].catch_up(component, &able, now);
         }
     }
 
@@ -200,7 +200,7 @@ impl Programs {
         }
     }
 
-    /// Which component of a host listens there. While an API server is away, the others have nothing to say.
+    /// Which component of a host listens there. While an API server is away, the others have nothing to report.
     pub(super) fn listens(&self, at: &str, address: SocketAddr, now: Instant) -> Option<Component> {
         let own = self.running.iter().filter(|((host, _), _)| host == at);
         let later = now + LISTENS_FOR;
@@ -217,7 +217,7 @@ impl Programs {
         process.and_then(|it| it.flag(name)).unwrap_or_default().to_owned()
     }
 
-    /// What a component of a host says to a request.
+    /// What a component of a host answers to a request.
     pub(super) fn answer(&mut self, at: &str, component: Component, path: &str) -> (u16, String) {
         let is_ready = self.is_ready(at, Instant::now());
         let health = if is_ready { (200, "ok".to_owned()) } else { (500, "no".to_owned()) };

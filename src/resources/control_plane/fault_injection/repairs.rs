@@ -71,7 +71,7 @@ async fn writes_deleted_file_of_write_only_environment_again() {
     assert!(engine.is_content(&machines, Some(&last)).await);
 }
 
-/// No state has it, so its file is judged by what it says of itself.
+/// No state has it, so its file is judged by what it reports of itself.
 #[tokio::test(start_paused = true)]
 async fn keeps_kubeconfig_of_webhook_on_nodes_alone() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());

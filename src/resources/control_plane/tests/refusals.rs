@@ -13,8 +13,8 @@
 //! | what is allowed with a warning | `warns_of_reduced_fault_tolerance` |
 //! | values that are not known yet | `checks_known_values_early` |
 //!
-//! What only hosts can tell (objects of another party in etcd, lost keys, an unreachable host, two keys of one machine, a version
-//! of which there is no program, a value that a program does not take) is refused by the planner or by the step that finds it:
+//! What only hosts can determine (objects of another party in etcd, lost keys, an unreachable host, two keys of one machine, a version
+//! of which there is no binary, a value that a binary does not take) is refused by the planner or by the step that finds it:
 //! the cases are in `crates/planner/cases/kubernetes`. Two hosts alike, roots and connections: `hosts`. Logins, webhooks and admission plugins:
 //! `access`.
 

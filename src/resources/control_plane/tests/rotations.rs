@@ -1,4 +1,4 @@
-//! What a plan says of new keys.
+//! What a plan shows of new keys.
 
 use super::refusals::{check, check_change, passes};
 use super::*;

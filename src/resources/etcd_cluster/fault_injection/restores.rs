@@ -19,7 +19,7 @@ fn restore(more: Json) -> Json {
     json!({ "restore": usual })
 }
 
-/// On the second host lies a snapshot of the cluster, as its record calls it, and an older one.
+/// On the second host is a snapshot of the cluster, as its record calls it, and an older one.
 fn keep_snapshots(machines: &Machines) {
     keep_snapshots_in(machines, &[1], "/srv/etcd");
 }
@@ -139,7 +139,7 @@ fn add_control_plane(machines: &Machines) {
     member.remember("etcd_cluster-prod.consumers", 1, &known.to_string());
 }
 
-/// What members without a leader do not say is waited for at the beginning and before anything stops, not at each step. API
+/// What members without a leader do not report is waited for at the beginning and before anything stops, not at each step. API
 /// servers have nothing to finish then.
 #[tokio::test(start_paused = true)]
 async fn restores_from_survivor_without_needless_waits() {

@@ -11,7 +11,7 @@
 //! | values that are not known yet | `checks_known_values_early` |
 //! | a destroy | `protects_from_destroy` |
 //!
-//! What only hosts can tell (foreign data, no quorum, an unreachable host, two keys of one machine) is refused by the planner:
+//! What only hosts can determine (foreign data, no quorum, an unreachable host, two keys of one machine) is refused by the planner:
 //! the cases are in `crates/planner/cases/etcd`. Two hosts alike, roots and connections: `hosts`.
 
 use serde_json::{Value as Json, json};

@@ -3,14 +3,14 @@
 //! | what is written | test |
 //! |---|---|
 //! | one attribute alone | `names_attribute_of_each_refusal` |
-//! | what means something in a file of a program | `refuses_special_characters` |
+//! | what means something in a file of a binary | `refuses_special_characters` |
 //! | nodes and their addresses | `requires_distinct_nodes` |
 //! | `virtual_ip` with the rest | `validates_virtual_ip` |
 //! | `backends` | `refuses_itself_as_backend` |
 //! | what is fixed at create | `refuses_change_of_fixed_attributes` |
 //! | values that are not known yet | `checks_known_values_early` |
 //!
-//! What only hosts can tell is refused by the planner, which is tabled in `domain/balancer/tables`, and found in
+//! What only hosts can determine is refused by the planner, which is tabled in `domain/balancer/tables`, and found in
 //! `actions/balancer`:
 //!
 //! | on the hosts | refused as | seen on real hosts |
@@ -22,7 +22,7 @@
 //! | the virtual IP on another party, before and after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
 //! | the router id of another party | `RouterIdTaken` | `lab balancer::refusals` |
 //! | no interface in the network of the virtual IP | `NoNetwork` | `lab balancer::refusals` |
-//! | no programs, and `install = "never"` | `NoPrograms` | `lab balancer::refusals` |
+//! | no binaries, and `install = "never"` | `NoPrograms` | `lab balancer::refusals` |
 //! | one machine twice | `SameMachine` | here only planned |
 //! | what does not become ready | `DidNotComeUp` | `lab balancer::crud`, `tests/balancer` |
 //! | the only node that serves is to end | `WouldStopLast` | here only planned |

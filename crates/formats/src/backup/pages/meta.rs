@@ -1,4 +1,4 @@
-//! The two first pages, which say where the trees begin.
+//! The two first pages, which state where the trees begin.
 
 use super::{Damage, Number, Source};
 
@@ -73,7 +73,7 @@ fn one(source: &impl Source, number: Number, offset: u64) -> Result<Meta, Damage
     // It has no elements, and no page continues with it.
     let is_alone = u16_at(head, 10) == 0 && u32_at(head, 12) == 0;
     if u64_at(head, 0) != number || u16_at(head, 8) != FLAG || !is_alone {
-        return damage("is none that says where the others are");
+        return damage("is none that names the address of the others");
     }
     if u32_at(meta, 0) != MAGIC || u32_at(meta, 4) != VERSION {
         return damage("has not the sign of bbolt");

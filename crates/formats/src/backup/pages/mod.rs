@@ -1,7 +1,7 @@
 //! Whether the database in a snapshot holds together, page by page.
 //!
-//! A digest proves that what came is what a member sent; it says nothing of a member whose own pages were damaged, and
-//! `etcdutl snapshot status` says nothing of either. The format is that of bbolt (`internal/common` of
+//! A digest proves that what came is what a member sent; it reports nothing of a member whose own pages were damaged, and
+//! `etcdutl snapshot status` prints nothing of either. The format is that of bbolt (`internal/common` of
 //! go.etcd.io/bbolt), which etcd opens with pages of 4 KiB on most machines; its numbers are little-endian here. Only
 //! what a restore would read is held: heads of pages, tables of elements, keys, and a few values of etcd's own.
 
@@ -42,7 +42,7 @@ pub enum Damage {
     /// Cut off.
     #[error("its pages are {pages} bytes, and it has {found}")]
     Size {
-        /// What the first page says.
+        /// What the first page contains.
         pages: u64,
         /// What is there.
         found: u64,
@@ -56,7 +56,7 @@ pub enum Damage {
     /// A key that is not a revision.
     #[error("its page {0} has a key that is not a revision")]
     Revision(Number),
-    /// A change that is not what its revision says.
+    /// A change that is not what its revision implies.
     #[error("its page {0} has something else than a change at revision {1}")]
     Change(Number, u64),
 }

@@ -106,7 +106,7 @@ impl<'a, S: Source> Run<'a, S> {
         Ok(end)
     }
 
-    /// Where the key of an element ends, and its value. bbolt writes one behind the other, and so they lie.
+    /// Where the key of an element ends, and its value. bbolt writes one behind the other, and so they are.
     fn placement(&self, index: u64, expected: u64) -> Result<(u64, u64), Damage> {
         let damage = |why| Err(Damage::Page(self.number, why));
         let (at, key, value) = self.element(index);

@@ -25,7 +25,7 @@ fn checked(image: &Vec<u8>) -> Result<Facts, Damage> {
 fn reads_revision_of_snapshot() {
     let facts = Facts { revision: 9, changes: 6, version: Some((3, 6)), size: 8 * 4096 };
     assert_eq!(checked(&image()).unwrap(), facts);
-    // What lies behind the pages belongs to no bucket.
+    // What is behind the pages belongs to no bucket.
     let mut longer = image();
     longer.resize(9 * PAGE, 1);
     assert_eq!(checked(&longer).unwrap(), facts);
@@ -84,7 +84,7 @@ fn reports_every_damage() {
     check(|it| it.truncate(7 * PAGE), "its pages are 32768 bytes, and it has 28672");
     check(|it| it[PAGE + 60] ^= 1, "its page 1 has another checksum");
     check(|it| it[16] ^= 1, "its page 0 has not the sign of bbolt");
-    check(|it| it[8] = 2, "its page 0 is none that says where the others are");
+    check(|it| it[8] = 2, "its page 0 is none that names the address of the others");
     check(
         |it| put(it, 1, 0, &meta(1, 12, 8)),
         "its page 1 is of another transaction than the one before it",

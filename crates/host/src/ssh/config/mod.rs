@@ -1,4 +1,4 @@
-//! What a configuration file of OpenSSH (`~/.ssh/config`) says of a host and of the way to it. Attributes come first: the file
+//! What a configuration file of OpenSSH (`~/.ssh/config`) specifies for a host and of the way to it. Attributes come first: the file
 //! is asked for what they leave open.
 //!
 //! `search` finds the settings of a host as ssh_config(5) has it; here they become a [`Target`].
@@ -28,7 +28,7 @@ pub struct ConfigFile {
     pub local_user: String,
     /// The socket of an ssh-agent, which may have the keys that the file names.
     pub agent: Option<PathBuf>,
-    /// What the attributes have said already.
+    /// What the attributes have specified already.
     pub settled: Vec<Keyword>,
 }
 
@@ -71,9 +71,9 @@ pub(super) enum ErrorKind {
         "{location}: `{token}` is not replaced here; `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%` are"
     )]
     Token { location: Location, token: String },
-    #[error("{location}: only ssh can tell whether `Match {criterion}` applies")]
+    #[error("{location}: only ssh can determine whether `Match {criterion}` applies")]
     Match { location: Location, criterion: String },
-    #[error("{0}: `ProxyCommand` starts a program, and the provider connects without one")]
+    #[error("{0}: `ProxyCommand` starts a binary, and the provider connects without one")]
     ProxyCommand(Location),
     #[error("{0}: files include each other without end")]
     Include(Location),
@@ -114,7 +114,7 @@ impl fmt::Display for Location {
 /// host alone.
 ///
 /// # Errors
-/// A file cannot be read, or says something that cannot be followed.
+/// A file cannot be read, or specifies something that cannot be followed.
 pub fn locate(target: Target, settled: &[Keyword]) -> Result<Target, ConfigError> {
     let connection = Arc::clone(&target.connection);
     if connection.config.is_none()
@@ -132,7 +132,7 @@ pub fn locate(target: Target, settled: &[Keyword]) -> Result<Target, ConfigError
     Ok(Target { address, port, user, host_key, connection, install_directory })
 }
 
-/// Each hop as its file has it. How the first one is reached is for its file to say, too; the others lie behind it.
+/// Each hop as its file has it. How the first one is reached is for its file to specify, too; the others lie behind it.
 fn route(hops: &[Bastion], depth: usize) -> Result<Vec<Bastion>, ErrorKind> {
     let mut route = Vec::new();
     for it in hops {
@@ -214,7 +214,7 @@ fn origin(file: &ConfigFile, host: &str, found: &[Setting]) -> String {
     format!("{path} has for {host}: {}", settings.join(", "))
 }
 
-/// The hosts of `ProxyJump`. Attributes say nothing of them, so what the file says goes first.
+/// The hosts of `ProxyJump`. Attributes specify nothing of them, so what the file contains goes first.
 fn jumps(
     setting: &Setting,
     tokens: &Tokens<'_>,

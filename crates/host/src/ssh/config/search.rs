@@ -13,7 +13,7 @@ use crate::ssh::text::decode;
 /// As many as ssh follows.
 const MOST_DEPTH: usize = 16;
 
-/// A line that says something of the host.
+/// A line that specifies something of the host.
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) keyword: Keyword,
@@ -47,12 +47,12 @@ pub(super) struct Search<'a> {
 enum Block {
     Applies,
     Skipped,
-    /// Only ssh can tell, by this criterion.
+    /// Only ssh can determine, by this criterion.
     Unclear(Location, String),
 }
 
 impl Search<'_> {
-    /// What the file says of the host, but for what is settled.
+    /// What the file states of the host, but for what is settled.
     pub(super) fn of(
         file: &ConfigFile,
         host: &str,

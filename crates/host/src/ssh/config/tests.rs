@@ -100,7 +100,7 @@ fn follows_jumps() {
     check("Host b\nProxyJump none\nHost *\nProxyJump b", "a", "root@a:22 via root@b:22");
     let endless = "~/.ssh/config, line 2: `ProxyJump` leads from host to host without end";
     check("Host *\nProxyJump b", "a", endless);
-    let program = "~/.ssh/config, line 2: `ProxyCommand` starts a program, and the provider connects without one";
+    let program = "~/.ssh/config, line 2: `ProxyCommand` starts a binary, and the provider connects without one";
     check("Host a\nProxyCommand ssh -W %h:%p b", "a", program);
     check("Host a\nProxyCommand none\nProxyJump b", "a", "root@a:22");
     check("Host a\nProxyJump b\nProxyCommand nc", "a", "root@a:22 via root@b:22");
@@ -117,7 +117,7 @@ fn judges_match_blocks() {
     check("Match user x\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\" host b\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\"\nForwardAgent yes\nHost a\nPort 1", "a", "root@a:1");
-    let unclear = "~/.ssh/config, line 1: only ssh can tell whether `Match exec` applies";
+    let unclear = "~/.ssh/config, line 1: only ssh can determine whether `Match exec` applies";
     check("Match exec \"test x\"\nPort 1", "a", unclear);
 }
 

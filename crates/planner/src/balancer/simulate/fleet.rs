@@ -11,10 +11,10 @@ use super::*;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
 
-/// The file of each engine, by the name of its program.
+/// The file of each engine, by the name of its binary.
 pub(super) type ByEngine = BTreeMap<&'static str, Content>;
 
-/// What a file says: settings by their number, backends, and the nodes that keepalived knows.
+/// What a file contains: settings by their number, backends, and the nodes that keepalived knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Content {
     pub(super) engine: Engine,

@@ -19,12 +19,12 @@
 //! | `PrepareHost` | as in the planner of the cluster |
 //! | `Find` | the snapshot was read as a whole: its digests, its pages, its manifest. No member notices |
 //! | `Begin` | the notes of these hosts are like those of another, or have a token that no cluster had, and what was found. What they had begun before is forgotten |
-//! | `CopySnapshot` | the file is on the host with this digest, and the notes say so |
+//! | `CopySnapshot` | the file is on the host with this digest, and the notes show it |
 //! | `Prepare` | directories and unit as specified; a directory with all data, owned by the member, durable, and the mark last |
 //! | `StopClients` | the API servers that are known do not run |
 //! | `Stop` | the unit does not run, nor when the host restarts |
 //! | `Switch` | what was there is kept next to, what was prepared is in its place |
-//! | `Start` | the notes tell of the new member first; then the unit is enabled and started |
+//! | `Start` | the notes report the new member first; then the unit is enabled and started |
 //! | `StartClients` | those that were stopped run again |
 //! | `Finish` | the notes have the generation, and what was only needed for the restore is gone |
 
@@ -128,7 +128,7 @@ pub struct Found {
     pub size: u64,
     /// The last change in it.
     pub revision: u64,
-    /// What its manifest says. None: it is of a member of this very cluster.
+    /// What its manifest contains. None: it is of a member of this very cluster.
     pub origin: Option<Origin>,
 }
 

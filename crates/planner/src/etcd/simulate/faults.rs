@@ -215,7 +215,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether what a refusal says is true.
+    /// Whether what a refusal shows is true.
     pub(super) fn explains(&self, refusal: &Refusal) -> bool {
         let ring = self.living();
         let lacks = |names: &[Name]| names.iter().any(|it| !self.is_visible(self.at(it)));

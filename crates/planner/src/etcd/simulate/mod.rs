@@ -102,7 +102,7 @@ static FORMED: LazyLock<Vec<(World, World)>> = LazyLock::new(|| {
     worlds.collect()
 });
 
-/// One fleet and its schedule. Says how it ended, or what was broken.
+/// One fleet and its schedule. Reports how it ended, or what was broken.
 fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     let mut rng = Rng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let _ = (rng.below(2), rng.below(2), rng.below(2));
@@ -147,7 +147,7 @@ fn calm(
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
             End::Refused(refusal) => return Err(format!("refused without reason: {refusal}")),
-            // No planner can tell a member that was removed from one that is needed, without a list.
+            // No planner can distinguish a member that was removed from one that is needed, without a list.
             End::NoEffect(step)
                 if step.starts_with("start etcd on") && world.living().is_none() =>
             {
@@ -223,7 +223,7 @@ fn run(
         };
         world.perform(&step, outcome)?;
         waits = 0;
-        // After a lost answer only a new look can tell.
+        // After a lost answer only a new observation can determine.
         last = (!is_unlucky).then_some(step);
         if is_unlucky && rng.one_in(3) {
             return Ok(End::Crashed);
@@ -232,7 +232,7 @@ fn run(
     Ok(End::TimedOut)
 }
 
-/// What a plan reports that apply may destroy: what the step plan says, and the replacement of each member whose machine
+/// What a plan reports that apply may destroy: what the step plan shows, and the replacement of each member whose machine
 /// is new.
 fn announce(
     world: &World,

@@ -17,7 +17,7 @@ pub(super) enum Outcome {
 }
 
 impl World {
-    /// Does the step as far as the outcome says.
+    /// Does the step as far as the outcome shows.
     ///
     /// # Errors
     /// What it would have broken.
@@ -274,7 +274,7 @@ impl World {
             }
             Step::Reconfigure { host, version } => {
                 let at = self.at(host);
-                // A host that has the new program already was to be upgraded by a run that took one.
+                // A host that has the new binary already was to be upgraded by a run that took one.
                 let machine = &self.machines[at];
                 let is_new = machine.on_disk.is_none_or(|it| it.version.minor != version.minor);
                 let is_minor = is_new && machine.opened.is_some_and(|it| it.minor != version.minor);

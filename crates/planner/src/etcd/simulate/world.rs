@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use super::super::notation::{fresh, spec};
 use super::super::*;
 
-/// What a process is started with: whose, where, which program and which arguments.
+/// What a process is started with: whose, where, which binary and which arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Conf {
     pub(super) version: Version,
@@ -254,7 +254,7 @@ impl World {
         ring
     }
 
-    /// Starts the process of this machine as its files say.
+    /// Starts the process of this machine as its files specify.
     pub(super) fn start(&mut self, at: usize) {
         if self.machines[at].facts.data.is_none() {
             let data = self.first_data(at);

@@ -127,7 +127,7 @@ impl World {
         self.past = past.into_iter().filter(is_kept).collect();
     }
 
-    /// All hosts are back with programs that work, and what was lost stays lost.
+    /// All hosts are back with binaries that work, and what was lost stays lost.
     pub(super) fn heal(&mut self) {
         for machine in &mut self.machines {
             (machine.answers, machine.has_power, machine.bad) = (true, true, None);
@@ -165,7 +165,7 @@ impl World {
         ensure(self.has_admins, "no user may administrate")
     }
 
-    /// Whether what a refusal says is true.
+    /// Whether what a refusal shows is true.
     pub(super) fn explains(&self, refusal: &Refusal) -> bool {
         let lacks = |names: &[Name]| {
             let unreachable = |key: u8| {

@@ -88,7 +88,7 @@ static FORMED: LazyLock<Vec<(World, World)>> = LazyLock::new(|| {
     worlds.into()
 });
 
-/// One fleet and its schedule. Says how it ended, or what was broken.
+/// One fleet and its schedule. Reports how it ended, or what was broken.
 fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     let mut rng = Rng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let _ = (rng.below(2), rng.below(2), rng.below(2));
@@ -114,7 +114,7 @@ fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     if let Ok(end) = calm(&mut world, &mut rng, planner)? {
         return Ok(end);
     }
-    // What was refused for want of hosts, or of programs that work, must continue once they are back.
+    // What was refused for want of hosts, or of binaries that work, must continue once they are back.
     world.heal();
     calm(&mut world, &mut rng, planner)?.map_err(|refusal| format!("still refused: {refusal}"))
 }
@@ -207,7 +207,7 @@ fn run(
         };
         world.perform(&step, outcome)?;
         waits = 0;
-        // After a lost answer only a new look can tell.
+        // After a lost answer only a new observation can determine.
         last = (!is_unlucky).then_some(step);
         if is_unlucky && rng.one_in(3) {
             return Ok(End::Crashed);

@@ -17,7 +17,7 @@ pub(super) enum Outcome {
 }
 
 impl World {
-    /// Does the step as far as the outcome says.
+    /// Does the step as far as the outcome shows.
     ///
     /// # Errors
     /// What it would have broken.

@@ -8,7 +8,7 @@ use super::super::*;
 use crate::host::{Certificates, Owner, Unit};
 use crate::name::Name;
 
-/// What a process is started with: which program and which settings.
+/// What a process is started with: which binary and which settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Conf {
     pub(super) version: Version,
@@ -61,7 +61,7 @@ pub(super) struct World {
     pub(super) leaders: [Option<usize>; 2],
     /// Looks until a lease that was left has run out.
     pub(super) leaderless: [u8; 2],
-    /// What the state says that ran on a machine behind a key.
+    /// What the state records that ran on a machine behind a key.
     pub(super) last: BTreeMap<(u8, usize), Conf>,
     pub(super) failed: BTreeSet<u8>,
     ids: u64,
@@ -191,7 +191,7 @@ impl World {
         }
     }
 
-    /// Starts a process as its files say.
+    /// Starts a process as its files specify.
     pub(super) fn start(&mut self, at: usize, component: Component) {
         let keys = self.machines[at].facts.keys.clone();
         let process = &mut self.machines[at].processes[component as usize];

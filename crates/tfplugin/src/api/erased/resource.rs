@@ -174,7 +174,7 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
             return unchanged(protected);
         }
         match self.inner.delete(client, object, context).await {
-            // An error says that something is left, whatever the kind of the answer.
+            // An error shows that something is left, whatever the kind of the answer.
             Deleted::Gone(diags) if diags.has_errors() => unchanged(diags),
             Deleted::Gone(diags) => Written { saved: None, diags },
             Deleted::Remains(applied) => self.written(applied, saved),
