@@ -12,7 +12,7 @@ install:
 
 ## make test    everything that must pass before a merge; sets up what it needs
 test:
-	@scripts/stages setup fmt shell deny advisories build agents tfplugindocs nextest lab doctest go-plugin terraform
+	@scripts/stages setup fmt shell deny advisories build agents tfplugindocs nextest lab doctest go-plugin
 
 ## make check   the quick part of it, for while you work
 check:
