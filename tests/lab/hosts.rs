@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::cgroup;
 use crate::claim::{links_with, mounts_below};
-use crate::lab::{Lab, PASSWORD};
+use crate::lab::{ECHO_PASSWORD, Lab};
 use crate::network::End;
 use crate::program::{text, within};
 
@@ -66,7 +66,7 @@ fn requires_password_of_one_sudo_user() {
 
     assert_eq!(String::from_utf8_lossy(&try_as("ops", "sudo -n id -u").stdout), "0\n");
     assert!(text(&try_as("opspw", "sudo -n id -u")).contains("a password is required"));
-    let reported = try_as("opspw", &format!("echo {PASSWORD} | sudo -S -p '' id -u"));
+    let reported = try_as("opspw", &format!("{ECHO_PASSWORD} | sudo -S -p '' id -u"));
     assert_eq!(String::from_utf8_lossy(&reported.stdout), "0\n");
     assert!(!try_as("ops", "which haproxy").status.success());
 }

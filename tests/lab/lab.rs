@@ -16,6 +16,8 @@ use crate::program::{run, text, within};
 
 /// The password of `opspw`, which its sudo asks for.
 pub(crate) const PASSWORD: &str = "lab-password";
+/// Prints it in a shell. Tests in other labs search all command lines of this machine for the word itself.
+pub(crate) const ECHO_PASSWORD: &str = "echo lab-pass''word";
 
 /// Five hosts need three to five seconds on two idle cores.
 const BOOT: Duration = Duration::from_secs(90);

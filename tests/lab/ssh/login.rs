@@ -13,7 +13,7 @@ use super::{
     AGENT_DIRECTORY, WRONG, as_user, configure, connection, fails, has_no_agent, keygen, public,
     show, target, works,
 };
-use crate::lab::{Lab, PASSWORD};
+use crate::lab::{ECHO_PASSWORD, Lab, PASSWORD};
 use crate::program::{run, text, within};
 
 /// An ssh-agent with keys, ended when this is dropped.
@@ -229,7 +229,7 @@ fn becomes_root_with_sudo() {
     works(&with("ops", Some(PASSWORD)));
     let logs = "find /var/log/sudo-io -name stdin";
     assert_ne!(lab.ssh(0, logs), "");
-    let found = format!("{logs} -exec zcat -f {{}} + | grep -ac {PASSWORD} || true");
+    let found = format!("{logs} -exec zcat -f {{}} + | grep -acf <({ECHO_PASSWORD}) || true");
     assert_eq!(lab.ssh(0, &found).trim(), "0");
     lab.ssh(0, "rm /etc/sudoers.d/log");
     works(&with("opspw", Some(PASSWORD)));
