@@ -340,6 +340,7 @@ mod tests {
         let reason =
             async || chain(fleet.observe(async |_, _| Ok(())).await["b"].as_ref().unwrap_err());
         assert_eq!(reason().await, reason().await);
+        assert_eq!(answers().await, 2);
         fakes[1].set_unreachable(false);
         assert_eq!(answers().await, 2);
         tokio::time::advance(LET_BE).await;

@@ -62,8 +62,6 @@ fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::Joi
                 !curl.status().unwrap().success()
             };
             seen.fetch_max(urls.iter().filter(is_away).count(), Ordering::Relaxed);
-            // An API server that restarts is away for seconds.
-            std::thread::sleep(std::time::Duration::from_millis(500));
         }
     });
     (ends, worst, watching)
