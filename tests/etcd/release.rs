@@ -14,14 +14,14 @@ const RELEASE: &str = concat!("terraform-provider-ha_", env!("CARGO_PKG_VERSION"
 fn installs_release_archive_from_mirror(on: &Local) {
     let mirror = on.path("mirror").join(on.engine.registry()).join("terraform-ha/ha");
     fs::create_dir_all(&mirror).unwrap();
-    let parent = pack(on, &mirror);
+    let platform = pack(on, &mirror);
     let sums = format!("{RELEASE}_SHA256SUMS");
     let check = output_of(Command::new("sha256sum").args(["--check", &sums]).current_dir(&mirror));
-    assert_eq!(check, format!("{RELEASE}_{parent}.zip: OK\n{RELEASE}_manifest.json: OK\n"));
-    let archive = mirror.join(format!("{RELEASE}_{parent}.zip"));
+    assert_eq!(check, format!("{RELEASE}_{platform}.zip: OK\n{RELEASE}_manifest.json: OK\n"));
+    let archive = mirror.join(format!("{RELEASE}_{platform}.zip"));
     let list = output_of(Command::new("unzip").arg("-Z1").arg(&archive));
     let program = format!("terraform-provider-ha_v{}", env!("CARGO_PKG_VERSION"));
-    assert_eq!(list.lines().collect::<Vec<_>>(), [&format!("ha-agent_{parent}"), &program]);
+    assert_eq!(list.lines().collect::<Vec<_>>(), [&format!("ha-agent_{platform}"), &program]);
 
     on.providers(&format!("  filesystem_mirror {{ path = \"{}\" }}", on.path("mirror").display()));
     on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");
@@ -42,16 +42,16 @@ fn pack(on: &Local, to: &Path) -> String {
     let agents = fs::read_dir(on.path("agents")).unwrap().map(|it| it.unwrap().path());
     let agents: Vec<_> = agents.collect();
     let [agent] = &agents[..] else { panic!("{agents:?}") };
-    let parent = agent.file_name().unwrap().to_str().unwrap().replace("ha-agent_", "");
+    let platform = agent.file_name().unwrap().to_str().unwrap().replace("ha-agent_", "");
     // Without what only a debugger reads, for it is compressed and hashed.
     let program = on.path("program");
     let mut strip = Command::new("install");
     strip.args(["-s", env!("CARGO_BIN_EXE_terraform-provider-ha")]).arg(&program);
     output_of(&mut strip);
     let mut dist = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/dist-pack"));
-    dist.arg(to).args([env!("CARGO_PKG_VERSION"), &parent]).arg(program).arg(agent);
+    dist.arg(to).args([env!("CARGO_PKG_VERSION"), &platform]).arg(program).arg(agent);
     output_of(&mut dist);
-    parent
+    platform
 }
 
 /// What a command prints that succeeds.

@@ -75,9 +75,9 @@ fn leaves_no_secret() {
             ["run", "tmp", "dev/shm"].map(|it| format!("/proc/{process}/root/{it}").into()),
         );
     }
-    for parent in locations {
-        assert!(parent.exists(), "{}", parent.display());
-        assert_eq!(holders(&parent, &secrets), [""; 0]);
+    for directory in locations {
+        assert!(directory.exists(), "{}", directory.display());
+        assert_eq!(holders(&directory, &secrets), [""; 0]);
     }
     let contents = Command::new("unzip").arg("-p").arg(on.at.path("plan.out")).output().unwrap();
     assert!(contents.status.success());
@@ -133,9 +133,9 @@ pub(crate) fn watch(
 }
 
 /// The files below a place that hold a secret.
-pub(crate) fn holders(parent: &Path, secrets: &[String]) -> Vec<String> {
+pub(crate) fn holders(directory: &Path, secrets: &[String]) -> Vec<String> {
     let mut grep = Command::new("grep");
-    grep.args(["-rlFsa", "--devices=skip", "-f", "-"]).arg(parent);
+    grep.args(["-rlFsa", "--devices=skip", "-f", "-"]).arg(directory);
     let mut grep = grep.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     // Not in the command line: another test may be looking there.
     grep.stdin.take().unwrap().write_all(secrets.join("\n").as_bytes()).unwrap();

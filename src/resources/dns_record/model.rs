@@ -40,7 +40,7 @@ model! {
         /// The whole name, in lower case and without a dot at the end.
         fqdn: Value<String> = computed(),
         /// How long each operation may take. An apply tries until then; a read tries as often as
-        /// `dns.rfc2136.retries` reports.
+        /// `dns.rfc2136.retries` specifies.
         timeouts: Value<Timeouts> = timeouts(180, 180, 30, 180),
     }
 }

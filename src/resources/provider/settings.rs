@@ -69,7 +69,7 @@ model! {
         sudo_password: Value<Secret<String>> = optional().sensitive().check(not_empty()),
         /// Jump hosts, in the order in which they are used.
         bastions: Value<Vec<BastionSettings>> = optional(),
-        /// Configuration file of OpenSSH, such as `~/.ssh/config`, for what neither this object nor the host reports. Default: none
+        /// Configuration file of OpenSSH, such as `~/.ssh/config`, for what neither this object nor the host specifies. Default: none
         /// is read.
         config_file: Value<String> = optional().check(not_empty()),
         /// Time limit for connecting and logging in. Default: `10s`.

@@ -92,9 +92,9 @@ fn nowhere_else(on: &Cluster, secrets: &[String]) {
     assert!(plan.len() > 1000 && !secrets.iter().any(|it| plan.contains(it)));
     for (number, host) in on.lab.hosts.iter().enumerate() {
         let process = cgroup::processes(&format!("{}/payload", host.machine))[0];
-        for parent in ["run", "tmp", "dev/shm"] {
-            let parent = PathBuf::from(format!("/proc/{process}/root/{parent}"));
-            assert_eq!(holders(&parent, secrets), [""; 0], "{}", parent.display());
+        for directory in ["run", "tmp", "dev/shm"] {
+            let directory = PathBuf::from(format!("/proc/{process}/root/{directory}"));
+            assert_eq!(holders(&directory, secrets), [""; 0], "{}", directory.display());
         }
         let journal = on.lab.ssh(number, "journalctl -o export; cat /var/lib/ha-agent/journal/*");
         assert!(!secrets.iter().any(|it| journal.contains(it)), "the journal of h{number}");
