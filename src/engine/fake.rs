@@ -92,11 +92,11 @@ impl Fleet {
     pub(super) fn parse(text: &str) -> Self {
         let mut fleet = Self { slowness: 2, duration: Duration::from_secs(1), ..Self::default() };
         for word in text.split_whitespace() {
-            let (name, stage) = word.split_once(':').unwrap_or((word, ""));
+            let (name, phase) = word.split_once(':').unwrap_or((word, ""));
             match name {
                 "rivals" => fleet.are_rivals = true,
                 "useless" => {
-                    fleet.useless.insert(stage.to_owned());
+                    fleet.useless.insert(phase.to_owned());
                 }
                 _ => {
                     let bare = name.trim_start_matches('-');
@@ -105,7 +105,7 @@ impl Fleet {
                     }
                     let at = ["", "prepared", "joined", "starting", "up", "foreign"]
                         .iter()
-                        .position(|it| *it == stage)
+                        .position(|it| *it == phase)
                         .unwrap();
                     let host = Host {
                         is_foreign: at == 5,

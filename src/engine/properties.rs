@@ -21,17 +21,17 @@ fn fault() -> impl Strategy<Value = Fault> {
     ]
 }
 
-/// A fleet of any size and stage, and calls that go wrong at any place.
+/// A fleet of any size and phase, and calls that go wrong at any place.
 fn any_fleet() -> impl Strategy<Value = Fleet> {
-    let stages =
+    let phases =
         vec(prop::sample::select(vec!["", "", "prepared", "joined", "up", "-up", "-joined"]), 0..5);
     let faults = || btree_map(0_usize..24, fault(), 0..6);
-    (stages, faults(), faults(), 0_u32..4, any::<bool>()).prop_map(
-        |(stages, faults, blind, slowness, is_hasty)| {
-            let words = stages.iter().zip(["a", "b", "c", "d"]).map(|(stage, name)| {
-                stage
+    (phases, faults(), faults(), 0_u32..4, any::<bool>()).prop_map(
+        |(phases, faults, blind, slowness, is_hasty)| {
+            let words = phases.iter().zip(["a", "b", "c", "d"]).map(|(phase, name)| {
+                phase
                     .strip_prefix('-')
-                    .map_or(format!("{name}:{stage}"), |it| format!("-{name}:{it}"))
+                    .map_or(format!("{name}:{phase}"), |it| format!("-{name}:{it}"))
             });
             let text = words.collect::<Vec<_>>().join(" ");
             Fleet { slowness, faults, blind, is_hasty, ..Fleet::parse(&text) }

@@ -202,8 +202,8 @@ fn snapshot(key: Option<String>, it: Manifest) -> EtcdSnapshotModel {
         cluster_id: it.cluster_id.into(),
         backup: it.backup.into(),
         member: it.member.into(),
-        slot: it.slot.and_then(moment).into(),
-        taken: moment(it.taken).into(),
+        slot: it.slot.and_then(rfc3339).into(),
+        taken: rfc3339(it.taken).into(),
         revision: it.revision.into(),
         etcd_version: it.etcd_version.into(),
         compression: compression.into(),
@@ -212,6 +212,6 @@ fn snapshot(key: Option<String>, it: Manifest) -> EtcdSnapshotModel {
     }
 }
 
-fn moment(at: UnixSeconds) -> Option<String> {
+fn rfc3339(at: UnixSeconds) -> Option<String> {
     OffsetDateTime::from_unix_timestamp(at).ok().map(timestamp)
 }

@@ -188,7 +188,7 @@ impl Launch {
             Some(stderr)
         };
         let identity = self.identity;
-        Process { child, stdout, log, _unread: unread, identity, _place: parent }
+        Process { child, stdout, log, _unread: unread, identity, _parent: parent }
     }
 
     /// Starts the process and reads the handshake line.
@@ -232,7 +232,7 @@ pub(crate) struct Process {
     _unread: Option<ChildStderr>,
     /// The client's, whose certificate was announced to the plugin.
     pub(crate) identity: Option<Identity>,
-    _place: TempDir,
+    _parent: TempDir,
 }
 
 impl Process {

@@ -44,7 +44,7 @@ model! {
         /// Where the issuer describes itself. Default: `/.well-known/openid-configuration` below `url`.
         discovery_url: Value<String> = optional().check(text("a URL that begins with `https://`, without user, query and fragment", is_issuer)),
         /// Client IDs that tokens are for. A token needs one of them.
-        audiences: Value<Vec<String>> = required().check(filled_texts()),
+        audiences: Value<Vec<String>> = required().check(non_empty_texts()),
         /// Certificates of the CAs that sign for the issuer, in PEM. Default: the CAs that the nodes trust.
         certificate_authority: Value<String> = optional().check(text("certificates in PEM and nothing else", |it| Certificate::parse_all(it.as_bytes()).is_ok())),
     }
@@ -131,7 +131,7 @@ fn is_harmless(expression: &str) -> bool {
     !start.is_empty() && !is_reserved && !expression.contains("system:masters")
 }
 
-fn filled_texts() -> Check {
+fn non_empty_texts() -> Check {
     Check::new("one or more texts, none of them empty", |it| {
         let is_set = |it: &Datum| it.as_str() != Some("");
         it.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_set))

@@ -149,7 +149,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     /// The hosts after a run that was stopped: those that serve are in, those that were to leave stay until they have.
     fn joined(state: &mut Self::Model, planned: &Self::Model, observed: Option<&Self::Observed>);
     /// Whether it was stopped for want of hosts, and none of those that answer has shown to be another machine than before.
-    fn lacks_hosts(_reached: &End<Self>, _before: &Self::Model) -> bool {
+    fn lacks_hosts(_result: &End<Self>, _before: &Self::Model) -> bool {
         false
     }
     /// The host that has it already, where a create was refused for that.

@@ -291,8 +291,8 @@ impl Agent for Calls {
         let InstallAgentRequest { claim, path } = request.into_inner();
         let path = text(&path);
         let line = format!("place the agent at {path}");
-        let place = |it: &mut State| Ok(InstallAgentReply { changed: it.install_agent(path) });
-        self.change(claim, line, place).await
+        let install = |it: &mut State| Ok(InstallAgentReply { changed: it.install_agent(path) });
+        self.change(claim, line, install).await
     }
 
     async fn back_up(&self, request: Request<BackUpRequest>) -> Answer<BackUpReply> {
@@ -303,8 +303,8 @@ impl Agent for Calls {
 
     async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Answer<ListBackupsReply> {
         let ListBackupsRequest { directory, store, .. } = request.into_inner();
-        let place = if store.is_some() { STORE.to_owned() } else { text(&directory) };
-        Ok(Response::new(self.host.state().backups(&place)))
+        let location = if store.is_some() { STORE.to_owned() } else { text(&directory) };
+        Ok(Response::new(self.host.state().backups(&location)))
     }
 
     async fn unpack_snapshot(

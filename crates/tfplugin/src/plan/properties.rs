@@ -223,7 +223,7 @@ fn leaves<'a>(datum: &'a mut Datum, found: &mut Vec<&'a mut Datum>) {
     }
 }
 
-fn planned_and_filled() -> impl Strategy<Value = (Datum, Datum)> {
+fn planned_and_known() -> impl Strategy<Value = (Datum, Datum)> {
     planning(true)
         .prop_map(|(attributes, config, prior)| {
             let planned = soften(propose(&attributes, &config, &prior));
@@ -284,13 +284,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn fills_unknown_values((planned, actual) in planned_and_filled()) {
+    fn fills_unknown_values((planned, actual) in planned_and_known()) {
         prop_assert_eq!(outcome_breaks(&planned, &actual), vec![]);
     }
 
     #[test]
     fn keeps_known_values(
-        (mut planned, actual) in planned_and_filled(),
+        (mut planned, actual) in planned_and_known(),
         at in any::<Index>(),
     ) {
         let mut known = Vec::new();
