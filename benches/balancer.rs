@@ -2,7 +2,7 @@
 //! (<https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md>), before the same three API servers: what
 //! fifty requests a second through each of them notice of the same fault. Writes its table into docs/benchmarks.md.
 //!
-//! `cargo bench --bench balancer` starts the hosts (`tests/lab`), for which it needs root. HA_AGENT_DIRECTORY names the
+//! `cargo bench --bench balancer` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
 //! directory with the agents that `scripts/agents` builds.
 #![cfg(target_os = "linux")]
 #![allow(
@@ -12,65 +12,25 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    unused_imports,
-    unused_macros,
-    reason = "a program of its own, with more of the lab than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-#[path = "../tests/balancer/backend.rs"]
-mod backend;
-#[path = "../tests/lab/balancer/mod.rs"]
-mod balancer;
-#[path = "../tests/lab/cgroup.rs"]
-mod cgroup;
-#[path = "../tests/lab/claim.rs"]
-mod claim;
 mod comparison;
-#[path = "../tests/lab/control_plane.rs"]
-mod control_plane;
-#[path = "../tests/cli/directory.rs"]
-mod directory;
-#[path = "../tests/lab/during.rs"]
-mod during;
-#[path = "../tests/lab/endpoint.rs"]
-mod endpoint;
-#[path = "../tests/cli/engine.rs"]
-mod engine;
-#[path = "../tests/lab/etcd/mod.rs"]
-mod etcd;
-#[path = "../tests/lab/faults.rs"]
-mod faults;
-#[path = "../tests/lab/host.rs"]
-mod host;
-#[path = "../tests/lab/lab.rs"]
-mod lab;
-#[path = "../tests/lab/network.rs"]
-mod network;
-#[path = "../tests/cli/processes.rs"]
-mod processes;
-#[path = "../tests/lab/program.rs"]
-mod program;
 mod report;
-#[path = "../tests/cli/run.rs"]
-mod run;
-#[path = "../tests/lab/secrets.rs"]
-mod secrets;
-#[path = "../tests/cli/workspace.rs"]
-mod workspace;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 use std::{env, fs, thread};
 
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::endpoint::{BOTH, EndpointEnv, SERVERS};
+use harness::load::{Lap, Load};
+use harness::processes::until_within;
 use rustix::process::Signal;
 
-use self::balancer::load::{Lap, Load};
 use self::comparison::{Aim, Row, load, table};
-use self::endpoint::{BOTH, EndpointEnv, SERVERS};
-use self::engine::Engine;
-use self::lab::Lab;
-use self::processes::until_within;
 use self::report::{Result, outcome, report};
 
 /// The nodes with the values of the guide.
@@ -97,7 +57,7 @@ fn compare() -> Result<()> {
     let head = format!(
         "Kubernetes {}, {} cores, {}, load average {load} before it began; each fault {ROUNDS} times, for both at once; \
          medians with their ranges.",
-        control_plane::VERSION,
+        harness::lab::control_plane::VERSION,
         thread::available_parallelism()?,
         env::consts::ARCH,
     );

@@ -11,31 +11,30 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the tests than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-// Named for the code that it shares with the tests: clients, and the hosts that they ask.
+// These two use the provider as a library. In `harness` they would make each of its unit tests wait for that crate.
+mod comparison;
+mod floor;
 #[path = "../tests/kubernetes/load.rs"]
 mod load;
 #[path = "../tests/kubernetes/local.rs"]
 mod local;
-mod shared;
+mod report;
+mod stack;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use self::binaries::binaries;
+use harness::binaries::binaries;
+use harness::local_control_plane::{ETCD, NODES, VERSION};
+
 use self::comparison::{Aim, Row, alternate, load as load_average, table, timed};
-use self::environment::{ETCD, NODES, VERSION};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::load::{Load, Reported};
 use self::local::Local;
 use self::report::{Result, outcome, report};
-#[allow(
-    clippy::wildcard_imports,
-    reason = "its parts name each other from the root of a program"
-)]
-use self::shared::*;
 use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 
 /// How often control planes are made, and changed to the next minor.

@@ -11,11 +11,9 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the tests than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-#[path = "../tests/dns/bind.rs"]
-mod bind;
 mod comparison;
 mod launcher;
 mod report;
@@ -30,9 +28,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clients::dns::{Name, Question, RecordType, Settings, Transport, ask};
+use harness::bind::{Bind, block_on};
 use tempfile::TempDir;
 
-use self::bind::{Bind, block_on};
 use self::comparison::{Aim, Row, load, table};
 use self::launcher::{engine_version, launched};
 use self::report::{Result, done, outcome, report};

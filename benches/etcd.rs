@@ -10,13 +10,12 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the tests than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-#[path = "../tests/etcd/local.rs"]
-#[allow(unused_imports, unused_macros, reason = "shared with tests")]
-mod local;
-mod shared;
+mod comparison;
+mod floor;
+mod report;
 mod writer;
 
 use std::fs;
@@ -25,19 +24,14 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::engine::Engine;
+use harness::local_etcd::{Local, VERSION};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
 use self::comparison::{Aim, Row, alternate, load, table, timed};
-use self::engine::Engine;
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
-use self::local::{Local, VERSION};
 use self::report::{Result, done, outcome, report};
-#[allow(
-    clippy::wildcard_imports,
-    reason = "its parts name each other from the root of a program"
-)]
-use self::shared::*;
 use self::writer::Writers;
 
 const NODES: [&str; 3] = ["a", "b", "c"];

@@ -3,9 +3,10 @@
 use std::fs;
 use std::thread;
 
+use harness::directory::Directory;
+use harness::engine::Engine;
+
 use crate::comparison::{Aim, Row, alternate, timed};
-use crate::directory::Directory;
-use crate::engine::Engine;
 use crate::report::Result;
 
 /// A configuration that is nothing but the work of the engine.

@@ -1,7 +1,7 @@
 //! The host layer next to OpenSSH with ControlMaster: the same five hosts, in turns. Writes its table into
 //! docs/benchmarks.md.
 //!
-//! `cargo bench --bench hosts` starts the hosts (`tests/lab`), for which it needs root. HA_AGENT_DIRECTORY names the
+//! `cargo bench --bench hosts` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
 //! directory with the agents that `scripts/agents` builds.
 #![cfg(target_os = "linux")]
 #![allow(
@@ -11,23 +11,11 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the lab than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-#[path = "../tests/lab/cgroup.rs"]
-mod cgroup;
-#[path = "../tests/lab/claim.rs"]
-mod claim;
 mod comparison;
-#[path = "../tests/lab/host.rs"]
-mod host;
-#[path = "../tests/lab/lab.rs"]
-mod lab;
-#[path = "../tests/lab/network.rs"]
-mod network;
 mod openssh;
-#[path = "../tests/lab/program.rs"]
-mod program;
 mod report;
 
 use std::fs::{self, File};
@@ -43,11 +31,11 @@ use ::host::ssh::{self, Connection, HostKeyPolicy, Key};
 use ::host::{self as hosts, Binaries, HostError, Hosts, InstallDirectory, Locked, Origin};
 use ::host::{Target, Transport, WaitPolicy};
 use futures_util::future::try_join_all;
+use harness::lab::{Lab, cgroup, program};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::{Builder, Runtime};
 
 use self::comparison::{Aim, Row, alternate, load, table, timed};
-use self::lab::Lab;
 use self::openssh::OpenSsh;
 use self::report::{Result, memory, outcome, report};
 

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::lab::Lab;
-use crate::program::within;
+use harness::lab::Lab;
+use harness::lab::program::within;
+
 use crate::report::{Result, done};
 
 /// Commands on hosts of a lab. The first on a host makes a connection, which the next ones share.

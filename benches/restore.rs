@@ -10,11 +10,14 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the tests than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-mod shared;
+mod comparison;
+mod floor;
+mod report;
 mod snapshots;
+mod stack;
 mod writer;
 
 use std::cell::Cell;
@@ -24,17 +27,12 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use serde_json::Value;
 
 use self::comparison::{Aim, Row, alternate, load, table, timed};
-use self::environment::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use self::floor::{apply, apply_of_nothing, less, machine};
 use self::report::{Result, outcome, report};
-#[allow(
-    clippy::wildcard_imports,
-    reason = "its parts name each other from the root of a program"
-)]
-use self::shared::*;
 use self::snapshots::SNAPSHOTS;
 use self::stack::{
     Hand, backup, control_plane, etcd, etcdctl, is_ready, keys, new_environment, write,

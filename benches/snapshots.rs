@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use formats::backup::pages::{Source, check};
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use harness::local_hosts::processes_of;
 use host::messages::SaveSnapshotRequest;
 use host::{Hosts, Target, Transport};
 use terraform_provider_ha::engine::Fleet;
@@ -16,9 +18,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use crate::comparison::{Aim, Row, alternate, timed};
-use crate::environment::{ControlPlaneEnv, NODES};
 use crate::grow;
-use crate::local_hosts::processes_of;
 use crate::report::{Result, done, memory};
 use crate::stack::{backup, etcd, etcdctl, new_environment};
 

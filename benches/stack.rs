@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use harness::binaries::binaries;
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
+use harness::local_hosts::processes_of;
 use rustix::process::{Signal, kill_process};
 
-use crate::binaries::binaries;
-use crate::engine::Engine;
-use crate::environment::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
-use crate::local_hosts::processes_of;
 use crate::report::{Result, done};
 
 /// The last numbers of the addresses of what is started by hand.

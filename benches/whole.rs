@@ -11,31 +11,25 @@
     clippy::panic,
     clippy::print_stderr,
     dead_code,
-    reason = "a program of its own, with more of the tests than it uses"
+    reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-#[path = "../tests/dns/bind.rs"]
-mod bind;
-#[path = "../tests/support/published.rs"]
-mod published;
-mod shared;
+mod comparison;
+mod floor;
+mod report;
+mod stack;
 
 use std::collections::BTreeMap;
 use std::process::{Command, ExitCode};
 
+use harness::bind::Bind;
+use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
+use harness::published::Published;
 use serde_json::json;
 
-use self::bind::Bind;
 use self::comparison::{Aim, Row, alternate, load, table, timed};
-use self::environment::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use self::floor::{PLANS, apply_of_nothing, less, machine, plans};
-use self::published::Published;
 use self::report::{Result, done, outcome, report};
-#[allow(
-    clippy::wildcard_imports,
-    reason = "its parts name each other from the root of a program"
-)]
-use self::shared::*;
 use self::stack::{Hand, is_ready, new_environment};
 
 /// How often all of it is made.

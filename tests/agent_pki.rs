@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::SystemTime;
 
+use harness::agents::{agent, agents_made_of};
 use host::messages::key::Kind;
 use host::messages::{FactsRequest, SignRequest, Subject};
 use host::{File, Host, HostError, Hosts, Locked, Target, Transport, WaitPolicy};
@@ -13,8 +14,6 @@ use planner::pki::{Certificate, Profile, Reason, Usage, due};
 use tempfile::TempDir;
 use testkit::hosts::FakeHost;
 use time::{Duration, OffsetDateTime};
-
-use crate::agents::{agent, agents_made_of};
 
 const CA: &str = "/pki/ca";
 const NAMES: [&str; 3] = ["etcd-a.example.test", "10.0.0.1", "fd00::1"];

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use harness::agents::{agent, agents_made_of};
 use host::messages::file::Kind;
 use host::messages::{FactsRequest, Record};
 use host::{ConnectError, File, HostError, Hosts, Lease, Target, Transport, WaitPolicy};
@@ -12,8 +13,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-
-use crate::agents::{agent, agents_made_of};
 
 fn hosts(caller: &str) -> Arc<Hosts> {
     Arc::new(Hosts::new(caller.to_owned(), Some(agents_made_of(agent()))))

@@ -13,7 +13,6 @@
     clippy::print_stderr,
     reason = "a test drives processes, fails by panicking, and reports what it leaves out"
 )]
-#![allow(dead_code, reason = "some of what is shared is for the lab and the benchmarks")]
 
 mod support;
 
@@ -30,11 +29,3 @@ mod gate;
 mod kubernetes;
 mod local_host;
 mod process;
-
-// The lab and the benchmarks have these at their roots, where the parts name each other.
-use self::cli::{directory, engine, processes, run, workspace};
-use self::dns::bind;
-use self::support::{
-    agent_client, agents, binaries, connection, local_hosts, published as published_directory,
-    relabeled,
-};

@@ -18,6 +18,8 @@ use agent_api::{
     HelloRequest, Holder, LockRequest, PutRecordRequest, PutRequest, ReadJournalRequest,
     ReadRequest, Record, RemoveRequest, forward_open, forward_reply, forward_request,
 };
+use harness::agents::built;
+use harness::connection::Connection;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -26,9 +28,6 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::codegen::tokio_stream::iter;
-
-use crate::agents::built;
-use crate::connection::Connection;
 
 const NONCE: &str = "0123456789abcdef";
 /// Everything here takes milliseconds on a machine with nothing else to do.

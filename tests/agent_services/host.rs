@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic::Status;
 
-use crate::agent_client::Agent;
+use crate::support::agent_client::Agent;
 
 pub(crate) const UNIT: &str = "a.service";
 pub(crate) const LONG: Duration = Duration::from_secs(20);

@@ -9,8 +9,8 @@ use agent_api::{FactsRequest, LogsRequest};
 use formats::service::{Restart, Signal as Asked};
 use tokio::time::sleep;
 
-use crate::agent_client::Agent;
 use crate::agent_services::host::{Host, LONG, UNIT, id, is_running, kill, processes, stat, words};
+use crate::support::agent_client::Agent;
 
 #[tokio::test]
 async fn starts_and_stops_service() {

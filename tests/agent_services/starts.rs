@@ -8,8 +8,8 @@ use agent_api::service_request::Action;
 use formats::service::{Restart, Start};
 use tonic::Code;
 
-use crate::agent_client::Agent;
 use crate::agent_services::host::{BRIEFLY, Host, LONG, UNIT, words};
+use crate::support::agent_client::Agent;
 
 #[tokio::test]
 async fn starts_service_once() {

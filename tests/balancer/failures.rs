@@ -3,7 +3,8 @@
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 
-use crate::balancer::backend::{ask, wait_until};
+use harness::backend::{ask, wait_until};
+
 use crate::balancer::workspace::{PORT, Spec, Workspace, for_each_engine_with_haproxy};
 
 for_each_engine_with_haproxy![

@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use harness::backend::{Client, ask, wait_until};
 use rustix::process::{Signal, kill_process};
 
-use crate::balancer::backend::{Client, ask, wait_until};
 use crate::balancer::workspace::{Workspace, for_each_engine_with_haproxy};
 
 for_each_engine_with_haproxy![

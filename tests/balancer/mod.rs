@@ -3,7 +3,6 @@
 //! Without these (`scripts/setup-debian`) the tests are left out with a word about it; where the environment variable
 //! CI is set they fail.
 
-mod backend;
 mod workspace;
 
 mod failures;

@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use harness::backend::{Client, ask, wait_until};
+use harness::engine::Engine;
+use harness::local_hosts::processes_of;
 use rustix::process::{Signal, kill_process};
 
-use crate::balancer::backend::{Client, ask, wait_until};
 use crate::balancer::lifecycle::serves;
 use crate::balancer::workspace::Workspace;
-use crate::engine::Engine;
-use crate::local_hosts::processes_of;
 
 const BOTH: [&str; 2] = ["lb1", "lb2"];
 const NGINX: &str = "engine = \"nginx\"";

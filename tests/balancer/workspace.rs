@@ -6,13 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
 
+use harness::backend::{Server, Trust};
+use harness::engine::Engine;
+use harness::local_hosts::{LocalHosts, processes_of};
+use harness::run::Run;
 use rustix::process::Pid;
 use serde_json::Value;
-
-use crate::balancer::backend::{Server, Trust};
-use crate::engine::Engine;
-use crate::local_hosts::{LocalHosts, processes_of};
-use crate::run::Run;
 
 pub(crate) const PORT: u16 = 6443;
 const NODES: [&str; 3] = ["lb1", "lb2", "lb3"];
@@ -124,13 +123,13 @@ macro_rules! for_each_engine_with_haproxy {
     ($($test:ident),+ $(,)?) => {
         mod terraform {
             $(#[test] fn $test() {
-                let on = $crate::balancer::workspace::Workspace::new($crate::engine::Engine::Terraform);
+                let on = $crate::balancer::workspace::Workspace::new(harness::engine::Engine::Terraform);
                 if let Some(on) = on { super::$test(&on); }
             })+
         }
         mod tofu {
             $(#[test] fn $test() {
-                let on = $crate::balancer::workspace::Workspace::new($crate::engine::Engine::Tofu);
+                let on = $crate::balancer::workspace::Workspace::new(harness::engine::Engine::Tofu);
                 if let Some(on) = on { super::$test(&on); }
             })+
         }

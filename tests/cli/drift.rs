@@ -1,9 +1,9 @@
 //! Another party changed an object.
 
+use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![reports_and_repairs_drift];
 

@@ -1,7 +1,8 @@
 //! A value that lives only while a run needs it.
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use harness::workspace::Workspace;
+
+use crate::support::engines::for_each_engine;
 
 for_each_engine![opens_renews_and_closes_ephemeral_value];
 

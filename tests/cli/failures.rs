@@ -1,9 +1,9 @@
 //! What is saved when an operation fails, and how the next apply continues.
 
+use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::{Workspace, thing};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     records_nothing_after_failed_create,

@@ -4,13 +4,13 @@ use std::fs;
 use std::process::{Child, Command};
 use std::thread;
 
+use harness::processes::{Running, children, ended, is_gone, until};
+use harness::run::Run;
+use harness::workspace::{Workspace, thing};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::processes::{Running, children, ended, is_gone, until};
-use crate::run::Run;
-use crate::workspace::{Workspace, thing};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     stops_update_at_safe_point,

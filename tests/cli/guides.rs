@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use crate::directory::Directory;
-use crate::engine::Engine;
+use harness::directory::Directory;
+use harness::engine::Engine;
 
 /// The blocks of a page in this language, one at a time.
 fn blocks(page: &str, language: &str) -> Vec<String> {

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use harness::workspace::{Workspace, thing};
 use serde_json::{Value, json};
 
-use crate::engine::for_each_engine;
-use crate::workspace::{Workspace, thing};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     imports_by_command,

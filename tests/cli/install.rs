@@ -3,10 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use crate::agents::{agent, agents_in};
-use crate::directory::Directory;
-use crate::engine::Engine;
-use crate::workspace::platform;
+use harness::agents::{agent, agents_in};
+use harness::directory::Directory;
+use harness::engine::Engine;
+use harness::workspace::platform;
 
 #[test]
 fn installs_for_both_engines() {

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     creates_updates_and_destroys,

@@ -1,9 +1,9 @@
 //! Mistakes of the user: reported before anything is changed, at the attribute, with the way out.
 
+use harness::workspace::Workspace;
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     explains_refused_change,

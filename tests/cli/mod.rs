@@ -5,12 +5,6 @@
 //! variables TERRAFORM and TOFU, by default `terraform` and `tofu` on PATH. What is about processes looks into /proc, and is
 //! left out on other systems.
 
-pub(crate) mod directory;
-pub(crate) mod engine;
-pub(crate) mod processes;
-pub(crate) mod run;
-pub(crate) mod workspace;
-
 mod drift;
 mod ephemeral;
 mod failures;
@@ -27,3 +21,6 @@ mod secrets;
 mod unknowns;
 mod upgrades;
 mod values;
+
+// Where `for_each_engine!` looks for it.
+use harness::workspace;

@@ -1,9 +1,9 @@
 //! Nested objects change in place, element by element.
 
+use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![updates_map_elements_in_place, updates_collections_in_place,];
 

@@ -1,7 +1,8 @@
 //! `protected`: what must not be destroyed is not, however it is asked for.
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use harness::workspace::Workspace;
+
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     refuses_destroy_in_plan,

@@ -1,9 +1,9 @@
 //! What an engine makes of the schemas.
 
+use harness::workspace::Workspace;
 use serde_json::Value;
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![lists_schemas_as_json];
 

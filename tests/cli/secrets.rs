@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use crate::engine::for_each_engine;
-use crate::workspace::Workspace;
+use harness::workspace::Workspace;
+
+use crate::support::engines::for_each_engine;
 
 for_each_engine![hides_sensitive_value, never_stores_write_only_value,];
 

@@ -1,9 +1,9 @@
 //! Values that are known only after something else was applied.
 
+use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::{Workspace, thing};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     plans_dependent_objects,

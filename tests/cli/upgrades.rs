@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use harness::engine::Engine;
+use harness::workspace::Workspace;
 use serde_json::{Value, json};
 
-use crate::engine::{Engine, for_each_engine};
-use crate::workspace::Workspace;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     reads_states_of_all_versions,

@@ -1,9 +1,9 @@
 //! Values as they were written: exact numbers, and values of any type.
 
+use harness::workspace::{Workspace, thing};
 use serde_json::json;
 
-use crate::engine::for_each_engine;
-use crate::workspace::{Workspace, thing};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![numbers_stay_exact, changes_type_of_dynamic_attribute];
 

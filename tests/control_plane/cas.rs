@@ -5,13 +5,13 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
+use harness::binaries::binaries;
+use harness::engine::Engine;
+use harness::local_control_plane::ControlPlaneEnv;
+use harness::processes::{Daemon, until};
 use serde_json::{Value, json};
 
-use super::environment::ControlPlaneEnv;
-use crate::binaries::binaries;
 use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
-use crate::engine::Engine;
-use crate::processes::{Daemon, until};
 
 fn openssl(on: &ControlPlaneEnv, line: &str) {
     let output =

@@ -5,10 +5,11 @@ use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use crate::control_plane::environment::{ControlPlaneEnv, ETCD, VERSION};
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, ETCD, VERSION};
+
 use crate::control_plane::login::Dex;
 use crate::control_plane::monitoring::{self, HAPROXY_TOKEN};
-use crate::engine::Engine;
 
 fn configure(on: &ControlPlaneEnv, webhook: &TcpListener, more: &str) {
     let (address, root, webhook) = (on.address("a"), on.root("a"), webhook.local_addr().unwrap());
@@ -89,7 +90,7 @@ fn logs_in_admits_and_monitors() {
     assert!(!on.state().to_string().contains("PRIVATE KEY"));
     assert_eq!(on.components("a"), before, "an issuer and a certificate restart nothing");
     webhook.set_nonblocking(true).unwrap();
-    crate::processes::until("audit events are sent", || webhook.accept().ok());
+    harness::processes::until("audit events are sent", || webhook.accept().ok());
 
     // The API server restarts while its issuer is down.
     configure(&on, &webhook, &format!("{authentication}{LATER}"));

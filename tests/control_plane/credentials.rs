@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::control_plane::environment::ControlPlaneEnv;
+use harness::local_control_plane::ControlPlaneEnv;
 
 const CREDENTIALS: &str = r#"
 ephemeral "ha_kubeconfig" "eve" {

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::control_plane::environment::{ControlPlaneEnv, NODES};
-use crate::engine::Engine;
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
 
 const WORKLOAD: &str = r"
 apiVersion: apps/v1

@@ -6,11 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::Duration;
 
+use harness::binaries::binaries;
+use harness::local_control_plane::ControlPlaneEnv;
+use harness::processes::{Daemon, until, until_within};
 use serde_json::{Value, json};
-
-use crate::binaries::binaries;
-use crate::control_plane::environment::ControlPlaneEnv;
-use crate::processes::{Daemon, until, until_within};
 
 /// It ends when this is dropped.
 pub(super) struct Dex {

@@ -4,8 +4,6 @@
 //! it; where the environment variable CI is set they fail. Each scenario runs with one engine: what differs between engines is
 //! tested with what starts faster.
 
-mod environment;
-
 mod cas;
 mod company;
 mod credentials;

@@ -4,8 +4,8 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::control_plane::environment::ControlPlaneEnv;
-use crate::processes::{Daemon, until_within};
+use harness::local_control_plane::ControlPlaneEnv;
+use harness::processes::{Daemon, until_within};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/monitoring");
 const ALERTS: &str = include_str!("../../examples/monitoring/alerts.yml");

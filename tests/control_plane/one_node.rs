@@ -1,8 +1,9 @@
 //! Scenarios for which one node is enough, one at a time on the same.
 
-use crate::control_plane::environment::ControlPlaneEnv;
+use harness::engine::Engine;
+use harness::local_control_plane::ControlPlaneEnv;
+
 use crate::control_plane::{credentials, versions};
-use crate::engine::Engine;
 
 #[test]
 fn issues_credentials_and_repairs_binaries() {

@@ -7,15 +7,14 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use harness::processes::until;
+use harness::published::Published;
+use harness::run::Run;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
-
-use crate::bind::Bind;
-use crate::control_plane::environment::{ControlPlaneEnv, NODES};
-use crate::engine::Engine;
-use crate::processes::until;
-use crate::published_directory::Published;
-use crate::run::Run;
 
 /// The last number of the address of the load balancer.
 const FRONT: u8 = 30;

@@ -5,10 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use formats::recovery::{Bundle, Identity, open};
-
-use crate::control_plane::environment::ControlPlaneEnv;
-use crate::engine::Engine;
-use crate::run::Run;
+use harness::engine::Engine;
+use harness::local_control_plane::ControlPlaneEnv;
+use harness::run::Run;
 
 const NODES: [&str; 2] = ["a", "b"];
 /// Of `age-keygen`.
@@ -20,58 +19,56 @@ const OTHER_IDENTITY: &str =
 const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";
 const WORD: [&str; 5] = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
 
-impl ControlPlaneEnv {
-    fn spec_with_bundle(&self, recipients: &[&str], from: &str) {
-        let them: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
-        let more = format!("recovery_recipients = [{}]\n  {from}", them.join(", "));
-        self.spec(&NODES, &more, "");
-    }
+fn spec_with_bundle(on: &ControlPlaneEnv, recipients: &[&str], from: &str) {
+    let them: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
+    let more = format!("recovery_recipients = [{}]\n  {from}", them.join(", "));
+    on.spec(&NODES, &more, "");
+}
 
-    /// What the engine prints to a user who has set an identity, and who logs everything.
-    fn with_identity(&self, verb: &str, arguments: &[&str], identity: &str) -> Run {
-        let mut command = self.bare();
-        command.args([verb, "-no-color", "-input=false"]).args(arguments);
-        command.env("HA_RECOVERY_IDENTITY", identity);
-        command.env("TF_LOG", "trace").env("TF_LOG_PATH", self.path("log"));
-        self.output(verb, command)
-    }
+/// What the engine prints to a user who has set an identity, and who logs everything.
+fn with_identity(on: &ControlPlaneEnv, verb: &str, arguments: &[&str], identity: &str) -> Run {
+    let mut command = on.bare();
+    command.args([verb, "-no-color", "-input=false"]).args(arguments);
+    command.env("HA_RECOVERY_IDENTITY", identity);
+    command.env("TF_LOG", "trace").env("TF_LOG_PATH", on.path("log"));
+    on.output(verb, command)
+}
 
-    fn bundle(&self) -> String {
-        self.attributes()["recovery_bundle"].as_str().unwrap().to_owned()
-    }
+fn stored_bundle(on: &ControlPlaneEnv) -> String {
+    on.attributes()["recovery_bundle"].as_str().unwrap().to_owned()
+}
 
-    /// A file of a node, below its keys.
-    fn key(&self, node: &str, file: &str) -> String {
-        let keys = self.root(node).join("etc/kubernetes-prod/pki");
-        fs::read_to_string(keys.join(file)).unwrap()
-    }
+/// A file of a node, below its keys.
+fn key(on: &ControlPlaneEnv, node: &str, file: &str) -> String {
+    let keys = on.root(node).join("etc/kubernetes-prod/pki");
+    fs::read_to_string(keys.join(file)).unwrap()
+}
 
-    /// Whether a user is who the token names, for whom who signed it is not asked.
-    fn who(&self, node: &str, token: &str) -> String {
-        let output = Command::new(self.path("programs/kubectl"))
-            .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
-            .arg(format!("--server=https://{}:6443", self.address(node)))
-            .arg("--insecure-skip-tls-verify")
-            .args(["auth", "whoami", "-o", "jsonpath={.status.userInfo.username}"])
-            .output()
-            .unwrap();
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    }
+/// Whether a user is who the token names, for whom who signed it is not asked.
+fn who(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
+    let output = Command::new(on.path("programs/kubectl"))
+        .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
+        .arg(format!("--server=https://{}:6443", on.address(node)))
+        .arg("--insecure-skip-tls-verify")
+        .args(["auth", "whoami", "-o", "jsonpath={.status.userInfo.username}"])
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
 
-    /// No secret is in what an engine keeps, reports and logs.
-    #[track_caller]
-    fn reported_no_secret(&self, secrets: &[String], run: &Run) {
-        let mut texts = vec![("output".to_owned(), run.text.clone())];
-        for file in ["terraform.tfstate", "terraform.tfstate.backup", "log", "plan"] {
-            if let Ok(bytes) = fs::read(self.path(file)) {
-                texts.push((file.to_owned(), String::from_utf8_lossy(&bytes).into_owned()));
-            }
+/// No secret is in what an engine keeps, reports and logs.
+#[track_caller]
+fn reported_no_secret(on: &ControlPlaneEnv, secrets: &[String], run: &Run) {
+    let mut texts = vec![("output".to_owned(), run.text.clone())];
+    for file in ["terraform.tfstate", "terraform.tfstate.backup", "log", "plan"] {
+        if let Ok(bytes) = fs::read(on.path(file)) {
+            texts.push((file.to_owned(), String::from_utf8_lossy(&bytes).into_owned()));
         }
-        assert!(texts.iter().any(|it| it.0 == "log"), "nothing was logged");
-        for (name, text) in texts {
-            for secret in secrets {
-                assert!(!text.contains(secret.as_str()), "a secret is in {name}");
-            }
+    }
+    assert!(texts.iter().any(|it| it.0 == "log"), "nothing was logged");
+    for (name, text) in texts {
+        for secret in secrets {
+            assert!(!text.contains(secret.as_str()), "a secret is in {name}");
         }
     }
 }
@@ -90,9 +87,9 @@ fn opened(text: &str, identity: &str) -> Bundle {
 #[test]
 fn recovers_lost_nodes_from_bundle() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
-    on.spec_with_bundle(&[], "");
+    spec_with_bundle(&on, &[], "");
     on.plan().prints("`recovery_recipients` is empty");
-    on.spec_with_bundle(&[RECIPIENT], "");
+    spec_with_bundle(&on, &[RECIPIENT], "");
     on.apply_until_clean();
     on.kubectl("a", &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
     let account = ["get", "serviceaccount", "default", "-o", "name"];
@@ -100,7 +97,7 @@ fn recovers_lost_nodes_from_bundle() {
     let token = on.kubectl("b", &["create", "token", "default"]);
 
     // The bundle holds what is on the nodes, and nothing else.
-    let bundles = on.bundle();
+    let bundles = stored_bundle(&on);
     fs::write(on.path("kept.age"), &bundles).unwrap();
     let bundle = opened(&bundles, IDENTITY);
     let files: Vec<_> = bundle.files.keys().map(String::as_str).collect();
@@ -108,7 +105,7 @@ fn recovers_lost_nodes_from_bundle() {
     let certificates = ["ca/ca.crt", "front-proxy-ca/ca.crt"];
     assert_eq!(files, [certificates[0], keys[0], certificates[1], keys[1], keys[2], keys[3]]);
     for file in files {
-        assert_eq!(bundle.files[file], on.key("b", file), "{file}");
+        assert_eq!(bundle.files[file], key(&on, "b", file), "{file}");
     }
     let mut secrets: Vec<_> = keys.iter().flat_map(|it| lines(&bundle.files[*it])).collect();
     secrets.push(IDENTITY.to_owned());
@@ -118,10 +115,10 @@ fn recovers_lost_nodes_from_bundle() {
 
     // Another reader: nothing restarts.
     let before = NODES.map(|it| on.components(it));
-    on.spec_with_bundle(&[RECIPIENT, OTHER_RECIPIENT], "");
+    spec_with_bundle(&on, &[RECIPIENT, OTHER_RECIPIENT], "");
     on.plan().prints("seal the keys in a recovery bundle, and keep it on a, b");
     on.apply_until_clean();
-    assert_eq!(opened(&on.bundle(), OTHER_IDENTITY).files, bundle.files);
+    assert_eq!(opened(&stored_bundle(&on,), OTHER_IDENTITY).files, bundle.files);
     assert_eq!(NODES.map(|it| on.components(it)), before);
 
     // One machine is built again, and of the other the keys are lost.
@@ -132,13 +129,13 @@ fn recovers_lost_nodes_from_bundle() {
     fs::remove_dir_all(on.root("a").join("etc/kubernetes-prod")).unwrap();
     let left = || fs::read_dir(on.root("a").join("etc")).unwrap().count();
     let untouched = left();
-    let plan = |identity: &str| on.with_identity("plan", &["-out=plan"], identity);
+    let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
     // A warning: before a destroy an engine makes the same plan.
     let hint = "set recover_from to its recovery bundle";
     plan(IDENTITY).succeeds().prints(hint).prints("a destroy continues with what is left");
-    on.with_identity("apply", &["plan"], IDENTITY).fails().prints(hint);
+    with_identity(&on, "apply", &["plan"], IDENTITY).fails().prints(hint);
     let from = format!("recover_from = file({:?})", on.path("kept.age"));
-    on.spec_with_bundle(&[RECIPIENT], &from);
+    spec_with_bundle(&on, &[RECIPIENT], &from);
     let wrong = plan(OTHER_IDENTITY).fails();
     wrong.prints("it is not encrypted to this identity").prints("recover_from");
     assert_eq!(left(), untouched);
@@ -148,12 +145,12 @@ fn recovers_lost_nodes_from_bundle() {
             "stop what is left of the control plane on a, b and rename its files to `*.aside-*`",
         )
         .prints("restore the keys of the recovery bundle on a, b");
-    let run = on.with_identity("apply", &["plan"], IDENTITY).succeeds();
-    on.reported_no_secret(&secrets, &run);
+    let run = with_identity(&on, "apply", &["plan"], IDENTITY).succeeds();
+    reported_no_secret(&on, &secrets, &run);
     // Nothing needs the identity any more.
     on.plan_is_empty();
     back(&on, &token);
-    let again = opened(&on.bundle(), IDENTITY);
+    let again = opened(&stored_bundle(&on), IDENTITY);
     assert_eq!((again.files, again.id), (bundle.files, bundle.id));
 
     // And if the state is lost with them: what is in etcd is no resource's without the bundle.
@@ -164,11 +161,11 @@ fn recovers_lost_nodes_from_bundle() {
         rebuild(&on, node);
     }
     on.forget("ha_control_plane.this");
-    on.spec_with_bundle(&[RECIPIENT], "");
+    spec_with_bundle(&on, &[RECIPIENT], "");
     on.apply_fails().prints("etcd holds objects below /registry");
-    on.spec_with_bundle(&[RECIPIENT], &from);
-    let run = on.with_identity("apply", &["-auto-approve"], IDENTITY).succeeds();
-    on.reported_no_secret(&secrets, &run);
+    spec_with_bundle(&on, &[RECIPIENT], &from);
+    let run = with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
+    reported_no_secret(&on, &secrets, &run);
     on.plan_is_empty();
     back(&on, &token);
     on.destroy_all();
@@ -189,6 +186,6 @@ fn rebuild(on: &ControlPlaneEnv, node: &str) {
 fn back(on: &ControlPlaneEnv, token: &str) {
     for node in NODES {
         assert_eq!(on.kubectl(node, &WORD), "U2VzYW1l", "{node}");
-        assert_eq!(on.who(node, token), "system:serviceaccount:default:default", "{node}");
+        assert_eq!(who(on, node, token), "system:serviceaccount:default:default", "{node}");
     }
 }

@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, NODES};
 use planner::kubernetes::EncryptionKey;
 use serde_json::{Value, json};
-
-use crate::control_plane::environment::{ControlPlaneEnv, NODES};
-use crate::engine::Engine;
 
 const SHOP: [&str; 4] = ["get", "namespace", "shop", "-o"];
 

@@ -3,13 +3,13 @@
 use std::fs;
 use std::process::Command;
 
+use harness::binaries::binaries;
+use harness::engine::Engine;
+use harness::local_control_plane::{ControlPlaneEnv, PORT};
+use harness::processes::{Daemon, until};
 use serde_json::json;
 
-use crate::binaries::binaries;
-use crate::control_plane::environment::{ControlPlaneEnv, PORT};
 use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
-use crate::engine::Engine;
-use crate::processes::{Daemon, until};
 
 /// More than one page of a list.
 const SECRETS: usize = 120;

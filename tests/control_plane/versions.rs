@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use harness::binaries::binaries;
+use harness::local_control_plane::{ControlPlaneEnv, PROGRAMS, VERSION};
+use harness::processes::until;
 use rustix::process::{Signal, kill_process};
 
-use crate::binaries::binaries;
-use crate::control_plane::environment::{ControlPlaneEnv, PROGRAMS, VERSION};
-use crate::processes::until;
-use crate::relabeled::{digest, mislabel, relabel};
+use crate::support::relabeled::{digest, mislabel, relabel};
 
 const LATER: &str = "1.34.9";
 

@@ -1,7 +1,7 @@
 //! What another party has put there.
 
 use crate::dns::workspace::{Workspace, record};
-use crate::engine::for_each_engine;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     refuses_foreign_record_with_import_command,

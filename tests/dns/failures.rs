@@ -1,8 +1,9 @@
 //! Servers that do not do what they are asked to do.
 
-use crate::bind::{Bind, Special, keygen};
+use harness::bind::{Bind, Special, keygen};
+
 use crate::dns::workspace::Workspace;
-use crate::engine::for_each_engine;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     explains_each_server_refusal,

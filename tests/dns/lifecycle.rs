@@ -3,12 +3,12 @@
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use harness::bind::{ALGORITHMS, Bind};
+use harness::run::Run;
 use serde_json::json;
 
-use crate::bind::{ALGORITHMS, Bind};
 use crate::dns::workspace::{Workspace, record};
-use crate::engine::for_each_engine;
-use crate::run::Run;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     creates_updates_and_destroys_record,

@@ -1,10 +1,10 @@
 //! `ha_dns_lookup`.
 
+use harness::bind::Bind;
 use serde_json::{Value, json};
 
-use crate::bind::Bind;
 use crate::dns::workspace::{Workspace, dead_server};
-use crate::engine::for_each_engine;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![queries_each_server, servers_that_are_none_are_refused];
 

@@ -3,7 +3,6 @@
 //! Without BIND (`named`, Debian package bind9) the tests are left out with a word about it; where the environment
 //! variable CI is set they fail.
 
-pub(crate) mod bind;
 mod workspace;
 
 mod conflicts;

@@ -1,7 +1,7 @@
 //! What a plan refuses, at the attribute that is at fault. No server is asked.
 
 use crate::dns::workspace::{Workspace, dead_server, record};
-use crate::engine::for_each_engine;
+use crate::support::engines::for_each_engine;
 
 for_each_engine![refuses_invalid_configuration, warns_of_unusual_settings];
 

@@ -2,9 +2,11 @@
 
 use std::net::Ipv6Addr;
 
-use crate::bind::{Bind, Special, free_port, has_ipv6};
+use harness::bind::{Bind, Special, free_port, has_ipv6};
+use harness::engine::Engine;
+
 use crate::dns::workspace::Workspace;
-use crate::engine::{Engine, for_each_engine};
+use crate::support::engines::for_each_engine;
 
 for_each_engine![
     waits_for_every_name_server,

@@ -5,11 +5,10 @@ use std::ops::Deref;
 use std::os::unix::fs::PermissionsExt as _;
 
 use clients::dns::Server;
+use harness::bind::{Bind, Special};
+use harness::directory::Directory;
+use harness::engine::Engine;
 use serde_json::Value;
-
-use crate::bind::{Bind, Special};
-use crate::directory::Directory;
-use crate::engine::Engine;
 
 /// A [`Directory`] with the provider that is shipped. The key is in the environment.
 pub(crate) struct Workspace {

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use harness::local_etcd::{Local, NODES, VERSION};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::etcd::local::{Local, NODES, VERSION, for_each_engine_with_etcd};
 use crate::etcd::repairs::end;
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     takes_verifies_and_expires_snapshots,
@@ -186,7 +187,7 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
     });
     // Who leads is gone, with all that it runs.
     let root = format!("{}/", on.root(&first.1).display());
-    for (pid, _) in crate::local_hosts::processes_of(&root) {
+    for (pid, _) in harness::local_hosts::processes_of(&root) {
         let _ = kill_process(pid, Signal::KILL);
     }
     let next = wait_for("another host", || scheduled().into_iter().find(|it| it.1 != first.1));

@@ -13,9 +13,8 @@ use std::time::{Duration, Instant};
 
 use agent_api::ObjectStore;
 use formats::backup::{Bucket, Keys};
-
-use crate::binaries::binaries;
-use crate::etcd::local::Local;
+use harness::binaries::binaries;
+use harness::local_etcd::Local;
 
 const VERSION: &str = "1.8.0";
 pub(crate) const BUCKET: &str = "backups";

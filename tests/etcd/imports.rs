@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
+use harness::local_etcd::Local;
+
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![imports_from_any_host, explains_failed_import,];
 

@@ -5,11 +5,12 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Stdio;
 use std::time::Duration;
 
+use harness::local_etcd::Local;
+use harness::processes::{Running, children, until_within};
+use harness::run::Run;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
-use crate::processes::{Running, children, until_within};
-use crate::run::Run;
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     cleans_up_after_interrupt;

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use harness::local_etcd::Local;
 use rustix::process::{Signal, kill_process};
 
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
 use crate::etcd::snapshots;
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     creates_changes_repairs_and_destroys,

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use crate::etcd::local::{Local, VERSION, for_each_engine_with_etcd};
+use harness::local_etcd::{Local, VERSION};
+
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     downloads_once_and_uploads_to_hosts,

@@ -3,8 +3,6 @@
 //! Without the binaries (`scripts/lab-binaries etcd 3.6.16`) the tests are left out with a word about it; where the
 //! environment variable CI is set they fail.
 
-mod local;
-
 mod backups;
 mod gateway;
 mod imports;

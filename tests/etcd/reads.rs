@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::channel;
 use std::thread;
 
+use harness::local_etcd::{Local, VERSION};
 use host::{Hosts, Target, Transport, WaitPolicy};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value as Json;
 
-use crate::etcd::local::{Local, VERSION, for_each_engine_with_etcd};
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![reads_status_and_connects, reports_missing_information,];
 

@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use crate::engine::Engine;
-use crate::etcd::local::Local;
+use harness::engine::Engine;
+use harness::local_etcd::Local;
+
 use crate::etcd::stores::{Backed, YEARLY};
 
 /// One member, and a node on its host.

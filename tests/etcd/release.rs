@@ -4,8 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
-use crate::run::Run;
+use harness::local_etcd::Local;
+use harness::run::Run;
+
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![installs_release_archive_from_mirror];
 

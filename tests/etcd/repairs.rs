@@ -4,11 +4,12 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use harness::engine::Engine;
+use harness::local_etcd::Local;
+use harness::processes::until;
 use rustix::process::{Signal, kill_process};
 
-use crate::engine::Engine;
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
-use crate::processes::until;
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![replaces_member_without_data, leaves_lost_hosts_behind,];
 

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use harness::local_etcd::{Local, VERSION};
+use harness::processes::{Running, children, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::etcd::local::{Local, VERSION, for_each_engine_with_etcd};
-use crate::processes::{Running, children, until};
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     restores_deleted_keys;

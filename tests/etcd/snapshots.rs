@@ -8,9 +8,8 @@ use std::process::{Command, Stdio};
 
 use formats::backup::Proof;
 use formats::backup::pages::{Facts, Source, check};
+use harness::local_etcd::Local;
 use serde_json::Value;
-
-use crate::etcd::local::Local;
 
 const DIGEST: usize = 32;
 /// Each of so many has another fault.

@@ -1,6 +1,8 @@
 //! A quota that is used up.
 
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
+use harness::local_etcd::Local;
+
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![accepts_writes_after_quota_is_raised];
 

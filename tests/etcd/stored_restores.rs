@@ -3,14 +3,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::local_etcd::Local;
 use rustix::process::Pid;
 use serde_json::Value;
 
 use crate::etcd::backups::ABC;
 use crate::etcd::gateway::{ACCESS, files};
-use crate::etcd::local::{Local, for_each_engine_with_etcd};
 use crate::etcd::restores::{get, restore, wipe};
 use crate::etcd::stores::{Backed, YEARLY};
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![; once restores_from_store,];
 

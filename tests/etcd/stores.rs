@@ -8,16 +8,17 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use agent_api::FetchBackupRequest;
+use harness::engine::Engine;
+use harness::local_etcd::{Local, VERSION};
+use harness::run::Run;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Builder;
 
-use crate::agent_client::Agent;
-use crate::engine::Engine;
 use crate::etcd::backups::{ABC, is_backup, wait_for};
 use crate::etcd::gateway::{ACCESS, Gateway, SECRET, files};
-use crate::etcd::local::{Local, VERSION, for_each_engine_with_etcd};
-use crate::run::Run;
+use crate::support::agent_client::Agent;
+use crate::support::engines::for_each_engine_with_etcd;
 
 for_each_engine_with_etcd![
     uploads_snapshots;
@@ -197,7 +198,7 @@ impl<'a> Backed<'a> {
             }
         }
         let hosts = format!("{}/", self.on.path("hosts").display());
-        for (pid, line) in crate::local_hosts::processes_of(&hosts) {
+        for (pid, line) in harness::local_hosts::processes_of(&hosts) {
             let environment = fs::read(format!("/proc/{}/environ", pid.as_raw_nonzero()));
             let text = String::from_utf8_lossy(&environment.unwrap_or_default()).into_owned();
             assert!(!(text + &line).contains(SECRET), "{line}");

@@ -4,12 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use harness::local_etcd::{Local, VERSION};
+use harness::processes::until;
 use rustix::process::{Signal, kill_process};
 
-use crate::etcd::local::{Local, VERSION, for_each_engine_with_etcd};
 use crate::etcd::mirror::{provider, provider_that, serve, urls};
-use crate::processes::until;
-use crate::relabeled::{mislabel, relabel};
+use crate::support::engines::for_each_engine_with_etcd;
+use crate::support::relabeled::{mislabel, relabel};
 
 for_each_engine_with_etcd![refuses_and_repairs_mislabeled_etcd];
 

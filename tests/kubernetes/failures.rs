@@ -11,7 +11,7 @@ use planner::kubernetes::{Arguments, Component};
 use terraform_provider_ha::engine::chain;
 
 use crate::kubernetes::local::Local;
-use crate::relabeled::{digest, relabel};
+use crate::support::relabeled::{digest, relabel};
 
 /// An API server that passes a dry start and then ends at once, on this host.
 fn bad_on(host: &str, server: &Path) -> String {

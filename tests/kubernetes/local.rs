@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use clients::http::{Proxy, Route};
 use clients::kubernetes::Credentials;
+use harness::agents::{agent, agents_made_of};
+use harness::binaries::binaries;
 use host::{Hosts, Target, Transport};
 use planner::Kind;
 use planner::artifacts::{Project, Source};
@@ -32,9 +34,6 @@ use terraform_provider_ha::engine::{
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use crate::agents::{agent, agents_made_of};
-use crate::binaries::binaries;
 
 pub(crate) const VERSION: &str = "1.34.4";
 const ETCD: &str = "3.6.16";

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use harness::binaries::binaries;
 use planner::kubernetes::{Component, MINORS, OptionKind, TlsVersion, check_option};
 
-use crate::binaries::binaries;
 use crate::kubernetes::local::Local;
 
 /// The version that `tests/tools` pins for a minor.

@@ -4,13 +4,13 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use clients::kubernetes::Api;
+use harness::binaries::binaries;
 use planner::kubernetes::{Arguments, Component};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use time::OffsetDateTime;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-use crate::binaries::binaries;
 use crate::kubernetes::load::Load;
 use crate::kubernetes::local::Local;
 

@@ -2,9 +2,9 @@
 
 use std::env;
 
-use crate::control_plane::ControlPlaneEnv;
-use crate::engine::Engine;
-use crate::program::run;
+use harness::engine::Engine;
+use harness::lab::control_plane::ControlPlaneEnv;
+use harness::lab::program::run;
 
 #[test]
 #[ignore = "`make soak` runs it, if KUBE_BENCH names the directory of a release"]

@@ -1,97 +1,11 @@
 //! A control plane on real hosts: what no local host can show, for it has no systemd, no users, and no name of its own.
 
-use std::os::unix::fs::symlink;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::engine::Engine;
-use crate::etcd::cluster::{Cluster, VERSION as ETCD};
-use crate::processes::until_within;
-
-pub(crate) const VERSION: &str = "1.34.4";
-const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-
-/// Three hosts become ready at once on two cores.
-const LIMIT: Duration = Duration::from_mins(2);
-
-pub(crate) struct ControlPlaneEnv {
-    pub(crate) on: Cluster,
-}
-
-impl ControlPlaneEnv {
-    pub(crate) fn new(engine: Engine, hosts: usize) -> Option<Self> {
-        Some(Self::on(Cluster::new(engine, hosts)?))
-    }
-
-    /// With the binaries of Kubernetes next to those of etcd.
-    pub(crate) fn on(on: Cluster) -> Self {
-        let control_plane = Self { on };
-        control_plane.offer(VERSION);
-        control_plane
-    }
-
-    /// Binaries of this version of Kubernetes from now on: their names do not have it.
-    pub(crate) fn offer(&self, version: &str) {
-        self.offer_of("kubernetes", version);
-    }
-
-    /// The same for what `scripts/lab-binaries` has by this name.
-    pub(crate) fn offer_of(&self, name: &str, version: &str) {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-binaries");
-        let home = crate::program::run(script, &[name, version]).unwrap();
-        for entry in fs::read_dir(PathBuf::from(home.trim())).unwrap() {
-            let entry = entry.unwrap();
-            let offered = self.on.artifacts().join(entry.file_name());
-            let _ = fs::remove_file(&offered);
-            symlink(entry.path(), offered).unwrap();
-        }
-    }
-
-    /// One member of etcd on the first host, and nodes by key and host; `more` are arguments of the control plane.
-    pub(crate) fn spec(&self, nodes: &[(&str, usize)], more: &str) {
-        let address = |host| self.on.lab.address(host);
-        let element = |it: &(&str, usize)| {
-            format!("    {} = {{ host = {{ address = \"{}\" }} }}\n", it.0, address(it.1))
-        };
-        let (member, endpoint) = (element(&("e", 0)), address(0));
-        let nodes: String = nodes.iter().map(element).collect();
-        self.on.at.config(&format!(
-            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
-             deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\
-             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
-             endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
-             deletion_protection = false\n  {more}\n  nodes = {{\n{nodes}  }}\n}}\n"
-        ));
-    }
-
-    pub(crate) fn shown(&self, host: usize, component: &str, property: &str) -> String {
-        let command = format!("systemctl show -p {property} --value {component}-prod");
-        self.on.lab.ssh(host, &command).trim().to_owned()
-    }
-
-    pub(crate) fn pids(&self, host: usize) -> [String; 3] {
-        COMPONENTS.map(|it| self.shown(host, it, "MainPID"))
-    }
-
-    /// The status of what an API server answers to no matter who it is.
-    pub(crate) fn status(&self, host: usize, path: &str) -> String {
-        let output = Command::new("curl")
-            .args(["-s", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
-            .arg(self.on.lab.hosts[host].root().join("etc/kubernetes-prod/pki/ca.crt"))
-            .arg(format!("https://{}:6443{path}", self.on.lab.address(host)))
-            .output()
-            .unwrap();
-        String::from_utf8(output.stdout).unwrap()
-    }
-
-    #[track_caller]
-    pub(crate) fn until_ready(&self, host: usize) {
-        let is_ready = || (self.status(host, "/readyz") == "200").then_some(());
-        until_within(LIMIT, &format!("h{host} is ready"), is_ready);
-    }
-}
+use harness::engine::Engine;
+use harness::lab::control_plane::{COMPONENTS, ControlPlaneEnv, LIMIT};
+use harness::processes::until_within;
 
 #[test]
 fn runs_under_systemd() {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::control_plane::ControlPlaneEnv;
+use harness::engine::Engine;
+use harness::lab::control_plane::ControlPlaneEnv;
+use harness::processes::until_within;
+use harness::run::Run;
+
 use crate::during::{Kills, LIMIT, during, interrupt, killed_after_steps};
-use crate::engine::Engine;
-use crate::processes::until_within;
-use crate::run::Run;
 
 const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 const ABD: [(&str, usize); 3] = [("a", 0), ("b", 1), ("d", 3)];
@@ -15,31 +16,29 @@ const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 /// A lease runs out after 15 s, and is asked for every 2 s.
 const TAKEOVER: Duration = Duration::from_secs(40);
 
-impl ControlPlaneEnv {
-    /// The component that leads: the name of a host, `_`, and an id of the process, as it is in etcd.
-    fn holder(&self, component: &str) -> Option<String> {
-        let key = format!("/registry/leases/kube-system/{component}");
-        let found = self.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;
-        let mut words = found.split(|it: char| !(it.is_ascii_alphanumeric() || "_-".contains(it)));
-        let is_it = |it: &&str| it.starts_with('h') && it.get(2..3) == Some("_");
-        words.find(is_it).map(str::to_owned)
-    }
+/// The component that leads: the name of a host, `_`, and an id of the process, as it is in etcd.
+fn holder(on: &ControlPlaneEnv, component: &str) -> Option<String> {
+    let key = format!("/registry/leases/kube-system/{component}");
+    let found = on.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;
+    let mut words = found.split(|it: char| !(it.is_ascii_alphanumeric() || "_-".contains(it)));
+    let is_it = |it: &&str| it.starts_with('h') && it.get(2..3) == Some("_");
+    words.find(is_it).map(str::to_owned)
+}
 
-    /// The host of the component that leads.
-    #[track_caller]
-    fn leader(&self, component: &str) -> usize {
-        let held = until_within(TAKEOVER, "a component leads", || self.holder(component));
-        held[1..2].parse().unwrap()
-    }
+/// The host of the component that leads.
+#[track_caller]
+fn leader(on: &ControlPlaneEnv, component: &str) -> usize {
+    let held = until_within(TAKEOVER, "a component leads", || holder(on, component));
+    held[1..2].parse().unwrap()
+}
 
-    /// When the API server of a host was started, by the clock that all of them share.
-    fn started(&self, host: usize) -> u64 {
-        self.shown(host, "kube-apiserver", "ExecMainStartTimestampMonotonic").parse().unwrap()
-    }
+/// When the API server of a host was started, by the clock that all of them share.
+fn started(on: &ControlPlaneEnv, host: usize) -> u64 {
+    on.shown(host, "kube-apiserver", "ExecMainStartTimestampMonotonic").parse().unwrap()
+}
 
-    fn ready(&self, hosts: &[usize]) -> usize {
-        hosts.iter().filter(|it| self.status(**it, "/readyz") == "200").count()
-    }
+fn ready(on: &ControlPlaneEnv, hosts: &[usize]) -> usize {
+    hosts.iter().filter(|it| on.status(**it, "/readyz") == "200").count()
 }
 
 #[test]
@@ -50,19 +49,19 @@ fn survives_loss_of_leaders_and_hosts() {
 
     // Another takes over from who is killed, though systemd starts that one again.
     for component in CONTROLLERS {
-        let before = on.holder(component).unwrap();
-        let host = on.leader(component);
+        let before = holder(&on, component).unwrap();
+        let host = leader(&on, component);
         on.on.lab.ssh(host, &format!("systemctl kill -s KILL {component}-prod"));
-        let taken = || on.holder(component).filter(|it| *it != before);
+        let taken = || holder(&on, component).filter(|it| *it != before);
         until_within(TAKEOVER, &format!("another {component} leads"), taken);
     }
 
     // The leader comes last.
-    let last = on.leader("kube-controller-manager");
+    let last = leader(&on, "kube-controller-manager");
     on.spec(&ABC, "shutdown_delay = \"2s\"");
     on.on.at.apply_until_clean();
     let mut order = [0, 1, 2];
-    order.sort_by_key(|it| on.started(*it));
+    order.sort_by_key(|it| started(&on, *it));
     assert_eq!(order[2], last, "{order:?}");
 
     // A run that is interrupted ends its step, and the next continues.
@@ -71,15 +70,15 @@ fn survives_loss_of_leaders_and_hosts() {
     interrupt(&running);
     let ended = Run::new("apply", &running.end_within(LIMIT));
     assert!(!ended.has("tainted"), "{}", ended.text);
-    assert!(2 <= on.ready(&[0, 1, 2]), "more than one is away");
+    assert!(2 <= ready(&on, &[0, 1, 2]), "more than one is away");
     on.on.at.apply_until_clean();
-    assert_eq!(on.ready(&[0, 1, 2]), 3);
+    assert_eq!(ready(&on, &[0, 1, 2]), 3);
 
     // A host is gone for good: another takes its place, and then the new one leaves.
     on.on.lab.cut_power(2);
     on.spec(&ABD, "shutdown_delay = \"3s\"");
     on.on.at.apply_until_clean();
-    assert_eq!(on.ready(&[0, 1, 3]), 3);
+    assert_eq!(ready(&on, &[0, 1, 3]), 3);
     on.on.lab.cut_power(3);
     on.spec(&ABD[..2], "shutdown_delay = \"3s\"\n  lost_hosts = [\"d\"]");
     on.on.at.apply_until_clean();

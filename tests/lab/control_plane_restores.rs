@@ -4,10 +4,10 @@ use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use crate::control_plane::{ControlPlaneEnv, VERSION};
-use crate::engine::Engine;
-use crate::etcd::cluster::VERSION as ETCD;
-use crate::processes::until_within;
+use harness::engine::Engine;
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::{ControlPlaneEnv, VERSION};
+use harness::processes::until_within;
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// Of `age-keygen`.
@@ -17,79 +17,77 @@ const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73e
 /// Three API servers become ready on two processors.
 const UP: Duration = Duration::from_mins(3);
 
-impl ControlPlaneEnv {
-    /// A member and a node on each host, as the machines are now, and `number` of snapshots that were asked for.
-    fn spec_all(&self, number: u32, cluster: &str, control_plane: &str) {
-        let element = |host: usize| {
-            let (address, key) = (self.on.lab.address(host), self.on.host_key(host));
-            format!("    h{host} = {{ host = {{ address = \"{address}\", {key} }} }}\n")
+/// A member and a node on each host, as the machines are now, and `number` of snapshots that were asked for.
+fn spec_all(on: &ControlPlaneEnv, number: u32, cluster: &str, control_plane: &str) {
+    let element = |host: usize| {
+        let (address, key) = (on.on.lab.address(host), on.on.host_key(host));
+        format!("    h{host} = {{ host = {{ address = \"{address}\", {key} }} }}\n")
+    };
+    let (hosts, endpoint) = (ALL.map(element).concat(), on.on.lab.address(0));
+    on.on.at.config(&format!(
+        "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
+         deletion_protection = false\n  {cluster}\n  members = {{\n{hosts}  }}\n}}\n\
+         resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
+         schedule = \"0 0 1 1 *\"\n  retention = {{ last = 5 }}\n  directory = \"/srv/etcd\"\n  \
+         triggers = {{ it = \"{number}\" }}\n}}\n\
+         resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+         endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
+         recovery_recipients = [\"{RECIPIENT}\"]\n  {control_plane}\n  nodes = {{\n{hosts}  }}\n}}\n\
+         resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  \
+         path = \"{}\"\n}}\n",
+        on.on.at.path("kubeconfig").display()
+    ));
+}
+
+fn ask(on: &ControlPlaneEnv, host: usize, arguments: &[&str]) -> Output {
+    Command::new(on.on.artifacts().join("kubectl"))
+        .arg(format!("--kubeconfig={}", on.on.at.path("kubeconfig").display()))
+        .arg(format!("--server=https://{}:6443", on.on.lab.address(host)))
+        .arg("--request-timeout=10s")
+        .args(arguments)
+        .output()
+        .unwrap()
+}
+
+#[track_caller]
+fn until_prints(on: &ControlPlaneEnv, host: usize, arguments: &[&str], printed: &str) {
+    until_within(UP, &format!("{arguments:?} through h{host} prints {printed:?}"), || {
+        let output = ask(on, host, arguments);
+        (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
+    });
+}
+
+/// Copies what is on a host of the newest snapshot. The path of its data here.
+fn take_along(on: &ControlPlaneEnv) -> String {
+    let mut found = Vec::new();
+    for host in ALL {
+        let Ok(dir) = fs::read_dir(on.on.lab.hosts[host].root().join("srv/etcd")) else {
+            continue;
         };
-        let (hosts, endpoint) = (ALL.map(element).concat(), self.on.lab.address(0));
-        self.on.at.config(&format!(
-            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
-             deletion_protection = false\n  {cluster}\n  members = {{\n{hosts}  }}\n}}\n\
-             resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
-             schedule = \"0 0 1 1 *\"\n  retention = {{ last = 5 }}\n  directory = \"/srv/etcd\"\n  \
-             triggers = {{ it = \"{number}\" }}\n}}\n\
-             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
-             endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  deletion_protection = false\n  \
-             recovery_recipients = [\"{RECIPIENT}\"]\n  {control_plane}\n  nodes = {{\n{hosts}  }}\n}}\n\
-             resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  \
-             path = \"{}\"\n}}\n",
-            self.on.at.path("kubeconfig").display()
-        ));
+        found.extend(dir.map(|it| it.unwrap().path()));
     }
-
-    fn ask(&self, host: usize, arguments: &[&str]) -> Output {
-        Command::new(self.on.artifacts().join("kubectl"))
-            .arg(format!("--kubeconfig={}", self.on.at.path("kubeconfig").display()))
-            .arg(format!("--server=https://{}:6443", self.on.lab.address(host)))
-            .arg("--request-timeout=10s")
-            .args(arguments)
-            .output()
-            .unwrap()
-    }
-
-    #[track_caller]
-    fn until_prints(&self, host: usize, arguments: &[&str], printed: &str) {
-        until_within(UP, &format!("{arguments:?} through h{host} prints {printed:?}"), || {
-            let output = self.ask(host, arguments);
-            (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
-        });
-    }
-
-    /// Copies what is on a host of the newest snapshot. The path of its data here.
-    fn take_along(&self) -> String {
-        let mut found = Vec::new();
-        for host in ALL {
-            let Ok(dir) = fs::read_dir(self.on.lab.hosts[host].root().join("srv/etcd")) else {
-                continue;
-            };
-            found.extend(dir.map(|it| it.unwrap().path()));
-        }
-        found.retain(|it| it.extension().is_some_and(|it| it == "zst"));
-        found.sort_by_key(|it| it.file_name().unwrap().to_owned());
-        let newest = found.pop().unwrap();
-        let copy = self.on.at.path(newest.file_name().unwrap().to_str().unwrap());
-        fs::copy(&newest, &copy).unwrap();
-        let manifest_file = |it: &std::path::Path| it.with_extension("").with_extension("json");
-        fs::copy(manifest_file(&newest), manifest_file(&copy)).unwrap();
-        copy.display().to_string()
-    }
+    found.retain(|it| it.extension().is_some_and(|it| it == "zst"));
+    found.sort_by_key(|it| it.file_name().unwrap().to_owned());
+    let newest = found.pop().unwrap();
+    let copy = on.on.at.path(newest.file_name().unwrap().to_str().unwrap());
+    fs::copy(&newest, &copy).unwrap();
+    let manifest_file = |it: &std::path::Path| it.with_extension("").with_extension("json");
+    fs::copy(manifest_file(&newest), manifest_file(&copy)).unwrap();
+    copy.display().to_string()
 }
 
 #[test]
 #[ignore = "minutes; `make soak` runs it"]
 fn reads_secrets_on_rebuilt_hosts() {
     let Some(mut on) = ControlPlaneEnv::new(Engine::Terraform, 3) else { return };
-    on.spec_all(0, "", "");
+    spec_all(&on, 0, "", "");
     on.on.at.apply_until_clean();
     let word = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
-    let made = on.ask(0, &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
+    let made = ask(&on, 0, &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
     assert!(made.status.success(), "{made:?}");
-    on.spec_all(1, "", "");
+    spec_all(&on, 1, "", "");
     on.on.at.apply_until_clean();
-    let snapshot = on.take_along();
+    let snapshot = take_along(&on);
     let state = on.on.at.stored_of("ha_control_plane", "this").unwrap();
     let bundle = state["attributes"]["recovery_bundle"].as_str().unwrap();
     let retained = on.on.at.path("kept.age");
@@ -101,16 +99,16 @@ fn reads_secrets_on_rebuilt_hosts() {
     }
     on.on.at.environment.push(("HA_RECOVERY_IDENTITY".to_owned(), IDENTITY.into()));
     let restore = format!("restore = {{ generation = 1, file = \"{snapshot}\" }}");
-    on.spec_all(1, &restore, &format!("recover_from = file(\"{}\")", retained.display()));
+    spec_all(&on, 1, &restore, &format!("recover_from = file(\"{}\")", retained.display()));
     on.on.at.apply_until_clean();
     for host in ALL {
         // In base64: its key is on the nodes again.
-        on.until_prints(host, &word, "U2VzYW1l");
+        until_prints(&on, host, &word, "U2VzYW1l");
     }
     // The component that works on what is there sees it.
-    let made = on.ask(1, &["create", "namespace", "shop"]);
+    let made = ask(&on, 1, &["create", "namespace", "shop"]);
     assert!(made.status.success(), "{made:?}");
     let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];
-    on.until_prints(2, &account, "serviceaccount/default");
+    until_prints(&on, 2, &account, "serviceaccount/default");
     on.on.at.destroy();
 }

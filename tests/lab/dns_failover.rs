@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::time::Instant;
 
-use crate::bind::Bind;
-use crate::control_plane::VERSION;
-use crate::endpoint::EndpointEnv;
-use crate::engine::Engine;
-use crate::etcd::cluster::VERSION as ETCD;
-use crate::lab::Lab;
-use crate::processes::until;
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::VERSION;
+use harness::lab::endpoint::EndpointEnv;
+use harness::processes::until;
 
 #[test]
 #[ignore = "measures; `make soak` runs it"]

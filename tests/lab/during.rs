@@ -7,11 +7,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use harness::processes::{Running, children, is_gone, until_within};
+use harness::run::Run;
+use harness::workspace::Workspace;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-
-use crate::processes::{Running, children, is_gone, until_within};
-use crate::run::Run;
-use crate::workspace::Workspace;
 
 /// Something that is done to a run.
 pub(crate) type Interruption = fn(&Running);

@@ -4,12 +4,11 @@
 use std::time::Duration;
 use std::{fs, thread};
 
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::endpoint::{BOTH, EndpointEnv, SERVERS};
+use harness::load::{Lap, Load};
 use rustix::process::Signal;
-
-use crate::balancer::load::{Lap, Load};
-use crate::endpoint::{BOTH, EndpointEnv, SERVERS};
-use crate::engine::Engine;
-use crate::lab::Lab;
 
 /// Units and hosts of the two load balancers.
 const SIDES: [(&str, [usize; 2]); 2] = [("haproxy-api", BOTH), ("nginx-other", [5, 6])];

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::endpoint::EndpointEnv;
+use harness::load::Load;
+use harness::processes::until;
+use harness::published::Published;
 use serde_json::json;
 
 use crate::balancer::faults::{FAILOVER, FOUND, during};
-use crate::balancer::load::Load;
-use crate::bind::Bind;
-use crate::endpoint::EndpointEnv;
-use crate::engine::Engine;
 use crate::etcd::client::Client;
-use crate::lab::Lab;
-use crate::processes::until;
-use crate::published_directory::Published;
 
 /// Hosts by their names in the examples, and their numbers in the lab.
 const HOSTS: [(&str, usize); 5] = [("a", 0), ("b", 1), ("c", 2), ("lb1", 3), ("lb2", 4)];

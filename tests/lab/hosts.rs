@@ -8,11 +8,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::cgroup;
-use crate::claim::{links_with, mounts_below};
-use crate::lab::{ECHO_PASSWORD, Lab};
-use crate::network::End;
-use crate::program::{text, within};
+use harness::lab::cgroup;
+use harness::lab::claim::{links_with, mounts_below};
+use harness::lab::network::End;
+use harness::lab::program::{text, within};
+use harness::lab::{ECHO_PASSWORD, Lab};
 
 /// Whether a host gets an answer from another.
 fn pings(lab: &Lab, from: usize, to: usize) -> bool {
@@ -298,7 +298,7 @@ fn traces(name: &str, directory: &Path) -> Vec<String> {
         found.extend(cgroup::processes(&host).iter().map(|it| format!("process {it}")));
         found.push(host);
     }
-    let tables = crate::program::run("nft", &["list", "tables", "bridge"]).unwrap();
+    let tables = harness::lab::program::run("nft", &["list", "tables", "bridge"]).unwrap();
     found.extend(
         tables.lines().filter(|it| *it == format!("table bridge {name}")).map(String::from),
     );
@@ -377,5 +377,5 @@ fn offers_hosts_for_manual_use() {
     eprintln!("host keys: {}", lab.known_hosts().display());
     eprintln!("key of root; delete it to end the hosts: {}", key.display());
     let is_over = || (!key.exists()).then_some(());
-    crate::processes::until_within(Duration::from_hours(8), "the key is deleted", is_over);
+    harness::processes::until_within(Duration::from_hours(8), "the key is deleted", is_over);
 }

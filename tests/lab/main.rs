@@ -13,43 +13,7 @@
 )]
 
 mod agents;
-mod cgroup;
-mod claim;
 mod during;
-mod faults;
-mod host;
-mod lab;
-mod network;
-mod program;
-
-#[allow(dead_code, reason = "the tests on local hosts need more of it")]
-#[path = "../balancer/backend.rs"]
-mod backend;
-#[allow(dead_code, reason = "the tests of DNS records need more of it")]
-#[path = "../dns/bind.rs"]
-mod bind;
-#[allow(dead_code, reason = "the tests of the engines need more of it")]
-#[path = "../cli/directory.rs"]
-mod directory;
-#[allow(
-    dead_code,
-    unused_imports,
-    unused_macros,
-    reason = "the tests of the engines need more of it"
-)]
-#[path = "../cli/engine.rs"]
-mod engine;
-#[allow(dead_code, reason = "the tests of the engines need more of it")]
-#[path = "../cli/processes.rs"]
-mod processes;
-#[path = "../support/published.rs"]
-mod published_directory;
-#[allow(dead_code, reason = "the tests of the engines need more of it")]
-#[path = "../cli/run.rs"]
-mod run;
-#[allow(dead_code, reason = "the tests of the engines need more of it")]
-#[path = "../cli/workspace.rs"]
-mod workspace;
 
 mod balancer;
 mod cis;

@@ -4,9 +4,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use crate::control_plane::ControlPlaneEnv;
-use crate::engine::Engine;
-use crate::processes::until;
+use harness::engine::Engine;
+use harness::lab::control_plane::ControlPlaneEnv;
+use harness::processes::until;
 
 const ETCD: (usize, &str) = (0, "etc/etcd-store/ca");
 const CLUSTER: (usize, &str) = (1, "etc/kubernetes-prod/pki/ca");

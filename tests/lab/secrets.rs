@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::{self, ScopedJoinHandle};
 
-use crate::cgroup;
-use crate::engine::Engine;
-use crate::etcd::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
-use crate::lab::{Lab, PASSWORD};
+use harness::engine::Engine;
+use harness::lab::cgroup;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
+use harness::lab::{Lab, PASSWORD};
 
 const PASSPHRASE: &str = "planted-passphrase-of-the-key";
 
@@ -26,7 +26,7 @@ fn leaves_no_secret() {
     fs::copy(lab.key(), &encrypted).unwrap();
     let path = encrypted.display().to_string();
     let change = ["-q", "-p", "-P", "", "-N", PASSPHRASE, "-f", &path];
-    crate::program::run("ssh-keygen", &change).unwrap();
+    harness::lab::program::run("ssh-keygen", &change).unwrap();
     let encrypted = fs::read_to_string(&encrypted).unwrap();
 
     let key = "private_key = var.key\n    passphrase = var.passphrase";

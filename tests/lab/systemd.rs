@@ -7,11 +7,11 @@ use std::time::Duration;
 use formats::service::{
     Definition, Secrets, Service, environment_path, render, render_environment,
 };
+use harness::lab::Lab;
+use harness::processes::until;
 use host::messages::service_request::Action;
 use host::{File, Hosts, Locked, Target, Transport, WaitPolicy};
 
-use crate::lab::Lab;
-use crate::processes::until;
 use crate::ssh::{now, root};
 
 /// What systemd, a shell or a reader of lines might take for something else.

@@ -4,19 +4,19 @@
 
 use std::time::Instant;
 
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::endpoint::EndpointEnv;
+use harness::load::Load;
+use harness::processes::until_within;
+use harness::published::Published;
 use serde_json::json;
 
 use crate::balancer::faults::during;
-use crate::balancer::load::Load;
-use crate::bind::Bind;
 use crate::during::{LIMIT, during_command, kill_engine};
-use crate::endpoint::EndpointEnv;
-use crate::engine::Engine;
 use crate::etcd::client::Client;
 use crate::examples::{ALL, leaves_what_is_documented, members, ssh};
-use crate::lab::Lab;
-use crate::processes::until_within;
-use crate::published_directory::Published;
 
 /// The hosts of the example that have nothing but a load balancer at first.
 const BALANCERS: [usize; 2] = [3, 4];

@@ -7,12 +7,11 @@ use std::time::Duration;
 use agent_api::agent_client::AgentClient;
 use agent_api::lock_reply::Outcome;
 use agent_api::{Claim, HelloRequest, LockRequest};
+use harness::agents::built;
+use harness::connection::Connection;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-
-use crate::agents::built;
-use crate::connection::Connection;
 
 const NONCE: &str = "0123456789abcdef";
 const LONG: Duration = Duration::from_secs(20);

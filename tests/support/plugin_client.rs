@@ -294,11 +294,6 @@ pub(crate) struct Plugin {
 }
 
 impl Plugin {
-    /// Starts a plugin as Terraform does.
-    pub(crate) async fn start(plugin: &Path) -> Self {
-        Launch::new(plugin).start().await
-    }
-
     /// Connects as the client that started the plugin.
     pub(crate) async fn connect(&self) -> Connection {
         self.connect_as(self.process.identity.as_ref(), &[&TLS13, &TLS12]).await.unwrap()

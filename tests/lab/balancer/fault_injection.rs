@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use harness::engine::Engine;
+use harness::load::{Load, NoAnswer};
+
 use super::front::{Front, LBS};
-use super::load::{Load, NoAnswer};
 use crate::during::{Kills, killed_after_steps};
-use crate::engine::Engine;
 
 /// More runs than any of these operations has steps.
 const MOST: usize = 40;

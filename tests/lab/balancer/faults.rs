@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use harness::engine::Engine;
+use harness::load::{Lap, Load};
+use harness::processes::until;
+
 use super::front::{Front, LBS};
-use super::load::{Lap, Load};
 use super::moves::Moves;
-use crate::engine::Engine;
-use crate::processes::until;
 
 const BOTH: [usize; 2] = [0, 1];
 

@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::{fs, io, thread};
 
+use harness::engine::Engine;
+use harness::processes::until;
+
 use super::front::{Front, LBS};
-use crate::engine::Engine;
-use crate::processes::until;
 
 /// The ID that the hoster has for the first host.
 const FIRST_SERVER: usize = 4711;

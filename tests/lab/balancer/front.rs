@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use harness::backend::{Trust, ask};
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::processes::until;
+use harness::run::Run;
+use harness::workspace::Workspace;
+
 use super::servers::Servers;
-use crate::backend::{Trust, ask};
-use crate::engine::Engine;
-use crate::lab::Lab;
-use crate::processes::until;
-use crate::run::Run;
-use crate::workspace::Workspace;
 
 const PORT: u16 = 6443;
 /// The first nodes, on the first hosts.

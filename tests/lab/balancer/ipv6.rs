@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
+use harness::backend::ask;
+use harness::engine::Engine;
+use harness::lab::program::run;
+use harness::processes::until;
+
 use super::front::{Front, LBS};
-use crate::backend::ask;
-use crate::engine::Engine;
-use crate::processes::until;
-use crate::program::run;
 
 const BOTH: [usize; 2] = [0, 1];
 /// None of the nodes.

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use harness::engine::Engine;
+use harness::load::{Load, NoAnswer};
+use harness::processes::until;
+
 use super::front::{Front, LBS};
-use super::load::{Load, NoAnswer};
-use crate::engine::Engine;
-use crate::processes::until;
 
 /// Connections that send nothing.
 const NO_ANSWER: usize = 20;
@@ -183,7 +184,7 @@ fn the_address_changes(on: &Front, nodes: &[(&str, usize)]) {
     spec(&other);
     on.apply_until_clean("another virtual IP");
     let to = std::net::SocketAddr::new(other.parse().unwrap(), on.to().port());
-    until("an answer there", || crate::backend::ask(to, &on.trust));
+    until("an answer there", || harness::backend::ask(to, &on.trust));
     assert_eq!(on.holders(&hosts), [0; 0], "the old one is gone");
 
     on.spec_with(nodes, &[1, 2], "");
@@ -191,9 +192,9 @@ fn the_address_changes(on: &Front, nodes: &[(&str, usize)]) {
     on.apply_until_clean("no virtual IP");
     for host in &hosts {
         let to = std::net::SocketAddr::new(on.lab.address(*host).parse().unwrap(), on.to().port());
-        until("an answer of the node", || crate::backend::ask(to, &on.trust));
+        until("an answer of the node", || harness::backend::ask(to, &on.trust));
     }
-    assert_eq!(crate::backend::ask(to, &on.trust), None);
+    assert_eq!(harness::backend::ask(to, &on.trust), None);
     on.spec(nodes, &[1, 2], "");
     on.apply_until_clean("a virtual IP again");
     on.settled_on(&hosts);

@@ -7,7 +7,6 @@ mod floating_ip;
 pub(crate) mod front;
 mod ipv6;
 mod life;
-pub(crate) mod load;
 pub(crate) mod moves;
 mod nginx;
 mod refusals;

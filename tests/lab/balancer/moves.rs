@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::lab::Lab;
+use harness::lab::Lab;
 
 /// Notes what happens to the addresses of some hosts.
 pub(crate) struct Moves<'a> {

@@ -1,10 +1,11 @@
 //! Nginx of the distribution, with an address that moves: what a local host cannot show.
 
+use harness::engine::Engine;
+use harness::load::Load;
+use harness::processes::until;
+
 use super::faults::during;
 use super::front::{Front, LBS};
-use super::load::Load;
-use crate::engine::Engine;
-use crate::processes::until;
 
 const BOTH: [usize; 2] = [0, 1];
 

@@ -1,7 +1,8 @@
 //! What only hosts and their network can determine, and what is refused because of it: nothing is left behind then.
 
+use harness::engine::Engine;
+
 use super::front::{Front, LBS};
-use crate::engine::Engine;
 
 const BOTH: [usize; 2] = [0, 1];
 /// None of the nodes.

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use crate::backend::Trust;
-use crate::lab::Lab;
+use harness::backend::Trust;
+use harness::lab::Lab;
 
 /// The port of the first one.
 const FIRST: usize = 7000;

@@ -3,13 +3,12 @@
 use std::fs;
 use std::net::IpAddr;
 
+use harness::lab::cluster::Cluster;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     SanType,
 };
 use time::{Duration, OffsetDateTime};
-
-use super::cluster::Cluster;
 
 /// What is wrong with it.
 #[derive(Clone, Copy, PartialEq)]

@@ -12,11 +12,10 @@ use std::time::{Duration, Instant};
 
 use clients::etcd::{Channel, Credentials};
 use etcd_client::{GetOptions, KvClient};
+use harness::lab::cluster::Cluster;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use super::cluster::Cluster;
 
 /// Without an answer for so long, another member is asked.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(1);
@@ -83,7 +82,7 @@ impl Client {
         let client = Self { credentials, addresses, shared, workers };
         let bound = Duration::from_secs(20);
         let writes = || CLIENTS <= client.shared.lock().unwrap().acknowledged.len();
-        assert!(crate::program::within(bound, writes), "nothing can be written");
+        assert!(harness::lab::program::within(bound, writes), "nothing can be written");
         client.lap();
         client
     }

@@ -1,8 +1,9 @@
 //! An apply of a cluster in the middle of its work.
 
-use super::cluster::{ABC, Cluster, VERSION};
+use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::processes::Running;
+
 use crate::during::during;
-use crate::processes::Running;
 
 /// Another setting, so that every member has to restart.
 pub(crate) fn quota(number: usize) -> String {

@@ -1,10 +1,11 @@
 //! Providers that are killed after any of their steps: the next run comes to the same end, and no acknowledged write is lost.
 
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, VERSIONS};
+
 use super::client::Client;
-use super::cluster::{ABC, Cluster, VERSIONS};
 use super::during::quota;
 use crate::during::{Kills, LIMIT, killed_after_steps};
-use crate::engine::Engine;
 
 /// Two steps of each operation: an early one, and one in the middle of it.
 #[test]

@@ -4,8 +4,8 @@
 use std::fs;
 use std::process::Command;
 
-use super::cluster::Cluster;
-use crate::engine::Engine;
+use harness::engine::Engine;
+use harness::lab::cluster::Cluster;
 
 const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
 /// What stands for a snapshot in it.

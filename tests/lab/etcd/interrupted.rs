@@ -5,16 +5,17 @@ use std::os::unix::fs::symlink;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::lab::network::End;
+use harness::processes::until_within;
+use harness::run::Run;
+
 use super::client::Client;
-use super::cluster::{ABC, Cluster, VERSION};
 use super::during::{during_a_roll, quota};
 use crate::during::{
     Interruption, LIMIT, converges, during, interrupt, interrupt_twice, kill_engine, kill_provider,
 };
-use crate::engine::Engine;
-use crate::network::End;
-use crate::processes::until_within;
-use crate::run::Run;
 
 const ALL: [usize; 3] = [0, 1, 2];
 

@@ -3,10 +3,11 @@
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
+
 use super::certificates::{Wrong, spoil, yesterday};
 use super::client::{Client, WAIT_LIMIT};
-use super::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
-use crate::engine::Engine;
 
 /// Generous, for hosts that share two cores with each other and with another lab, of five hosts with Kubernetes: on idle
 /// ones it is below 150 ms. That no member is elected is what shows whether a change was planned.

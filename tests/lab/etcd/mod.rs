@@ -3,7 +3,6 @@
 
 mod certificates;
 pub(crate) mod client;
-pub(crate) mod cluster;
 mod during;
 
 mod fault_injection;

@@ -3,11 +3,12 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use super::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written};
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written};
+use harness::processes::until_within;
+use harness::run::Run;
+
 use crate::during::{Kills, LIMIT, during, interrupt, kill_provider, killed_after_steps};
-use crate::engine::Engine;
-use crate::processes::until_within;
-use crate::run::Run;
 
 const ALL: [usize; 3] = [0, 1, 2];
 

@@ -4,10 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::thread;
 
-use super::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
-use crate::cgroup;
-use crate::engine::Engine;
-use crate::lab::{Lab, PASSWORD};
+use harness::engine::Engine;
+use harness::lab::cgroup;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION};
+use harness::lab::{Lab, PASSWORD};
+
 use crate::secrets::{holders, watch};
 
 #[test]

@@ -3,12 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, VERSION};
+use harness::processes::until_within;
+
 use super::client::Client;
-use super::cluster::{ABC, Cluster, VERSION};
 use super::during::{during_a_roll, quota};
 use crate::during::{converges, during};
-use crate::engine::Engine;
-use crate::processes::until_within;
 
 const ALL: [usize; 3] = [0, 1, 2];
 /// An election by timeout takes up to two times the timeout, and a client its patience.
@@ -41,7 +42,7 @@ fn keeps_impaired_members() {
     on.lab.ssh(hung, "systemctl kill -s STOP etcd-prod");
     on.spec(VERSION, &ABC, &quota(1));
     let before = ALL.map(|it| on.pid(it));
-    let running = crate::processes::Running::new(on.at.spawn_apply(|_| ()));
+    let running = harness::processes::Running::new(on.at.spawn_apply(|_| ()));
     thread::sleep(Duration::from_secs(10));
     assert_eq!(ALL.map(|it| on.pid(it)), before, "nothing restarts meanwhile");
     on.lab.ssh(hung, "systemctl kill -s CONT etcd-prod");

@@ -3,10 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSIONS};
+
 use super::client::Client;
-use super::cluster::{ABC, Cluster, UNPROTECTED, VERSIONS};
 use super::life::planned;
-use crate::engine::Engine;
 
 #[test]
 fn upgrades_every_minor_with_opentofu() {

@@ -3,12 +3,12 @@
 use std::fs;
 use std::process::Command;
 
+use harness::engine::Engine;
+use harness::load::Load;
 use serde_json::{Value, json};
 
 use super::{NodesEnv, hosts};
 use crate::balancer::faults::during;
-use crate::balancer::load::Load;
-use crate::engine::Engine;
 
 /// What `ha_control_plane_status` lists.
 fn previous_ca_users(it: &NodesEnv<'_>) -> Value {

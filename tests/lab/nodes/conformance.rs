@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use harness::engine::Engine;
+use harness::lab::program::run;
+
 use super::{NodesEnv, VERSION, hosts};
-use crate::engine::Engine;
-use crate::program::run;
 
 /// Their pods need no image but agnhost.
 const FOCUS: &str = r"(two untainted nodes|Granular Checks: Pods|Services should .*(functioning NodePort|session affinity|serve )).*\[Conformance\]";

@@ -5,11 +5,11 @@ use std::time::Instant;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use harness::engine::Engine;
 use serde_json::json;
 
 use super::{IMAGE, LIMIT, NodesEnv, archives, hosts, join};
 use crate::during::{during_command, kill_provider};
-use crate::engine::Engine;
 
 const WORKERS: &str = r#"module.control_plane.ha_node_pool.this["workers"]"#;
 const NEXT: &str = "1.35.4";
@@ -151,7 +151,7 @@ fn offer_containerd(it: &NodesEnv<'_>) -> &'static str {
         tar -I 'gzip -1' -cf $file -C $2/usr bin/containerd bin/containerd-shim-runc-v2 bin/ctr; sha256sum $file >$file.sha256sum";
     let [artifacts, root] = [it.on.control_plane.on.artifacts(), it.on.lab().hosts[1].root()]
         .map(|it| it.display().to_string());
-    crate::program::run("sh", &["-ec", script, "sh", &artifacts, &root]).unwrap();
+    harness::lab::program::run("sh", &["-ec", script, "sh", &artifacts, &root]).unwrap();
     "1.6.20"
 }
 
@@ -175,7 +175,9 @@ fn asks_webhook_in_pod(it: &NodesEnv<'_>) {
 #[track_caller]
 fn is_clean(it: &NodesEnv<'_>, host: usize) {
     let left = "pgrep -l 'kube|containerd|flanneld|coredns|sample|sleep'; ls /var/lib/kubelet /etc/kubelet/* 2>/dev/null | grep -v :; true";
-    crate::processes::until("nothing of the node is left", || {
-        it.on.lab().ssh(host, left).is_empty().then_some(())
+    harness::processes::until("nothing of the node is left", || {
+        let left = it.on.lab().ssh(host, left);
+        eprint!("{left}");
+        left.is_empty().then_some(())
     });
 }

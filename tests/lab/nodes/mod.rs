@@ -12,16 +12,16 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::control_plane::VERSION;
+use harness::lab::endpoint::EndpointEnv;
+use harness::lab::program::run;
+use harness::processes::until_within;
+use harness::published::Published;
 use serde_json::{Value, json};
 
-use crate::control_plane::VERSION;
-use crate::endpoint::EndpointEnv;
-use crate::engine::Engine;
 use crate::examples::example;
-use crate::lab::Lab;
-use crate::processes::until_within;
-use crate::program::run;
-use crate::published_directory::Published;
 
 const IMAGE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.56";
 const LIMIT: Duration = Duration::from_mins(3);

@@ -3,8 +3,9 @@
 use std::time::Instant;
 use std::{fs, thread};
 
+use harness::engine::Engine;
+
 use super::{NodesEnv, VERSION, hosts, images};
-use crate::engine::Engine;
 
 /// With the files of the node `w1`, and the kubeconfig of the administrator to bootstrap with.
 fn by_script(it: &NodesEnv<'_>, host: usize, images: &str) {

@@ -4,14 +4,14 @@ use std::fs::{self, File};
 use std::thread;
 use std::time::Duration;
 
+use harness::engine::Engine;
+use harness::load::Load;
+use harness::processes::until;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use crate::balancer::faults::etcd_pauses;
 use crate::balancer::front::{Front, LBS};
-use crate::balancer::load::Load;
 use crate::balancer::moves::Moves;
-use crate::engine::Engine;
-use crate::processes::until;
 
 fn created() -> Option<Front> {
     let on = Front::new(Engine::Terraform, 3)?;

@@ -3,13 +3,14 @@
 use std::time::Instant;
 use std::{fs, thread};
 
-use crate::bind::Bind;
-use crate::control_plane::ControlPlaneEnv;
-use crate::endpoint::EndpointEnv;
-use crate::engine::Engine;
-use crate::etcd::cluster::ABC;
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::cluster::ABC;
+use harness::lab::control_plane::ControlPlaneEnv;
+use harness::lab::endpoint::EndpointEnv;
+
 use crate::examples::ssh;
-use crate::lab::Lab;
 use crate::whole::restore_from_survivor;
 
 #[test]

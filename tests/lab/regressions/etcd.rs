@@ -3,9 +3,9 @@
 use std::time::Duration;
 use std::{fs, thread};
 
-use crate::engine::Engine;
-use crate::etcd::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
-use crate::processes::until;
+use harness::engine::Engine;
+use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
+use harness::processes::until;
 
 const DATA: &str = "/var/lib/etcd/prod";
 

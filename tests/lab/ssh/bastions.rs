@@ -3,15 +3,15 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use harness::lab::Lab;
+use harness::lab::network::End;
+use harness::lab::program::within;
 use host::ssh::{ConfigFile, Connection, Identities, Key, Target, locate};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
     as_user, bastion, chain, configure, connection, fails, hello, now, target, try_open, works,
 };
-use crate::lab::Lab;
-use crate::network::End;
-use crate::program::within;
 
 #[test]
 fn verifies_bastions_and_detects_stalls() {
@@ -119,7 +119,7 @@ fn follows_config_file(lab: &Lab) {
 
 /// As `has_no_agent`, seen without SSH.
 fn leaves_no_agent(lab: &Lab, host: usize) {
-    let processes = || crate::cgroup::processes(&lab.hosts[host].machine);
+    let processes = || harness::lab::cgroup::processes(&lab.hosts[host].machine);
     let is_agent = |it: &rustix::process::Pid| {
         fs::read_to_string(format!("/proc/{it}/comm")).is_ok_and(|it| it.trim() == "ha-agent")
     };

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use harness::lab::Lab;
+use harness::lab::program::run;
 use host::ssh::HostKeyPolicy::{AcceptNew, Strict};
 use host::ssh::{Connection, Target};
 
 use super::{configure, connection, fails, keygen, public, show, target, works};
-use crate::lab::Lab;
-use crate::program::run;
 
 #[test]
 fn trusts_or_refuses_host_key() {

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use harness::lab::program::{run, text, within};
+use harness::lab::{ECHO_PASSWORD, Lab, PASSWORD};
 use host::ssh::{Connection, Identities, Key};
 use secrecy::SecretString;
 use tempfile::TempDir;
@@ -13,8 +15,6 @@ use super::{
     AGENT_DIRECTORY, WRONG, as_user, configure, connection, fails, has_no_agent, keygen, public,
     show, target, works,
 };
-use crate::lab::{ECHO_PASSWORD, Lab, PASSWORD};
-use crate::program::{run, text, within};
 
 /// An ssh-agent with keys, ended when this is dropped.
 struct SshAgent {

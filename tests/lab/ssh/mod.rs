@@ -1,8 +1,6 @@
 //! The way to a host by SSH, with everything that hosts and users do to it.
 
 mod bastions;
-#[path = "../../support/connection.rs"]
-mod client;
 mod known_hosts;
 mod login;
 mod starts;
@@ -13,13 +11,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_api::{HelloReply, HelloRequest};
+use harness::lab::program::{run, within};
+use harness::lab::{Lab, PASSWORD};
 use host::ssh::HostKeyPolicy::Strict;
 use host::ssh::{Bastion, Connection, Key, Opened, Target, open};
 use host::{ConnectError, InstallDirectory, Stream};
 
 use crate::agents::agent_binaries;
-use crate::lab::{Lab, PASSWORD};
-use crate::program::{run, within};
 
 const AGENT_DIRECTORY: &str = "/usr/local/lib/ha-agent";
 
@@ -106,7 +104,7 @@ fn chain(error: &dyn std::error::Error) -> String {
 }
 
 async fn hello(stream: Box<dyn Stream>) -> HelloReply {
-    let mut client = client::Connection::client(stream).await;
+    let mut client = harness::connection::Connection::client(stream).await;
     client.hello(HelloRequest { caller: "lab".to_owned() }).await.unwrap().into_inner()
 }
 

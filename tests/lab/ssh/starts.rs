@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use harness::lab::Lab;
 use host::InstallDirectory;
 use host::ssh::Target;
 use tokio::io::AsyncReadExt as _;
@@ -10,7 +11,6 @@ use super::{
     AGENT_DIRECTORY, as_user, chain, connection, fails, has_no_agent, hello, now, target, try_open,
     works,
 };
-use crate::lab::Lab;
 
 #[test]
 fn survives_or_explains_noisy_login() {

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Runs a binary to its end; its output if it succeeded, else what it printed.
-pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
+pub fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
@@ -18,14 +18,14 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
 }
 
 /// What a binary that failed reports.
-pub(crate) fn text(output: &Output) -> String {
+pub fn text(output: &Output) -> String {
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     format!("{}: {}{}", output.status, out, err.trim_end())
 }
 
 /// Looks until the state is there; `false` if that does not come about within the bound.
-pub(crate) fn within(bound: Duration, mut run_result: impl FnMut() -> bool) -> bool {
+pub fn within(bound: Duration, mut run_result: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
     while !run_result() {
         if bound < began.elapsed() {

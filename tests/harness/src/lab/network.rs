@@ -3,12 +3,12 @@
 //! Packets are dropped by nftables between the ports of the bridge, so no peer is notified: no FIN, no ICMP. The rules name
 //! ports, not addresses, so they hold for virtual addresses and ARP too, and outlive a restart of a host.
 
-use crate::claim::Claim;
-use crate::program::run;
+use crate::lab::claim::Claim;
+use crate::lab::program::run;
 
 /// One end of a way through the network.
 #[derive(Clone, Copy)]
-pub(crate) enum End {
+pub enum End {
     /// The machine of the test.
     Here,
     /// The host with this number.
@@ -18,7 +18,7 @@ pub(crate) enum End {
 }
 
 /// Makes the bridge with its address and the table without rules.
-pub(crate) fn create(of: &Claim) -> Result<(), String> {
+pub fn create(of: &Claim) -> Result<(), String> {
     let name = of.name();
     run("ip", &["link", "add", &name, "type", "bridge"])?;
     run("ip", &["address", "add", &format!("{}/24", of.address(1)), "dev", &name])?;
@@ -35,12 +35,12 @@ fn table(name: &str) -> String {
 }
 
 /// The port of a machine on the bridge, as systemd-nspawn calls it.
-pub(crate) fn port(machine: &str) -> String {
+pub fn port(machine: &str) -> String {
     format!("vb-{machine}")
 }
 
 /// Drops that share of the packets on the one way.
-pub(crate) fn drop_some(lab: &str, percent: u8, from: End, to: End) {
+pub fn drop_some(lab: &str, percent: u8, from: End, to: End) {
     let share =
         if percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
     for (chain, ports) in rules(lab, from, to) {
@@ -49,7 +49,7 @@ pub(crate) fn drop_some(lab: &str, percent: u8, from: End, to: End) {
 }
 
 /// Drops what goes to a TCP port on the one way.
-pub(crate) fn drop_port(lab: &str, port: u16, from: End, to: End) {
+pub fn drop_port(lab: &str, port: u16, from: End, to: End) {
     for (chain, ports) in rules(lab, from, to) {
         let rule = format!("{chain} {ports} ether type ip tcp dport {port} drop");
         run("nft", &[&format!("add rule bridge {lab} {rule}")]).unwrap();
@@ -74,17 +74,17 @@ fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
 }
 
 /// Forgets every rule.
-pub(crate) fn heal(lab: &str) {
+pub fn heal(lab: &str) {
     run("nft", &[&format!("flush table bridge {lab}")]).unwrap();
 }
 
 /// Pulls the cable of a machine, or plugs it in again.
-pub(crate) fn cable(machine: &str, plugged: bool) {
+pub fn cable(machine: &str, plugged: bool) {
     let state = if plugged { "up" } else { "down" };
     run("ip", &["link", "set", &port(machine), state]).unwrap();
 }
 
 /// Takes the port away, and with it the network card of the machine.
-pub(crate) fn remove(machine: &str) {
+pub fn remove(machine: &str) {
     run("ip", &["link", "delete", &port(machine)]).unwrap();
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::program::within;
+use crate::lab::program::within;
 
 const ROOT: &str = "/sys/fs/cgroup";
 
 /// Whether this machine has only cgroup v2. Else systemd uses a hierarchy of its own, next to those of the controllers.
-pub(crate) fn unified() -> bool {
+pub fn unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
@@ -32,7 +32,7 @@ fn directories(name: &str) -> Vec<PathBuf> {
 }
 
 /// Makes the cgroup; a process enters it by writing its number to each of these files.
-pub(crate) fn create(name: &str) -> Vec<PathBuf> {
+pub fn create(name: &str) -> Vec<PathBuf> {
     let all = directories(name);
     for directory in &all {
         fs::create_dir_all(directory).unwrap();
@@ -48,7 +48,7 @@ pub(crate) fn create(name: &str) -> Vec<PathBuf> {
 }
 
 /// The names of cgroups that begin so.
-pub(crate) fn names(prefix: &str) -> Vec<String> {
+pub fn names(prefix: &str) -> Vec<String> {
     let Some(parent) = directories(prefix).first().and_then(|it| it.parent().map(PathBuf::from))
     else {
         return Vec::new();
@@ -59,7 +59,7 @@ pub(crate) fn names(prefix: &str) -> Vec<String> {
 }
 
 /// The processes in the cgroup and below it.
-pub(crate) fn processes(name: &str) -> Vec<Pid> {
+pub fn processes(name: &str) -> Vec<Pid> {
     let mut found = Vec::new();
     if let Some(directory) = directories(name).first() {
         collect(directory, &mut found);
@@ -81,7 +81,7 @@ fn children(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Kills until nothing is left; processes that are being born meanwhile are caught by the next observation.
-pub(crate) fn kill(name: &str) -> Result<(), String> {
+pub fn kill(name: &str) -> Result<(), String> {
     let gone = within(Duration::from_secs(20), || {
         let left = processes(name);
         for pid in &left {
@@ -93,7 +93,7 @@ pub(crate) fn kill(name: &str) -> Result<(), String> {
 }
 
 /// Stops or continues each process until none is left that is not so.
-pub(crate) fn stop(name: &str, stopped: bool) -> bool {
+pub fn stop(name: &str, stopped: bool) -> bool {
     let signal = if stopped { Signal::STOP } else { Signal::CONT };
     within(Duration::from_secs(20), || {
         let wrong: Vec<_> = processes(name)
@@ -116,7 +116,7 @@ fn is_stopped(pid: Pid) -> Option<bool> {
 }
 
 /// Removes the cgroup with all below it. It must be without processes.
-pub(crate) fn remove(name: &str) -> Result<(), String> {
+pub fn remove(name: &str) -> Result<(), String> {
     for directory in directories(name) {
         // The kernel may need a moment after the last process.
         if !within(Duration::from_secs(5), || remove_tree(&directory)) {

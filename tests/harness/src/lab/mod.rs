@@ -1,5 +1,15 @@
 //! A lab: hosts on a network of their own, and the ways to check them.
 
+pub mod cgroup;
+pub mod claim;
+pub mod cluster;
+pub mod control_plane;
+pub mod endpoint;
+pub mod faults;
+pub mod host;
+pub mod network;
+pub mod program;
+
 use std::env;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -8,16 +18,15 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
 
-use crate::cgroup;
-use crate::claim::Claim;
-use crate::host::{Host, LabContext, SUITE};
-use crate::network;
-use crate::program::{run, text, within};
+use self::claim::Claim;
+use self::host::{Host, LabContext, SUITE};
+use self::program::{run, text, within};
+use crate::paths;
 
 /// The password of `opspw`, which its sudo asks for.
-pub(crate) const PASSWORD: &str = "lab-password";
+pub const PASSWORD: &str = "lab-password";
 /// Prints it in a shell. Tests in other labs search all command lines of this machine for the word itself.
-pub(crate) const ECHO_PASSWORD: &str = "echo lab-pass''word";
+pub const ECHO_PASSWORD: &str = "echo lab-pass''word";
 
 /// Five hosts need three to five seconds on two idle cores.
 const BOOT: Duration = Duration::from_secs(90);
@@ -26,45 +35,47 @@ const BOOT: Duration = Duration::from_secs(90);
 const FIRST: usize = 10;
 
 /// Hosts `h0`, `h1`, … that answer SSH. All of it is gone when this is dropped.
-pub(crate) struct Lab {
-    pub(crate) hosts: Vec<Host>,
-    pub(crate) layout: LabContext,
+pub struct Lab {
+    /// Its machines.
+    pub hosts: Vec<Host>,
+    /// What they have in common.
+    pub layout: LabContext,
     claim: Claim,
 }
 
 impl Lab {
     /// Hosts with HAProxy and keepalived installed, ready for SSH. `None`: impossible here, which was recorded.
-    pub(crate) fn with_hosts(count: usize) -> Option<Self> {
+    pub fn with_hosts(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["balancers", "base"]))
     }
 
     /// Hosts without HAProxy and keepalived that can install them.
-    pub(crate) fn with_packages(count: usize) -> Option<Self> {
+    pub fn with_packages(count: usize) -> Option<Self> {
         Self::with_packages_of(SUITE, count)
     }
 
     /// The same with another suite of Debian.
-    pub(crate) fn with_packages_of(suite: &'static str, count: usize) -> Option<Self> {
+    pub fn with_packages_of(suite: &'static str, count: usize) -> Option<Self> {
         or_skip(Self::new(suite, count, &["packages", "base"]))
     }
 
     /// Hosts with the package managers of other distributions, and what makes packages for these.
-    pub(crate) fn with_rpm(count: usize) -> Option<Self> {
+    pub fn with_rpm(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["rpm", "base"]))
     }
 
     /// Hosts with HAProxy and keepalived that can install containerd, and run containers.
-    pub(crate) fn with_nodes(count: usize) -> Option<Self> {
+    pub fn with_nodes(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["nodes", "base"]))
     }
 
     /// Hosts without HAProxy and keepalived.
-    pub(crate) fn with_plain_hosts(count: usize) -> Option<Self> {
+    pub fn with_plain_hosts(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["base"]))
     }
 
     /// A host of Debian 13 with sudo-rs next to sudo.
-    pub(crate) fn with_sudo_rs() -> Option<Self> {
+    pub fn with_sudo_rs() -> Option<Self> {
         or_skip(Self::new("trixie", 1, &["sudo_rs", "base"]))
     }
 
@@ -73,7 +84,7 @@ impl Lab {
             return Err("the lab needs root".into());
         }
         // Fast when the image is there; reports where it is.
-        let image = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-image");
+        let image = &paths::script("lab-image");
         let image = run(image, &[&[suite], layers].concat())?;
         let image = Path::new(image.trim());
         let layers: Vec<_> = layers.iter().map(|it| image.join(it).display().to_string()).collect();
@@ -102,7 +113,7 @@ impl Lab {
 
     fn prepare(&mut self) -> Result<(), String> {
         let key = self.key().display().to_string();
-        crate::program::run(
+        crate::lab::program::run(
             "ssh-keygen",
             &["-q", "-t", "ed25519", "-N", "", "-C", "lab", "-f", &key],
         )?;
@@ -119,41 +130,44 @@ impl Lab {
     }
 
     /// The name of the lab, of its bridge, and the beginning of every name it uses on this machine.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.layout.lab
     }
 
-    pub(crate) fn directory(&self) -> &Path {
+    /// Where it has its files.
+    pub fn directory(&self) -> &Path {
         self.claim.directory()
     }
 
     /// The private key that every user of every host accepts.
-    pub(crate) fn key(&self) -> PathBuf {
+    pub fn key(&self) -> PathBuf {
         self.directory().join("key")
     }
 
     /// The host keys as they are now.
-    pub(crate) fn known_hosts(&self) -> PathBuf {
+    pub fn known_hosts(&self) -> PathBuf {
         self.directory().join("known_hosts")
     }
 
-    pub(crate) fn write_known_hosts(&self) {
+    /// Writes `known_hosts` with the keys that the hosts have now.
+    pub fn write_known_hosts(&self) {
         let lines: String = self.hosts.iter().map(Host::known_hosts_line).collect();
         fs::write(self.known_hosts(), lines).unwrap();
     }
 
-    pub(crate) fn address(&self, host: usize) -> &str {
+    /// The IP address of a host.
+    pub fn address(&self, host: usize) -> &str {
         &self.hosts[host].address
     }
 
     /// An address that may move: outside what hosts have themselves.
-    pub(crate) fn virtual_ip(&self) -> String {
+    pub fn virtual_ip(&self) -> String {
         let (network, _) = self.address(0).rsplit_once('.').unwrap();
         format!("{network}.200")
     }
 
     /// Which of these hosts have an address. A host that is off has none.
-    pub(crate) fn holders(&self, address: &str, hosts: &[usize]) -> Vec<usize> {
+    pub fn holders(&self, address: &str, hosts: &[usize]) -> Vec<usize> {
         let command = format!("ip -brief address show | grep -c -F ' {address}/' || true");
         let has = |host: &&usize| {
             let output = self.ssh_as("root", **host, &command);
@@ -163,12 +177,12 @@ impl Lab {
     }
 
     /// Runs a command on a host as a user, by the SSH client of this machine. Status 255 means that SSH failed.
-    pub(crate) fn ssh_as(&self, user: &str, host: usize, command: &str) -> Output {
+    pub fn ssh_as(&self, user: &str, host: usize, command: &str) -> Output {
         self.ssh_command(user, host, command).output().unwrap()
     }
 
     /// The same, not started.
-    pub(crate) fn ssh_command(&self, user: &str, host: usize, command: &str) -> Command {
+    pub fn ssh_command(&self, user: &str, host: usize, command: &str) -> Command {
         let mut ssh = Command::new("timeout");
         ssh.args(["120", "ssh", "-F", "none", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR"]);
         ssh.args(["-o", "ConnectTimeout=3", "-o", "ServerAliveInterval=2"]);
@@ -183,14 +197,14 @@ impl Lab {
     }
 
     /// Runs a command as root, which must succeed; its output.
-    pub(crate) fn ssh(&self, host: usize, command: &str) -> String {
+    pub fn ssh(&self, host: usize, command: &str) -> String {
         let output = self.ssh_as("root", host, command);
         assert!(output.status.success(), "h{host}: `{command}`: {}", text(&output));
         String::from_utf8(output.stdout).unwrap()
     }
 
     /// What the processes of a host have for themselves, in KiB; pages of shared files are not counted.
-    pub(crate) fn memory(&self, host: usize) -> u64 {
+    pub fn memory(&self, host: usize) -> u64 {
         let all = cgroup::processes(&self.hosts[host].machine);
         let text = all.iter().map(|it| fs::read_to_string(format!("/proc/{it}/smaps_rollup")));
         let text: String = text.map(Result::unwrap_or_default).collect();
@@ -200,7 +214,7 @@ impl Lab {
 
     /// Each of these units runs, and systemd rates its exposure with 4 of 10 at most.
     #[track_caller]
-    pub(crate) fn assert_confined(&self, host: usize, units: &[&str]) {
+    pub fn assert_confined(&self, host: usize, units: &[&str]) {
         for unit in units {
             let command = format!("systemctl is-active {unit} && systemd-analyze security {unit}");
             let report = self.ssh(host, &command);
@@ -212,12 +226,12 @@ impl Lab {
     }
 
     /// Whether root can log in now.
-    pub(crate) fn is_reachable(&self, host: usize) -> bool {
+    pub fn is_reachable(&self, host: usize) -> bool {
         self.ssh_as("root", host, "true").status.success()
     }
 
     /// Waits until every user can log in.
-    pub(crate) fn answers(&self, host: usize) -> Result<(), String> {
+    pub fn answers(&self, host: usize) -> Result<(), String> {
         let mut printed = String::new();
         let run_result = within(BOOT, || {
             // While this file is there, only root may log in.
@@ -258,7 +272,7 @@ fn or_skip(lab: Result<Lab, String>) -> Option<Lab> {
     };
     assert!(env::var_os("CI").is_none(), "CI needs the lab: {reason}");
     eprintln!("left out: {reason}");
-    let record = Path::new(env!("CARGO_TARGET_TMPDIR")).join("lab-left-out");
+    let record = paths::built().with_file_name("tmp").join("lab-left-out");
     let mut record = File::options().create(true).append(true).open(record).unwrap();
     writeln!(record, "{}: {reason}", thread::current().name().unwrap_or("?")).unwrap();
     None

@@ -5,20 +5,22 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::directory::Directory;
+use crate::paths;
 use crate::run::Run;
 
 /// A directory of the repository. State and whatever an engine keeps are in another one.
-pub(crate) struct Published<'a> {
+pub struct Published<'a> {
     on: &'a Directory,
     dir: &'a str,
-    pub(crate) variables: BTreeMap<&'a str, String>,
+    /// Its input variables.
+    pub variables: BTreeMap<&'a str, String>,
     /// Of the key for a name server.
-    pub(crate) secret: Option<String>,
+    pub secret: Option<String>,
 }
 
 impl<'a> Published<'a> {
     /// It is valid. Binaries come from the directory `programs`.
-    pub(crate) fn new(on: &'a Directory, dir: &'a str, programs: &Path) -> Self {
+    pub fn new(on: &'a Directory, dir: &'a str, programs: &Path) -> Self {
         let variables = BTreeMap::from([("artifacts_directory", programs.display().to_string())]);
         let at = Self { on, dir, variables, secret: None };
         at.run("get", &[]).succeeds();
@@ -28,7 +30,7 @@ impl<'a> Published<'a> {
 
     fn command(&self, verb: &str, arguments: &[&str]) -> Command {
         let mut command = self.on.bare();
-        command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(self.dir));
+        command.current_dir(paths::repository().join(self.dir));
         command.env("TF_DATA_DIR", self.on.path("data")).args([verb, "-no-color"]).args(arguments);
         for (name, value) in &self.variables {
             command.env(format!("TF_VAR_{name}"), value);
@@ -37,30 +39,34 @@ impl<'a> Published<'a> {
         command
     }
 
-    pub(crate) fn run(&self, verb: &str, arguments: &[&str]) -> Run {
+    /// Runs the engine without the state.
+    pub fn run(&self, verb: &str, arguments: &[&str]) -> Run {
         self.on.output(&format!("{verb} in {}", self.dir), self.command(verb, arguments))
     }
 
     /// The same with the state, not started.
-    pub(crate) fn command_on_state(&self, verb: &str, arguments: &[&str]) -> Command {
+    pub fn command_on_state(&self, verb: &str, arguments: &[&str]) -> Command {
         let state = format!("-state={}", self.on.path("terraform.tfstate").display());
         self.command(verb, &[&[state.as_str(), "-input=false"], arguments].concat())
     }
 
-    pub(crate) fn run_on_state(&self, verb: &str, arguments: &[&str]) -> Run {
+    /// Runs the engine with the state.
+    pub fn run_on_state(&self, verb: &str, arguments: &[&str]) -> Run {
         let command = self.command_on_state(verb, arguments);
         self.on.output(&format!("{verb} in {}", self.dir), command)
     }
 
+    /// Applies, and asserts that the next plan is empty.
     #[track_caller]
-    pub(crate) fn apply_until_clean(&self) -> Run {
+    pub fn apply_until_clean(&self) -> Run {
         let run = self.run_on_state("apply", &["-auto-approve"]).succeeds();
         self.plan_is_empty();
         run
     }
 
+    /// Asserts that a plan has no change.
     #[track_caller]
-    pub(crate) fn plan_is_empty(&self) {
+    pub fn plan_is_empty(&self) {
         self.run_on_state("plan", &["-detailed-exitcode"]).succeeds().prints("No changes.");
     }
 }

@@ -14,14 +14,14 @@ use crate::directory::Directory;
 use crate::engine::Engine;
 
 /// All that runs there ends when this is dropped.
-pub(crate) struct LocalHosts {
+pub struct LocalHosts {
     directory: Directory,
     network: u8,
 }
 
 impl LocalHosts {
     /// `network` is one of 64, 128 and 192: of its own for each kind of test.
-    pub(crate) fn new(engine: Engine, network: u8) -> Self {
+    pub fn new(engine: Engine, network: u8) -> Self {
         let mut directory = Directory::with_ha(engine);
         let agents = agents::agents_in(directory.path("agents"), agents::agent());
         directory.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
@@ -30,18 +30,18 @@ impl LocalHosts {
     }
 
     /// What stands for `/` on a host.
-    pub(crate) fn root(&self, node: &str) -> PathBuf {
+    pub fn root(&self, node: &str) -> PathBuf {
         self.path("hosts").join(node)
     }
 
     /// The address with this last number, one of its own for each test process.
-    pub(crate) fn number(&self, number: u8) -> IpAddr {
+    pub fn number(&self, number: u8) -> IpAddr {
         let [.., high, low] = std::process::id().to_be_bytes();
         IpAddr::from([127, self.network | (high & 31), low, number])
     }
 
     /// A member or node of its own, as an element of a map.
-    pub(crate) fn element(&self, node: &str, address: impl Display) -> String {
+    pub fn element(&self, node: &str, address: impl Display) -> String {
         let root = self.root(node);
         format!(
             "    {node} = {{ host = {{ address = \"{address}\", transport = \"local\", root = \"{}\" }} }}\n",
@@ -50,7 +50,7 @@ impl LocalHosts {
     }
 
     /// The stored attributes of the first resource.
-    pub(crate) fn attributes(&self) -> Value {
+    pub fn attributes(&self) -> Value {
         self.state()["resources"][0]["instances"][0]["attributes"].clone()
     }
 }
@@ -75,7 +75,7 @@ impl Drop for LocalHosts {
 }
 
 /// Processes with this path in their command lines, in which `/ ` stands between two arguments.
-pub(crate) fn processes_of(path: &str) -> Vec<(Pid, String)> {
+pub fn processes_of(path: &str) -> Vec<(Pid, String)> {
     let line = |pid: Pid| {
         let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).ok()?;
         let line = String::from_utf8_lossy(&line).replace('\0', "/ ");

@@ -9,14 +9,16 @@ use serde_json::Value;
 
 /// Who drives the provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Engine {
+pub enum Engine {
+    /// HashiCorp Terraform.
     Terraform,
+    /// OpenTofu.
     Tofu,
 }
 
 impl Engine {
     /// The binary, by path or by name.
-    pub(crate) fn program(self) -> OsString {
+    pub fn program(self) -> OsString {
         let (variable, name) = match self {
             Self::Terraform => ("TERRAFORM", "terraform"),
             Self::Tofu => ("TOFU", "tofu"),
@@ -25,7 +27,7 @@ impl Engine {
     }
 
     /// Where it looks for a provider without a host in its source address.
-    pub(crate) fn registry(self) -> &'static str {
+    pub fn registry(self) -> &'static str {
         match self {
             Self::Terraform => "registry.terraform.io",
             Self::Tofu => "registry.opentofu.org",
@@ -33,7 +35,7 @@ impl Engine {
     }
 
     /// Whether objects have an identity, which `import` blocks may name.
-    pub(crate) fn knows_identity(self) -> bool {
+    pub fn knows_identity(self) -> bool {
         (1, 12) <= self.version()
     }
 
@@ -49,7 +51,7 @@ impl Engine {
     }
 
     /// The binary without what the environment of the test run would make it do.
-    pub(crate) fn command(self) -> Command {
+    pub fn command(self) -> Command {
         let mut command = Command::new(self.program());
         let ours = ["TF_", "TOFU_", "PROBE_", "HA_", "SSH_"];
         for (key, _) in env::vars_os() {
@@ -62,7 +64,7 @@ impl Engine {
     }
 
     /// Why it could not be started, with the way out.
-    pub(crate) fn explain(self, err: &std::io::Error) -> ! {
+    pub fn explain(self, err: &std::io::Error) -> ! {
         let program = self.program();
         let program = program.display();
         match err.kind() {
@@ -74,20 +76,3 @@ impl Engine {
         }
     }
 }
-
-/// Makes two tests of each function, one for each engine: `lifecycle::tofu::…`.
-macro_rules! for_each_engine {
-    ($($test:ident),+ $(,)?) => {
-        mod terraform {
-            $(#[test] fn $test() {
-                super::$test(&super::super::workspace::Workspace::new($crate::engine::Engine::Terraform));
-            })+
-        }
-        mod tofu {
-            $(#[test] fn $test() {
-                super::$test(&super::super::workspace::Workspace::new($crate::engine::Engine::Tofu));
-            })+
-        }
-    };
-}
-pub(crate) use for_each_engine;

@@ -11,13 +11,13 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// Waits until `condition` gives an answer, with a bound.
 #[track_caller]
-pub(crate) fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {
+pub fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {
     until_within(LIMIT, what, condition)
 }
 
 /// The same, with a bound of its own.
 #[track_caller]
-pub(crate) fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Option<T>) -> T {
+pub fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         let asked = Instant::now();
@@ -33,30 +33,32 @@ pub(crate) fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() 
 }
 
 /// A running engine whose output is read all the time.
-pub(crate) struct Running {
+pub struct Running {
     child: Child,
     readers: [thread::JoinHandle<Vec<u8>>; 2],
 }
 
 impl Running {
-    pub(crate) fn new(mut child: Child) -> Self {
+    /// Reads the output of a process, whose stdout and stderr must be pipes.
+    pub fn new(mut child: Child) -> Self {
         let readers = [reader(child.stdout.take().unwrap()), reader(child.stderr.take().unwrap())];
         Self { child, readers }
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    /// Its process id.
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// Waits for its end, with a bound.
     #[track_caller]
-    pub(crate) fn end(self) -> Output {
+    pub fn end(self) -> Output {
         self.end_within(LIMIT)
     }
 
     /// The same, with a bound of its own.
     #[track_caller]
-    pub(crate) fn end_within(self, limit: Duration) -> Output {
+    pub fn end_within(self, limit: Duration) -> Output {
         let Self { child, readers } = self;
         let status = ended_within(limit, child);
         let [stdout, stderr] = readers.map(|it| it.join().unwrap());
@@ -66,7 +68,7 @@ impl Running {
 
 /// Waits for the end of a process, with a bound, after which it is killed.
 #[track_caller]
-pub(crate) fn ended(child: Child) -> std::process::ExitStatus {
+pub fn ended(child: Child) -> std::process::ExitStatus {
     ended_within(LIMIT, child)
 }
 
@@ -94,14 +96,14 @@ fn reader(mut pipe: impl Read + Send + 'static) -> thread::JoinHandle<Vec<u8>> {
 }
 
 /// The processes that `parent` started and that still run.
-pub(crate) fn children(parent: u32) -> Vec<u32> {
+pub fn children(parent: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").unwrap();
     let pids = entries.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     pids.filter(|pid| status(*pid).is_some_and(|it| it.parent == parent)).collect()
 }
 
 /// Whether a process has ended; one that no process has waited for yet counts as ended.
-pub(crate) fn is_gone(pid: u32) -> bool {
+pub fn is_gone(pid: u32) -> bool {
     status(pid).is_none_or(|it| it.is_zombie)
 }
 
@@ -119,10 +121,11 @@ fn status(pid: u32) -> Option<Status> {
 }
 
 /// A server that is killed when this is dropped.
-pub(crate) struct Daemon(Child);
+pub struct Daemon(Child);
 
 impl Daemon {
-    pub(crate) fn start(command: &mut std::process::Command) -> Self {
+    /// Starts the command.
+    pub fn start(command: &mut std::process::Command) -> Self {
         Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
     }
 }

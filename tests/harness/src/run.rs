@@ -4,17 +4,19 @@ use std::process::Output;
 
 use serde_json::Value;
 
-pub(crate) struct Run {
+/// The exit status and the output of an engine.
+pub struct Run {
     code: Option<i32>,
     stdout: Vec<u8>,
     /// Everything it printed.
-    pub(crate) text: String,
+    pub text: String,
     /// The same without line breaks and frames, which depend on the width.
     flat: String,
 }
 
 impl Run {
-    pub(crate) fn new(what: &str, output: &Output) -> Self {
+    /// `what` names the command in the output of a test.
+    pub fn new(what: &str, output: &Output) -> Self {
         let [stdout, stderr] =
             [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
         // What went wrong comes first: reports of tests are cut.
@@ -24,22 +26,23 @@ impl Run {
         Self { code: output.status.code(), stdout: output.stdout.clone(), text, flat }
     }
 
+    /// Asserts the exit status 0.
     #[track_caller]
-    pub(crate) fn succeeds(self) -> Self {
+    pub fn succeeds(self) -> Self {
         assert_eq!(self.code, Some(0), "it failed:\n{}", self.text);
         self
     }
 
     /// Succeeds; after `plan -detailed-exitcode` that is: nothing would be changed.
     #[track_caller]
-    pub(crate) fn plans_nothing(self) -> Self {
+    pub fn plans_nothing(self) -> Self {
         assert_eq!(self.code, Some(0), "the plan is not empty:\n{}", self.text);
         self
     }
 
     /// Fails with errors of its own: nothing crashed, and no bug was reported.
     #[track_caller]
-    pub(crate) fn fails(self) -> Self {
+    pub fn fails(self) -> Self {
         let run = self.fails_and_lives();
         for bug in ["bug in the provider", "inconsistent"] {
             assert!(!run.has(bug), "a bug was reported:\n{}", run.text);
@@ -49,7 +52,7 @@ impl Run {
 
     /// Fails, by whatever it is, and the process of the provider lives on.
     #[track_caller]
-    pub(crate) fn fails_and_lives(self) -> Self {
+    pub fn fails_and_lives(self) -> Self {
         assert_eq!(self.code, Some(1), "it did not fail:\n{}", self.text);
         for crash in ["plugin crashed", "did not respond", "Request cancelled", "stack trace"] {
             assert!(
@@ -62,23 +65,26 @@ impl Run {
     }
 
     /// Whether it printed this, at any width.
-    pub(crate) fn has(&self, sentence: &str) -> bool {
+    pub fn has(&self, sentence: &str) -> bool {
         self.flat.contains(sentence)
     }
 
+    /// Asserts that the output has this text.
     #[track_caller]
-    pub(crate) fn prints(self, sentence: &str) -> Self {
+    pub fn prints(self, sentence: &str) -> Self {
         assert!(self.has(sentence), "{sentence:?} was not printed:\n{}", self.text);
         self
     }
 
+    /// Asserts that the output does not have this text.
     #[track_caller]
-    pub(crate) fn never_prints(self, sentence: &str) -> Self {
+    pub fn never_prints(self, sentence: &str) -> Self {
         assert!(!self.has(sentence), "{sentence:?} was printed:\n{}", self.text);
         self
     }
 
-    pub(crate) fn json(&self) -> Value {
+    /// Its stdout, parsed.
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.stdout).unwrap()
     }
 }

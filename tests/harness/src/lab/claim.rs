@@ -8,14 +8,14 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::cgroup;
-use crate::program::{run, within};
+use crate::lab::cgroup;
+use crate::lab::program::{run, within};
 
 /// More labs at once than any machine can take.
 const MOST_LABS: u8 = 100;
 
 /// Of one lab: a name, a directory and a /24.
-pub(crate) struct Claim {
+pub struct Claim {
     number: u8,
     directory: PathBuf,
     _lock: File,
@@ -23,11 +23,9 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// Cleans what dead predecessors left under `home`, then takes the first free name.
-    pub(crate) fn new(home: &Path) -> Result<Self, String> {
+    pub fn new(home: &Path) -> Result<Self, String> {
         fs::create_dir_all(home).map_err(|err| format!("{}: {err}", home.display()))?;
-        let all = lock_file(&home.join("lock"))?;
-        all.lock().map_err(|err| format!("cannot lock {}: {err}", home.display()))?;
-
+        let _all = lock_all(home)?;
         clean_the_dead(home)?;
         for number in 0..MOST_LABS {
             let directory = home.join(name_of(number));
@@ -44,22 +42,26 @@ impl Claim {
     }
 
     /// The name of the bridge, and the beginning of every other name.
-    pub(crate) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         name_of(self.number)
     }
 
-    pub(crate) fn directory(&self) -> &Path {
+    /// Where the lab has its files.
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// The address with this last number.
-    pub(crate) fn address(&self, last: usize) -> String {
+    pub fn address(&self, last: usize) -> String {
         format!("10.77.{}.{last}", self.number)
     }
 
     /// Ends and removes everything.
-    pub(crate) fn clean(&self) -> Result<(), String> {
-        clean(&self.directory, &self.name())
+    pub fn clean(&self) -> Result<(), String> {
+        clean(&self.directory, &self.name())?;
+        // Its lock goes with the directory: a lab that starts meanwhile would take this one for dead.
+        let _all = lock_all(self.directory.parent().unwrap())?;
+        remove(&self.directory)
     }
 }
 
@@ -82,6 +84,13 @@ fn lock_file(path: &Path) -> Result<File, String> {
     file.map_err(|err| format!("{}: {err}", path.display()))
 }
 
+/// Waits until no other process makes or removes the directory of a lab.
+fn lock_all(home: &Path) -> Result<File, String> {
+    let all = lock_file(&home.join("lock"))?;
+    all.lock().map_err(|err| format!("cannot lock {}: {err}", home.display()))?;
+    Ok(all)
+}
+
 fn clean_the_dead(home: &Path) -> Result<(), String> {
     let entries = fs::read_dir(home).map_err(|err| format!("{}: {err}", home.display()))?;
     for directory in entries.flatten().map(|it| it.path()).filter(|it| it.is_dir()) {
@@ -89,12 +98,13 @@ fn clean_the_dead(home: &Path) -> Result<(), String> {
         let lock = lock_file(&directory.join("lock"))?;
         if lock.try_lock().is_ok() {
             clean(&directory, name)?;
+            remove(&directory)?;
         }
     }
     Ok(())
 }
 
-/// In the order of dependence: processes use mounts and links. Each part may be gone already.
+/// All but the directory, in the order of dependence: processes use mounts and links. Each part may be gone already.
 fn clean(directory: &Path, name: &str) -> Result<(), String> {
     let hosts = cgroup::names(&format!("{name}-"));
     for host in &hosts {
@@ -129,18 +139,22 @@ fn clean(directory: &Path, name: &str) -> Result<(), String> {
     if tables.lines().any(|it| it == format!("table bridge {name}")) {
         run("nft", &["delete", "table", "bridge", name])?;
     }
+    Ok(())
+}
+
+fn remove(directory: &Path) -> Result<(), String> {
     fs::remove_dir_all(directory).map_err(|err| format!("{}: {err}", directory.display()))
 }
 
 /// The network interfaces of this machine whose names begin so.
-pub(crate) fn links_with(prefix: &str) -> Vec<String> {
+pub fn links_with(prefix: &str) -> Vec<String> {
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let names = entries.filter_map(|it| it.file_name().into_string().ok());
     names.filter(|it| it.starts_with(prefix)).collect()
 }
 
 /// Mount points below a directory, the deepest first.
-pub(crate) fn mounts_below(directory: &Path) -> Vec<String> {
+pub fn mounts_below(directory: &Path) -> Vec<String> {
     let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let points = text.lines().filter_map(|it| it.split(' ').nth(4));
     let mut found: Vec<_> =

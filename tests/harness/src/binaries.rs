@@ -1,15 +1,16 @@
 //! Real binaries that tests start.
 
 use std::env;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
+use crate::paths;
+
 /// The directory with the binaries of a version. None: there are none, and that is reported; with CI in the environment it fails.
-pub(crate) fn binaries(name: &str, version: &str) -> Option<PathBuf> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let output = Command::new(repository.join("scripts/lab-binaries"))
+pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
+    let output = Command::new(paths::script("lab-binaries"))
         .args([name, version])
-        .current_dir(repository)
+        .current_dir(paths::repository())
         .output()
         .expect("the script can be started");
     if output.status.success() {

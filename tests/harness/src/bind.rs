@@ -20,14 +20,15 @@ use tempfile::TempDir;
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Each has a key of its name next to `ha`, with the same secret, which may change the zone too.
-pub(crate) const ALGORITHMS: [&str; 5] =
+pub const ALGORITHMS: [&str; 5] =
     ["hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha1", "hmac-md5"];
 
 /// A running server.
-pub(crate) struct Bind {
-    pub(crate) server: Server,
+pub struct Bind {
+    /// Its address and key, as the client takes them.
+    pub server: Server,
     /// In base64, as `tsig-keygen` has made it.
-    pub(crate) secret: String,
+    pub secret: String,
     settings: Settings,
     directory: TempDir,
     child: Child,
@@ -35,13 +36,13 @@ pub(crate) struct Bind {
 
 /// What is special about a server.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Special<'a> {
+pub struct Special<'a> {
     /// Gets the zone from this one.
-    pub(crate) primary: Option<&'a Bind>,
+    pub primary: Option<&'a Bind>,
     /// Where its secondary will be, which it reports changes.
-    pub(crate) secondary: Option<u16>,
+    pub secondary: Option<u16>,
     /// The file of its zone is not readable.
-    pub(crate) is_broken: bool,
+    pub is_broken: bool,
 }
 
 /// The binary, or why it is left out.
@@ -56,7 +57,7 @@ fn named() -> Option<&'static Path> {
 }
 
 /// A port that no process uses at `address`, by UDP nor by TCP.
-pub(crate) fn free_port(address: IpAddr) -> u16 {
+pub fn free_port(address: IpAddr) -> u16 {
     (0..100)
         .find_map(|_| {
             let port = TcpListener::bind((address, 0)).ok()?.local_addr().ok()?.port();
@@ -67,7 +68,7 @@ pub(crate) fn free_port(address: IpAddr) -> u16 {
 }
 
 /// Whether there is a second address of this machine for a second name server.
-pub(crate) fn has_ipv6() -> bool {
+pub fn has_ipv6() -> bool {
     let has = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     if !has {
         assert!(std::env::var_os("CI").is_none(), "there is no ::1 for a second server");
@@ -78,12 +79,12 @@ pub(crate) fn has_ipv6() -> bool {
 
 impl Bind {
     /// A primary of `example.test`, if BIND is installed.
-    pub(crate) fn start() -> Option<Self> {
+    pub fn start() -> Option<Self> {
         Self::with(Special::default())
     }
 
     /// A server that is special, if BIND is installed. A secondary is at `::1`.
-    pub(crate) fn with(special: Special<'_>) -> Option<Self> {
+    pub fn with(special: Special<'_>) -> Option<Self> {
         let address = match special.primary {
             Some(_) => IpAddr::from(Ipv6Addr::LOCALHOST),
             None => Ipv4Addr::LOCALHOST.into(),
@@ -94,7 +95,7 @@ impl Bind {
     }
 
     /// The same at a port. None also when it is taken.
-    pub(crate) fn at(address: IpAddr, port: u16, special: Special<'_>) -> Option<Self> {
+    pub fn at(address: IpAddr, port: u16, special: Special<'_>) -> Option<Self> {
         let program = named()?;
         let directory = tempfile::tempdir().unwrap();
         let secret = special.primary.map_or_else(|| keygen("ha"), |it| it.secret.clone());
@@ -140,7 +141,8 @@ impl Bind {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    pub(crate) fn ask(&self, name: &str, ty: &str) -> Result<Answer, DnsError> {
+    /// Asks for the records of a name and type.
+    pub fn ask(&self, name: &str, ty: &str) -> Result<Answer, DnsError> {
         let question = Question { name: whole(name), ty: ty.parse().unwrap() };
         let by = tokio::time::Instant::now() + Duration::from_secs(2);
         block_on(ask(&self.server, &self.settings, &question, by))
@@ -148,7 +150,7 @@ impl Bind {
 
     /// `30: 10.0.0.1 10.0.0.2`; `-` for none.
     #[track_caller]
-    pub(crate) fn shows(&self, name: &str, ty: &str) -> String {
+    pub fn shows(&self, name: &str, ty: &str) -> String {
         let answer = self.ask(name, ty).unwrap();
         let Some(ttl) = answer.ttl else { return "-".to_owned() };
         let mut data: Vec<_> = answer.data.iter().map(ToString::to_string).collect();
@@ -158,13 +160,13 @@ impl Bind {
 
     /// Another party puts these records in place of what there is; none remove it.
     #[track_caller]
-    pub(crate) fn put(&self, name: &str, ty: &str, ttl: u32, data: &[&str]) {
+    pub fn put(&self, name: &str, ty: &str, ttl: u32, data: &[&str]) {
         Self::put_with(&self.settings, name, ty, ttl, data);
     }
 
     /// The same with another key of [`ALGORITHMS`].
     #[track_caller]
-    pub(crate) fn put_signed(&self, algorithm: &str, name: &str, ty: &str, data: &[&str]) {
+    pub fn put_signed(&self, algorithm: &str, name: &str, ty: &str, data: &[&str]) {
         let raw = BASE64_STANDARD.decode(&self.secret).unwrap();
         let key = Key::new(algorithm, Algorithm::named(algorithm).unwrap(), raw).unwrap();
         let settings = Settings { key: Some(key), ..self.settings.clone() };
@@ -185,11 +187,12 @@ impl Bind {
     }
 
     /// Freezes it, so that it is there and sends nothing.
-    pub(crate) fn freeze(&self) {
+    pub fn freeze(&self) {
         kill_process(self.pid(), Signal::STOP).unwrap();
     }
 
-    pub(crate) fn thaw(&self) {
+    /// Continues the process after it was stopped.
+    pub fn thaw(&self) {
         kill_process(self.pid(), Signal::CONT).unwrap();
     }
 
@@ -206,7 +209,8 @@ impl Drop for Bind {
     }
 }
 
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+/// Runs a future on a runtime of its own.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
@@ -217,7 +221,7 @@ fn whole(name: &str) -> Name {
 }
 
 /// A new secret in base64.
-pub(crate) fn keygen(name: &str) -> String {
+pub fn keygen(name: &str) -> String {
     let output = Command::new("/usr/sbin/tsig-keygen").args(["-a", "hmac-sha256", name]).output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
     text.split("secret \"").nth(1).unwrap().split('"').next().unwrap().to_owned()

@@ -17,16 +17,16 @@ const LONG: Duration = Duration::from_secs(20);
 
 /// Whom a client trusts, who it is, and what it asks for.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub struct Caller {
     config: Arc<ClientConfig>,
     path: &'static str,
     /// A connection that its server has ended before a request is replaced by a new one, as clients of Kubernetes do.
-    pub(crate) reconnects: bool,
+    pub reconnects: bool,
 }
 
 impl Caller {
     /// A user of servers of others, by what is in PEM.
-    pub(crate) fn user(ca: &[u8], certificate: &[u8], key: &[u8], path: &'static str) -> Self {
+    pub fn user(ca: &[u8], certificate: &[u8], key: &[u8], path: &'static str) -> Self {
         let certificate = CertificateDer::from_pem_slice(certificate).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
         let builder = trusting(CertificateDer::pem_slice_iter(ca).flatten());
@@ -50,10 +50,11 @@ fn trusting(
 
 /// One certificate for all, which vouches for itself.
 #[derive(Clone)]
-pub(crate) struct Trust {
-    pub(crate) pem: String,
+pub struct Trust {
+    /// The certificate of the CA.
+    pub pem: String,
     /// Of the same, in PEM, for servers of others.
-    pub(crate) key: String,
+    pub key: String,
     caller: Caller,
     server: Arc<ServerConfig>,
 }
@@ -67,7 +68,9 @@ impl Deref for Trust {
 }
 
 impl Trust {
-    pub(crate) fn new() -> Self {
+    /// With a new CA.
+    #[expect(clippy::new_without_default, reason = "no two are equal")]
+    pub fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["kubernetes".to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap();
@@ -87,13 +90,15 @@ impl Trust {
 }
 
 /// Answers `/readyz` with 200 while it is ready, and everything else with its name. It ends with the process.
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub struct Server {
+    /// Where it listens.
+    pub address: SocketAddr,
     ready: Arc<AtomicBool>,
 }
 
 impl Server {
-    pub(crate) fn start(name: &'static str, address: SocketAddr, trust: &Trust) -> Self {
+    /// Listens, with a certificate of this CA.
+    pub fn start(name: &'static str, address: SocketAddr, trust: &Trust) -> Self {
         let listener = TcpListener::bind(address).unwrap();
         let ready = Arc::new(AtomicBool::new(true));
         let (config, is_ready) = (Arc::clone(&trust.server), Arc::clone(&ready));
@@ -106,7 +111,8 @@ impl Server {
         Self { address, ready }
     }
 
-    pub(crate) fn set_ready(&self, is_ready: bool) {
+    /// Sets what its health check is answered.
+    pub fn set_ready(&self, is_ready: bool) {
         self.ready.store(is_ready, Ordering::SeqCst);
     }
 }
@@ -143,18 +149,19 @@ fn head(stream: &mut impl std::io::Read) -> Option<String> {
 }
 
 /// A connection that stays.
-pub(crate) struct Client {
+pub struct Client {
     stream: rustls::StreamOwned<ClientConnection, TcpStream>,
     path: &'static str,
 }
 
 impl Client {
-    pub(crate) fn connect(to: SocketAddr, caller: &Caller) -> Option<Self> {
+    /// None if no connection is made in time.
+    pub fn connect(to: SocketAddr, caller: &Caller) -> Option<Self> {
         Self::connect_within(LONG, to, caller)
     }
 
     /// Nothing that it waits for may take longer.
-    pub(crate) fn connect_within(limit: Duration, to: SocketAddr, caller: &Caller) -> Option<Self> {
+    pub fn connect_within(limit: Duration, to: SocketAddr, caller: &Caller) -> Option<Self> {
         let stream = TcpStream::connect_timeout(&to, limit).ok()?;
         stream.set_read_timeout(Some(limit)).unwrap();
         stream.set_nodelay(true).unwrap();
@@ -165,7 +172,7 @@ impl Client {
     }
 
     /// Who answers, or what. None: the connection is gone, or the answer is a refusal, which is reported.
-    pub(crate) fn ask(&mut self) -> Option<String> {
+    pub fn ask(&mut self) -> Option<String> {
         let question = format!("GET {} HTTP/1.1\r\nHost: kubernetes\r\n\r\n", self.path);
         self.stream.write_all(question.as_bytes()).ok()?;
         let head = head(&mut self.stream)?.to_ascii_lowercase();
@@ -182,7 +189,7 @@ impl Client {
     }
 
     /// Whether it was ended from the other side, as far as is known here. A server sends nothing else unasked.
-    pub(crate) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         let stream = &self.stream.sock;
         stream.set_nonblocking(true).unwrap();
         let seen = stream.peek(&mut [0]);
@@ -192,13 +199,13 @@ impl Client {
 }
 
 /// Who answers there.
-pub(crate) fn ask(to: SocketAddr, caller: &Caller) -> Option<String> {
+pub fn ask(to: SocketAddr, caller: &Caller) -> Option<String> {
     Client::connect(to, caller)?.ask()
 }
 
 /// Asks again until it is so.
 #[track_caller]
-pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
         assert!(began.elapsed() < LONG, "not within {LONG:?}: {what}");

@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::cgroup;
-use crate::network::port;
-use crate::program::{run, within};
+use crate::lab::cgroup;
+use crate::lab::network::port;
+use crate::lab::program::{run, within};
 
 /// Enters the cgroups, then runs the host until it ends by anything but a reboot, for which systemd-nspawn exits with 133.
 /// The port of an earlier life may still be there: a connection that never got its last answer holds a network namespace.
@@ -22,45 +22,51 @@ while ip link delete \"$LAB_PORT\" 2>/dev/null; systemd-nspawn \"$@\"; [ $? -eq 
 const USERS: [(&str, u32); 3] = [("root", 0), ("home/ops", 1001), ("home/opspw", 1002)];
 
 /// The suite of Debian that hosts run unless a test names another one.
-pub(crate) const SUITE: &str = "bookworm";
+pub const SUITE: &str = "bookworm";
 
 /// What a host is given about the lab it is in.
-pub(crate) struct LabContext {
-    pub(crate) suite: &'static str,
+pub struct LabContext {
+    /// The release of Debian.
+    pub suite: &'static str,
     /// The lower layers of the image, as overlay names them.
-    pub(crate) layers: String,
+    pub layers: String,
     /// The public key that may log in.
-    pub(crate) public_key: String,
+    pub public_key: String,
     /// The text of /etc/hosts.
-    pub(crate) names: String,
+    pub names: String,
     /// The name of the lab, and of its bridge.
-    pub(crate) lab: String,
-    pub(crate) gateway: String,
+    pub lab: String,
+    /// The address of this machine in the network of the lab.
+    pub gateway: String,
 }
 
-pub(crate) struct Host {
-    pub(crate) name: String,
-    pub(crate) address: String,
+/// A machine of a lab.
+pub struct Host {
+    /// Its host name.
+    pub name: String,
+    /// Its IP address.
+    pub address: String,
     /// The name of its cgroup, which systemd-nspawn takes for the machine as well.
-    pub(crate) machine: String,
+    pub machine: String,
     directory: PathBuf,
     life: Mutex<Option<Child>>,
 }
 
 impl Host {
-    pub(crate) fn new(number: usize, lab: &str, address: String, directory: &Path) -> Self {
+    /// A host that is not started.
+    pub fn new(number: usize, lab: &str, address: String, directory: &Path) -> Self {
         let name = format!("h{number}");
         let machine = format!("{lab}-{name}");
         Self { address, machine, directory: directory.join(&name), name, life: Mutex::new(None) }
     }
 
     /// Where its file system is seen from this machine.
-    pub(crate) fn root(&self) -> PathBuf {
+    pub fn root(&self) -> PathBuf {
         self.directory.join("root")
     }
 
     /// Files and links on its disk that are not those of the image.
-    pub(crate) fn own_files(&self) -> BTreeSet<String> {
+    pub fn own_files(&self) -> BTreeSet<String> {
         let upper = self.directory.join("upper").display().to_string();
         let found =
             run("find", &[&upper, "(", "-type", "f", "-o", "-type", "l", ")", "-printf", "/%P\\n"]);
@@ -68,12 +74,12 @@ impl Host {
     }
 
     /// What it wrote to its console.
-    pub(crate) fn console(&self) -> PathBuf {
+    pub fn console(&self) -> PathBuf {
         self.directory.join("console")
     }
 
     /// A fresh disk with an identity of its own. Refused where this machine cannot stack file systems.
-    pub(crate) fn build(&self, layout: &LabContext) -> Result<(), String> {
+    pub fn build(&self, layout: &LabContext) -> Result<(), String> {
         for layer in ["upper", "work", "root"] {
             let path = self.directory.join(layer);
             fs::create_dir_all(&path).map_err(|err| format!("{}: {err}", path.display()))?;
@@ -120,20 +126,20 @@ impl Host {
     }
 
     /// The line by which SSH knows the host.
-    pub(crate) fn known_hosts_line(&self) -> String {
+    pub fn known_hosts_line(&self) -> String {
         let file = self.root().join("etc/ssh/ssh_host_ed25519_key.pub");
         format!("{} {}", self.address, fs::read_to_string(file).unwrap())
     }
 
     /// Takes the disk away for good.
-    pub(crate) fn wipe(&self) {
+    pub fn wipe(&self) {
         assert!(!self.is_running(), "{} must be off", self.name);
         run("umount", &[&self.root().display().to_string()]).unwrap();
         fs::remove_dir_all(&self.directory).unwrap();
     }
 
     /// Switches it on; does not wait for anything.
-    pub(crate) fn start(&self, layout: &LabContext) {
+    pub fn start(&self, layout: &LabContext) {
         assert!(!self.is_running(), "{} is on already", self.name);
         let cgroups = cgroup::create(&self.machine);
         let cgroups: Vec<_> = cgroups.iter().map(|it| it.display().to_string()).collect();
@@ -177,17 +183,14 @@ impl Host {
             "[Unit]\nWants=lab-node.service\n",
         )
         .unwrap();
-        fs::write(
-            etc.join("systemd/system/lab-node.service"),
-            include_str!("nodes/lab-node.service"),
-        )
-        .unwrap();
+        fs::write(etc.join("systemd/system/lab-node.service"), include_str!("lab-node.service"))
+            .unwrap();
         // CoreDNS needs a name server to forward to. None answers there.
         fs::write(etc.join("resolv.conf"), format!("nameserver {}\n", self.address)).unwrap();
     }
 
     /// Whether it is on, be it frozen, booting or in the middle of a reboot.
-    pub(crate) fn is_running(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         let mut life = self.life.lock().unwrap();
         let running = life.as_mut().is_some_and(|it| it.try_wait().unwrap().is_none());
         if !running {
@@ -197,12 +200,13 @@ impl Host {
     }
 
     /// Every process ends at once. What was written to files stays, also what was not synced.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         cgroup::kill(&self.machine).unwrap();
         assert!(self.ends_within(Duration::from_secs(10)), "{} is still on", self.name);
     }
 
-    pub(crate) fn ends_within(&self, bound: Duration) -> bool {
+    /// Waits for its end; false if it still runs then.
+    pub fn ends_within(&self, bound: Duration) -> bool {
         within(bound, || !self.is_running())
     }
 }

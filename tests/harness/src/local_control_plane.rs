@@ -15,24 +15,28 @@ use crate::local_hosts::{LocalHosts, processes_of};
 use crate::processes::until_within;
 use crate::run::Run;
 
-pub(crate) const ETCD: &str = "3.6.16";
-pub(crate) const VERSION: &str = "1.34.4";
-pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
-pub(crate) const PROGRAMS: [&str; 3] =
-    ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
-pub(crate) const PORT: u16 = 6443;
+/// The version of etcd.
+pub const ETCD: &str = "3.6.16";
+/// The version of Kubernetes.
+pub const VERSION: &str = "1.34.4";
+/// The keys of the nodes.
+pub const NODES: [&str; 3] = ["a", "b", "c"];
+/// What runs on each node.
+pub const PROGRAMS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+/// The port of API servers.
+pub const PORT: u16 = 6443;
 
 /// Several API servers start at once, on few processors that have more to do.
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// [`LocalHosts`] with etcd and Kubernetes.
-pub(crate) struct ControlPlaneEnv {
+pub struct ControlPlaneEnv {
     hosts: LocalHosts,
 }
 
 impl ControlPlaneEnv {
     /// None: there are no binaries, and that is reported.
-    pub(crate) fn new(engine: Engine) -> Option<Self> {
+    pub fn new(engine: Engine) -> Option<Self> {
         let (etcd, kubernetes) = (binaries("etcd", ETCD)?, binaries("kubernetes", VERSION)?);
         let at = Self { hosts: LocalHosts::new(engine, 192) };
         // One directory has it all, as a mirror without a network would.
@@ -51,13 +55,13 @@ impl ControlPlaneEnv {
     }
 
     /// Of a node, or of the one member of etcd.
-    pub(crate) fn address(&self, node: &str) -> String {
+    pub fn address(&self, node: &str) -> String {
         let number = NODES.iter().zip(20..).find(|it| *it.0 == node).map_or(10, |it| it.1);
         self.number(number).to_string()
     }
 
     /// A control plane of these nodes on one member of etcd; `more` are arguments of it, `rest` is the rest of the file.
-    pub(crate) fn spec(&self, nodes: &[&str], more: &str, rest: &str) {
+    pub fn spec(&self, nodes: &[&str], more: &str, rest: &str) {
         let element = |it: &str| self.element(it, self.address(it));
         let nodes: String = nodes.iter().map(|it| element(it)).collect();
         let endpoint = format!("{}:{PORT}", self.address("a"));
@@ -75,32 +79,33 @@ impl ControlPlaneEnv {
     }
 
     /// The stored attributes of the control plane.
-    pub(crate) fn attributes(&self) -> Value {
+    pub fn attributes(&self) -> Value {
         self.stored_of("ha_control_plane", "this").unwrap()["attributes"].clone()
     }
 
     /// The state knows it no more.
     #[track_caller]
-    pub(crate) fn forget(&self, address: &str) {
+    pub fn forget(&self, address: &str) {
         let mut command = self.bare();
         command.args(["state", "rm", address]);
         self.output("state rm", command).succeeds();
     }
 
+    /// A destroy that must succeed and remove the kubeconfig.
     #[track_caller]
-    pub(crate) fn destroy_all(&self) -> Run {
+    pub fn destroy_all(&self) -> Run {
         let run = self.destroy();
         assert!(!self.path("kubeconfig").exists());
         run
     }
 
     /// What `kubectl` prints to what it is asked through the API server of a node.
-    pub(crate) fn ask(&self, node: &str, arguments: &[&str]) -> Output {
+    pub fn ask(&self, node: &str, arguments: &[&str]) -> Output {
         self.ask_by("kubeconfig", node, arguments)
     }
 
     /// The same with the credentials of another file.
-    pub(crate) fn ask_by(&self, file: &str, node: &str, arguments: &[&str]) -> Output {
+    pub fn ask_by(&self, file: &str, node: &str, arguments: &[&str]) -> Output {
         Command::new(self.path("programs/kubectl"))
             .arg(format!("--kubeconfig={}", self.path(file).display()))
             .arg(format!("--server=https://{}:{PORT}", self.address(node)))
@@ -112,8 +117,9 @@ impl ControlPlaneEnv {
             .unwrap()
     }
 
+    /// What `kubectl` prints when it asks a node; it must succeed.
     #[track_caller]
-    pub(crate) fn kubectl(&self, node: &str, arguments: &[&str]) -> String {
+    pub fn kubectl(&self, node: &str, arguments: &[&str]) -> String {
         let output = self.ask(node, arguments);
         assert!(output.status.success(), "{arguments:?} through {node}: {output:?}");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -121,7 +127,7 @@ impl ControlPlaneEnv {
 
     /// Waits until `kubectl` prints this.
     #[track_caller]
-    pub(crate) fn until_kubectl(&self, node: &str, arguments: &[&str], printed: &str) {
+    pub fn until_kubectl(&self, node: &str, arguments: &[&str], printed: &str) {
         let what = format!("{arguments:?} through {node} prints {printed:?}");
         let asked = || {
             let output = self.ask(node, arguments);
@@ -132,7 +138,7 @@ impl ControlPlaneEnv {
     }
 
     /// The status of what an API server answers to no matter who it is.
-    pub(crate) fn status(&self, node: &str, path: &str) -> String {
+    pub fn status(&self, node: &str, path: &str) -> String {
         let output = Command::new("curl")
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
             .arg(self.root(node).join("etc/kubernetes-prod/pki/ca.crt"))
@@ -143,7 +149,7 @@ impl ControlPlaneEnv {
     }
 
     /// What is in etcd as it is there.
-    pub(crate) fn raw(&self, key: &str) -> Vec<u8> {
+    pub fn raw(&self, key: &str) -> Vec<u8> {
         let keys = self.root("etcd").join("etc/etcd-store");
         let output = Command::new(self.path("programs/etcdctl"))
             .arg(format!("--endpoints=https://{}:2379", self.address("etcd")))
@@ -158,7 +164,7 @@ impl ControlPlaneEnv {
     }
 
     /// Processes of a node whose binary has this name.
-    pub(crate) fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
+    pub fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
         let root = format!("{}/", self.root(node).display());
         let all = processes_of(&root).into_iter();
         let is_it = |it: &(Pid, String)| {
@@ -170,7 +176,7 @@ impl ControlPlaneEnv {
 
     /// The process of each component of a node.
     #[track_caller]
-    pub(crate) fn components(&self, node: &str) -> [Pid; 3] {
+    pub fn components(&self, node: &str) -> [Pid; 3] {
         PROGRAMS.map(|program| match self.processes(node, program)[..] {
             [one] => one,
             ref all => panic!("{program} on {node}: {all:?}"),
@@ -178,7 +184,7 @@ impl ControlPlaneEnv {
     }
 
     /// As a power cut does it: the supervisor that would start them again goes with them.
-    pub(crate) fn end(&self, node: &str) {
+    pub fn end(&self, node: &str) {
         for program in ["ha-agent", "kube-"] {
             for pid in self.processes(node, program) {
                 // It may have gone with its supervisor.

@@ -18,7 +18,7 @@ const STAYING: usize = 4;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Asks until it is ended.
-pub(crate) struct Load {
+pub struct Load {
     shared: Arc<Mutex<Shared>>,
     workers: Vec<JoinHandle<()>>,
 }
@@ -36,31 +36,34 @@ struct Shared {
 
 /// Since the lap before.
 #[derive(Debug)]
-pub(crate) struct Lap {
-    pub(crate) answered: usize,
-    pub(crate) failed: usize,
+pub struct Lap {
+    /// Requests that were answered.
+    pub answered: usize,
+    /// Requests that were not.
+    pub failed: usize,
     /// Those of them whose client had just failed: what a user of client-go would notice, which repeats a read that was cut.
-    pub(crate) failed_again: usize,
+    pub failed_again: usize,
     /// From the beginning of the lap to the last failure.
-    pub(crate) until: Duration,
+    pub until: Duration,
     /// What the slowest failure took to be noticed.
-    pub(crate) slowest: Duration,
+    pub slowest: Duration,
     /// The longest time without any answer.
-    pub(crate) outage: Duration,
+    pub outage: Duration,
 }
 
 impl Lap {
     /// Whether a client had to give up on its own.
-    pub(crate) fn has_waited(&self) -> bool {
+    pub fn has_waited(&self) -> bool {
         WAIT_LIMIT <= self.slowest
     }
 }
 
 /// Where the running lap began.
-pub(crate) struct Beginning(Instant);
+pub struct Beginning(Instant);
 
 impl Load {
-    pub(crate) fn start(to: SocketAddr, caller: &Caller) -> Self {
+    /// Begins to send requests.
+    pub fn start(to: SocketAddr, caller: &Caller) -> Self {
         let shared = Arc::new(Mutex::new(Shared::default()));
         let worker = |number: usize| {
             let (shared, caller) = (Arc::clone(&shared), caller.clone());
@@ -71,7 +74,7 @@ impl Load {
     }
 
     /// Forgets what was before.
-    pub(crate) fn begin(&self) -> Beginning {
+    pub fn begin(&self) -> Beginning {
         let mut shared = self.shared.lock().unwrap();
         let now = Instant::now();
         (shared.answered, shared.longest, shared.last) = (0, Duration::ZERO, Some(now));
@@ -81,7 +84,7 @@ impl Load {
     }
 
     /// What happened since.
-    pub(crate) fn lap(&self, since: &Beginning) -> Lap {
+    pub fn lap(&self, since: &Beginning) -> Lap {
         let shared = self.shared.lock().unwrap();
         let open = shared.last.map(|it| it.elapsed()).unwrap_or_default();
         Lap {
@@ -95,7 +98,7 @@ impl Load {
     }
 
     /// Until so many more were answered: whatever had begun before has ended.
-    pub(crate) fn runs_on(&self) {
+    pub fn runs_on(&self) {
         let now = || self.shared.lock().unwrap().answered;
         let before = now();
         crate::processes::until("answers", || (before + 50 <= now()).then_some(()));
@@ -146,10 +149,11 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
 }
 
 /// Connections that send nothing, as a watch of Kubernetes may for long.
-pub(crate) struct NoAnswer(Vec<Client>);
+pub struct NoAnswer(Vec<Client>);
 
 impl NoAnswer {
-    pub(crate) fn open(to: SocketAddr, caller: &Caller, count: usize) -> Self {
+    /// Opens so many connections.
+    pub fn open(to: SocketAddr, caller: &Caller, count: usize) -> Self {
         let open = |_| {
             let mut client = Client::connect(to, caller).unwrap();
             assert!(client.ask().is_some());
@@ -159,7 +163,7 @@ impl NoAnswer {
     }
 
     /// How many of them were cut.
-    pub(crate) fn cut(&mut self) -> usize {
+    pub fn cut(&mut self) -> usize {
         let count = self.0.len();
         self.0.retain_mut(|it| it.ask().is_some());
         count - self.0.len()

@@ -11,42 +11,50 @@ use serde_json::Value;
 
 use crate::engine::Engine;
 use crate::lab::Lab;
+use crate::paths;
 use crate::workspace::Workspace;
 
 /// The versions that the lab has, each the last of its minor.
-pub(crate) const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.3"];
+pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.3"];
 /// The one that most tests run.
-pub(crate) const VERSION: &str = VERSIONS[1];
+pub const VERSION: &str = VERSIONS[1];
 /// First members, on the first hosts.
-pub(crate) const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
+pub const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 /// Of a destroy without further words.
-pub(crate) const UNPROTECTED: &str = "deletion_protection = false";
+pub const UNPROTECTED: &str = "deletion_protection = false";
 
-pub(crate) struct Cluster {
-    pub(crate) at: Workspace,
-    pub(crate) lab: Lab,
+/// An `ha_etcd_cluster` and its hosts.
+pub struct Cluster {
+    /// Where the engine runs.
+    pub at: Workspace,
+    /// The hosts.
+    pub lab: Lab,
     programs: PathBuf,
 }
 
 /// A member as it is written: its key, its host, and further arguments of both.
 #[derive(Clone, Copy)]
-pub(crate) struct Written<'a> {
-    pub(crate) key: &'a str,
-    pub(crate) host: usize,
-    pub(crate) of_host: &'a str,
-    pub(crate) of_member: &'a str,
+pub struct Written<'a> {
+    /// Its key in `members`.
+    pub key: &'a str,
+    /// The index of its host in the lab.
+    pub host: usize,
+    /// Further arguments of `host`.
+    pub of_host: &'a str,
+    /// Further arguments of the member.
+    pub of_member: &'a str,
 }
 
 impl Cluster {
     /// Nothing is configured yet. None: a lab is impossible here, which was recorded.
-    pub(crate) fn new(engine: Engine, hosts: usize) -> Option<Self> {
+    pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
         let lab = Lab::with_plain_hosts(hosts)?;
         let key = format!("private_key_file = \"{}\"", lab.key().display());
         Some(Self::on(lab, engine, "root", &key))
     }
 
     /// `key` is how the block specifies which key logs in.
-    pub(crate) fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
+    pub fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
         let artifacts = lab.directory().join("artifacts");
         let programs = programs();
         offer(&artifacts, &programs);
@@ -71,17 +79,18 @@ impl Cluster {
     }
 
     /// The directory from which binaries are uploaded.
-    pub(crate) fn artifacts(&self) -> PathBuf {
+    pub fn artifacts(&self) -> PathBuf {
         self.lab.directory().join("artifacts")
     }
 
     /// A cluster of these members, by key and host; `more` are arguments.
-    pub(crate) fn spec(&self, version: &str, members: &[(&str, usize)], more: &str) {
+    pub fn spec(&self, version: &str, members: &[(&str, usize)], more: &str) {
         let members: Vec<_> = members.iter().map(|it| written(it.0, it.1)).collect();
         self.spec_of(version, &members, more);
     }
 
-    pub(crate) fn spec_of(&self, version: &str, members: &[Written<'_>], more: &str) {
+    /// Writes the configuration with these members; `more` are arguments of the cluster.
+    pub fn spec_of(&self, version: &str, members: &[Written<'_>], more: &str) {
         let member = |it: &Written<'_>| {
             let Written { key, host, of_host, of_member } = it;
             let address = self.lab.address(*host);
@@ -97,24 +106,25 @@ impl Cluster {
     }
 
     /// The host key of a machine, as an argument of `host`.
-    pub(crate) fn host_key(&self, host: usize) -> String {
+    pub fn host_key(&self, host: usize) -> String {
         let file = self.lab.hosts[host].root().join("etc/ssh/ssh_host_ed25519_key.pub");
         format!("host_key = \"{}\"", fs::read_to_string(file).unwrap().trim())
     }
 
     /// What etcdctl prints of a member, with the credentials of that member.
     #[track_caller]
-    pub(crate) fn etcdctl(&self, host: usize, arguments: &[&str]) -> String {
+    pub fn etcdctl(&self, host: usize, arguments: &[&str]) -> String {
         let printed = self.try_etcdctl(host, arguments);
         printed.unwrap_or_else(|err| panic!("h{host}: {arguments:?}: {err}"))
     }
 
-    pub(crate) fn try_etcdctl(&self, host: usize, arguments: &[&str]) -> Result<String, String> {
+    /// Runs `etcdctl` against the member on a host, which may fail.
+    pub fn try_etcdctl(&self, host: usize, arguments: &[&str]) -> Result<String, String> {
         self.etcdctl_of("prod", host, arguments)
     }
 
     /// The same with a member of the cluster of this name.
-    pub(crate) fn etcdctl_of(
+    pub fn etcdctl_of(
         &self,
         cluster: &str,
         host: usize,
@@ -137,7 +147,7 @@ impl Cluster {
     }
 
     /// The members by their names, as the member on this host lists them: whether each is a learner.
-    pub(crate) fn members(&self, host: usize) -> BTreeMap<String, bool> {
+    pub fn members(&self, host: usize) -> BTreeMap<String, bool> {
         let printed = self.etcdctl(host, &["member", "list", "-w=json"]);
         let printed: Value = serde_json::from_str(&printed).unwrap();
         let all = printed["members"].as_array().unwrap().iter();
@@ -149,12 +159,12 @@ impl Cluster {
     }
 
     /// The number of the process of a member; "0": there is none.
-    pub(crate) fn pid(&self, host: usize) -> String {
+    pub fn pid(&self, host: usize) -> String {
         self.lab.ssh(host, "systemctl show -p MainPID --value etcd-prod").trim().to_owned()
     }
 
     /// What the members on these hosts wrote since then.
-    pub(crate) fn journal(&self, hosts: &[usize], since: SystemTime) -> String {
+    pub fn journal(&self, hosts: &[usize], since: SystemTime) -> String {
         let since = since.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
         let command = format!("journalctl -q -u etcd-prod -o cat --since @{since:.3} || true");
         hosts.iter().map(|it| self.lab.ssh(*it, &command)).collect()
@@ -162,7 +172,7 @@ impl Cluster {
 
     /// No lead was won since then but by being handed over.
     #[track_caller]
-    pub(crate) fn assert_no_election(&self, hosts: &[usize], since: SystemTime) {
+    pub fn assert_no_election(&self, hosts: &[usize], since: SystemTime) {
         let journal = self.journal(hosts, since);
         let won = journal.matches(" became leader at term ").count();
         let handed = journal.matches("received MsgTimeoutNow from").count();
@@ -172,14 +182,15 @@ impl Cluster {
     }
 }
 
-pub(crate) fn written(key: &str, host: usize) -> Written<'_> {
+/// A member without further arguments.
+pub fn written(key: &str, host: usize) -> Written<'_> {
     Written { key, host, of_host: "", of_member: "" }
 }
 
 /// Where the binaries of each version are. `scripts/stage lab` has made them.
 fn programs() -> BTreeMap<&'static str, PathBuf> {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-binaries");
-    let found = crate::program::run(script, &[&["etcd"], &VERSIONS[..]].concat()).unwrap();
+    let script = &paths::script("lab-binaries");
+    let found = crate::lab::program::run(script, &[&["etcd"], &VERSIONS[..]].concat()).unwrap();
     VERSIONS.into_iter().zip(found.lines().map(PathBuf::from)).collect()
 }
 

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::directory::Directory;
 use crate::engine::Engine;
+use crate::paths;
 use crate::run::Run;
 
 /// The provider of a workspace unless a test writes another.
@@ -26,20 +27,20 @@ provider "probe" {
 "#;
 
 /// A [`Directory`] of which the provider is one of the tests, by default the probe.
-pub(crate) struct Workspace {
+pub struct Workspace {
     directory: Directory,
 }
 
 impl Workspace {
     /// A directory in which `init` was run, with the probe as its provider.
-    pub(crate) fn new(engine: Engine) -> Self {
+    pub fn new(engine: Engine) -> Self {
         let at = Self::serving(engine, "probe", PROVIDER);
         fs::create_dir(at.path("objects")).unwrap();
         at
     }
 
     /// A directory in which `init` was run, with one of the providers of the tests.
-    pub(crate) fn serving(engine: Engine, name: &str, provider: &str) -> Self {
+    pub fn serving(engine: Engine, name: &str, provider: &str) -> Self {
         let at = Self { directory: Directory::new(engine) };
         let mirror = at.path("mirror");
         for registry in ["registry.terraform.io", "registry.opentofu.org"] {
@@ -60,12 +61,12 @@ impl Workspace {
     }
 
     /// A configuration of nothing but `probe_thing.a`, whose file is `a.json`.
-    pub(crate) fn thing(&self, arguments: &str) {
+    pub fn thing(&self, arguments: &str) {
         self.config(&thing("a", arguments));
     }
 
     /// Starts an apply in a process group of its own, as a shell does it.
-    pub(crate) fn spawn_apply(&self, with: impl FnOnce(&mut Command)) -> Child {
+    pub fn spawn_apply(&self, with: impl FnOnce(&mut Command)) -> Child {
         use std::os::unix::process::CommandExt as _;
         let mut command = self.command(&["apply", "-auto-approve"]);
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
@@ -75,47 +76,49 @@ impl Workspace {
 
     /// What an apply would do: the text of the plan, and the plan. It takes the place of the one of a directory.
     #[track_caller]
-    pub(crate) fn plan(&self) -> Plan {
+    pub fn plan(&self) -> Plan {
         self.plan_with(&[])
     }
 
+    /// A saved plan with further arguments, which must succeed.
     #[track_caller]
-    pub(crate) fn plan_with(&self, arguments: &[&str]) -> Plan {
+    pub fn plan_with(&self, arguments: &[&str]) -> Plan {
         let run = self.run(&[&["plan", "-out=plan.out"], arguments].concat()).succeeds();
         let shown = self.run(&["show", "-json", "plan.out"]).succeeds();
         Plan { run, json: shown.json() }
     }
 
     /// The object that is really there.
-    pub(crate) fn object(&self, name: &str) -> Option<Value> {
+    pub fn object(&self, name: &str) -> Option<Value> {
         let json = fs::read(self.object_path(name)).ok()?;
         Some(serde_json::from_slice(&json).unwrap())
     }
 
     /// Writes an object as another party would.
-    pub(crate) fn put_object(&self, object: &Value) {
+    pub fn put_object(&self, object: &Value) {
         let name = object["name"].as_str().unwrap();
         fs::write(self.object_path(name), object.to_string()).unwrap();
     }
 
-    pub(crate) fn object_path(&self, name: &str) -> PathBuf {
+    /// The file in which the test provider has an object.
+    pub fn object_path(&self, name: &str) -> PathBuf {
         self.path("objects").join(format!("{name}.json"))
     }
 
     /// What the provider did; reads are left out, for there are many.
-    pub(crate) fn events(&self) -> Vec<String> {
+    pub fn events(&self) -> Vec<String> {
         let log = fs::read_to_string(self.path("objects/events.log")).unwrap_or_default();
         log.lines().filter(|it| !it.starts_with("read ")).map(str::to_owned).collect()
     }
 
     /// What is stored of `probe_thing.<name>`.
-    pub(crate) fn stored(&self, name: &str) -> Option<Value> {
+    pub fn stored(&self, name: &str) -> Option<Value> {
         self.stored_of("probe_thing", name)
     }
 
     /// The stored attributes of `probe_thing.a`.
     #[track_caller]
-    pub(crate) fn attributes(&self) -> Value {
+    pub fn attributes(&self) -> Value {
         self.stored("a").expect("probe_thing.a is in the state")["attributes"].clone()
     }
 }
@@ -135,19 +138,21 @@ impl DerefMut for Workspace {
 }
 
 /// The block of a thing whose file has the name of its address.
-pub(crate) fn thing(name: &str, arguments: &str) -> String {
+pub fn thing(name: &str, arguments: &str) -> String {
     format!("resource \"probe_thing\" \"{name}\" {{\n  name = \"{name}\"\n{arguments}\n}}\n")
 }
 
-pub(crate) struct Plan {
-    pub(crate) run: Run,
+/// A saved plan.
+pub struct Plan {
+    /// What the engine has printed.
+    pub run: Run,
     json: Value,
 }
 
 impl Plan {
     /// What is planned for `probe_thing.<name>`.
     #[track_caller]
-    pub(crate) fn change(&self, name: &str) -> Value {
+    pub fn change(&self, name: &str) -> Value {
         let changes = self.json["resource_changes"].as_array().expect("the plan has changes");
         let address = format!("probe_thing.{name}");
         let found = changes.iter().find(|it| it["address"] == address.as_str());
@@ -157,7 +162,7 @@ impl Plan {
 
     /// `create`, `update`, `delete`, `no-op`, or two of them.
     #[track_caller]
-    pub(crate) fn actions(&self, name: &str) -> String {
+    pub fn actions(&self, name: &str) -> String {
         let change = self.change(name);
         let actions = change["actions"].as_array().unwrap();
         actions.iter().map(|it| it.as_str().unwrap()).collect::<Vec<_>>().join(", ")
@@ -166,16 +171,15 @@ impl Plan {
 
 /// A provider of the tests, or the one that is shipped, next to this test.
 fn example(name: &str) -> PathBuf {
-    let test = env::current_exe().unwrap();
     let directory = if name == "ha" { "." } else { "examples" };
-    let path = test.ancestors().nth(2).unwrap().join(directory);
+    let path = paths::built().join(directory);
     let path = path.join(format!("terraform-provider-{name}"));
     assert!(path.exists(), "{} is missing: run `cargo build --examples`", path.display());
     path
 }
 
 /// The system and architecture as Go names them.
-pub(crate) fn platform() -> String {
+pub fn platform() -> String {
     let architecture = match env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

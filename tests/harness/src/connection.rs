@@ -11,12 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 use tonic::codegen::Service;
 
+/// A transport for the generated client of the agent.
 #[derive(Clone)]
-pub(crate) struct Connection(http2::SendRequest<Body>);
+pub struct Connection(http2::SendRequest<Body>);
 
 impl Connection {
     /// A client of the agent at the other end.
-    pub(crate) async fn client<S>(stream: S) -> AgentClient<Self>
+    pub async fn client<S>(stream: S) -> AgentClient<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {

@@ -1,0 +1,103 @@
+//! A control plane on the hosts of a lab: its configuration, and how it is checked from outside.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::engine::Engine;
+use crate::lab::cluster::{Cluster, VERSION as ETCD};
+use crate::paths;
+use crate::processes::until_within;
+
+/// The version of Kubernetes that most tests run.
+pub const VERSION: &str = "1.34.4";
+/// What runs on each node.
+pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
+/// Three hosts become ready at once on two cores.
+pub const LIMIT: Duration = Duration::from_mins(2);
+
+/// An `ha_control_plane` with its etcd and its hosts.
+pub struct ControlPlaneEnv {
+    /// Its etcd, with the workspace and the lab.
+    pub on: Cluster,
+}
+
+impl ControlPlaneEnv {
+    /// Nothing is configured yet. None: a lab is impossible here, which was recorded.
+    pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
+        Some(Self::on(Cluster::new(engine, hosts)?))
+    }
+
+    /// With the binaries of Kubernetes next to those of etcd.
+    pub fn on(on: Cluster) -> Self {
+        let control_plane = Self { on };
+        control_plane.offer(VERSION);
+        control_plane
+    }
+
+    /// Binaries of this version of Kubernetes from now on: their names do not have it.
+    pub fn offer(&self, version: &str) {
+        self.offer_of("kubernetes", version);
+    }
+
+    /// The same for what `scripts/lab-binaries` has by this name.
+    pub fn offer_of(&self, name: &str, version: &str) {
+        let script = &paths::script("lab-binaries");
+        let home = crate::lab::program::run(script, &[name, version]).unwrap();
+        for entry in fs::read_dir(PathBuf::from(home.trim())).unwrap() {
+            let entry = entry.unwrap();
+            let offered = self.on.artifacts().join(entry.file_name());
+            let _ = fs::remove_file(&offered);
+            symlink(entry.path(), offered).unwrap();
+        }
+    }
+
+    /// One member of etcd on the first host, and nodes by key and host; `more` are arguments of the control plane.
+    pub fn spec(&self, nodes: &[(&str, usize)], more: &str) {
+        let address = |host| self.on.lab.address(host);
+        let element = |it: &(&str, usize)| {
+            format!("    {} = {{ host = {{ address = \"{}\" }} }}\n", it.0, address(it.1))
+        };
+        let (member, endpoint) = (element(&("e", 0)), address(0));
+        let nodes: String = nodes.iter().map(element).collect();
+        self.on.at.config(&format!(
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
+             deletion_protection = false\n  members = {{\n{member}  }}\n}}\n\
+             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+             endpoint = \"{endpoint}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
+             deletion_protection = false\n  {more}\n  nodes = {{\n{nodes}  }}\n}}\n"
+        ));
+    }
+
+    /// A property of the unit of a component, as systemd shows it.
+    pub fn shown(&self, host: usize, component: &str, property: &str) -> String {
+        let command = format!("systemctl show -p {property} --value {component}-prod");
+        self.on.lab.ssh(host, &command).trim().to_owned()
+    }
+
+    /// The process ids of [`COMPONENTS`] on a host.
+    pub fn pids(&self, host: usize) -> [String; 3] {
+        COMPONENTS.map(|it| self.shown(host, it, "MainPID"))
+    }
+
+    /// The status of what an API server answers to no matter who it is.
+    pub fn status(&self, host: usize, path: &str) -> String {
+        let output = Command::new("curl")
+            .args(["-s", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
+            .arg(self.on.lab.hosts[host].root().join("etc/kubernetes-prod/pki/ca.crt"))
+            .arg(format!("https://{}:6443{path}", self.on.lab.address(host)))
+            .output()
+            .unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Waits until the API server on a host is ready.
+    #[track_caller]
+    pub fn until_ready(&self, host: usize) {
+        let is_ready = || (self.status(host, "/readyz") == "200").then_some(());
+        until_within(LIMIT, &format!("h{host} is ready"), is_ready);
+    }
+}

@@ -1,0 +1,148 @@
+//! API servers behind two load balancers with a virtual IP, on the hosts of a lab.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::backend::Caller;
+use crate::engine::Engine;
+use crate::lab::Lab;
+use crate::lab::cgroup;
+use crate::lab::cluster::{Cluster, VERSION as ETCD};
+use crate::lab::control_plane::{ControlPlaneEnv, VERSION};
+use crate::processes::{until, until_within};
+
+/// API servers, each with a member of etcd.
+pub const SERVERS: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
+const BALANCERS: [(&str, usize); 2] = [("lb1", 3), ("lb2", 4)];
+/// The hosts of the two load balancers.
+pub const BOTH: [usize; 2] = [3, 4];
+
+/// An API server that starts, next to two that work, on two processors.
+const UP: Duration = Duration::from_mins(2);
+
+/// A control plane with its load balancer.
+pub struct EndpointEnv {
+    /// What is behind the load balancer.
+    pub control_plane: ControlPlaneEnv,
+}
+
+impl EndpointEnv {
+    /// None: a lab is impossible here, which was recorded.
+    pub fn new(engine: Engine) -> Option<Self> {
+        Some(Self::on(Lab::with_hosts(5)?, engine))
+    }
+
+    /// In a lab of five hosts.
+    pub fn on(lab: Lab, engine: Engine) -> Self {
+        let key = format!("private_key_file = \"{}\"", lab.key().display());
+        Self { control_plane: ControlPlaneEnv::on(Cluster::on(lab, engine, "root", &key)) }
+    }
+
+    /// The hosts.
+    pub fn lab(&self) -> &Lab {
+        &self.control_plane.on.lab
+    }
+
+    /// `more` are arguments of the control plane.
+    pub fn spec(&self, more: &str) {
+        let element = |it: &(&str, usize)| {
+            let address = self.lab().address(it.1);
+            format!("    {} = {{ host = {{ address = \"{address}\" }} }}\n", it.0)
+        };
+        let servers: String = SERVERS.iter().map(element).collect();
+        let balancers: String = BALANCERS.iter().map(element).collect();
+        let (virtual_ip, path) =
+            (self.lab().virtual_ip(), self.control_plane.on.at.path("kubeconfig"));
+        self.control_plane.on.at.config(&format!(
+            "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
+             deletion_protection = false\n  members = {{\n{servers}  }}\n}}\n\
+             resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
+             endpoint = \"{virtual_ip}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
+             deletion_protection = false\n  {more}\n  nodes = {{\n{servers}  }}\n}}\n\
+             resource \"ha_load_balancer\" \"this\" {{\n  name = \"api\"\n  port = 6443\n  metrics_port = 9100\n  \
+             nodes = {{\n{balancers}  }}\n  backends = ha_control_plane.this.api_servers\n  \
+             health_check = {{ ca_certificate = ha_control_plane.this.ca_certificate }}\n  \
+             virtual_ip = {{ address = \"{virtual_ip}/24\", router_id = 71 }}\n}}\n\
+             resource \"ha_kubeconfig_file\" \"admin\" {{\n  control_plane = ha_control_plane.this.access\n  \
+             path = \"{}\"\n}}\n",
+            path.display()
+        ));
+    }
+
+    /// Where clients connect.
+    pub fn to(&self) -> SocketAddr {
+        format!("{}:6443", self.lab().virtual_ip()).parse().unwrap()
+    }
+
+    /// The client that has the kubeconfig.
+    pub fn caller(&self) -> Caller {
+        let text = fs::read_to_string(self.control_plane.on.at.path("kubeconfig")).unwrap();
+        let data = |name: &str| {
+            let line = text.lines().find_map(|it| it.trim().strip_prefix(name)).unwrap();
+            BASE64_STANDARD.decode(line.trim()).unwrap()
+        };
+        let [ca, certificate, key] =
+            ["certificate-authority-data:", "client-certificate-data:", "client-key-data:"]
+                .map(data);
+        Caller::user(&ca, &certificate, &key, "/api/v1/namespaces/default")
+    }
+
+    /// Which of these hosts has the virtual IP, as soon as one of them alone has it.
+    pub fn holder(&self, hosts: &[usize]) -> usize {
+        self.holder_of(&self.lab().virtual_ip(), hosts)
+    }
+
+    /// Which of these hosts has an address, as soon as one of them alone has it.
+    pub fn holder_of(&self, address: &str, hosts: &[usize]) -> usize {
+        until("one holder", || match self.lab().holders(address, hosts)[..] {
+            [one] => Some(one),
+            _ => None,
+        })
+    }
+
+    /// How many API servers the load balancer on a host gives connections to.
+    pub fn up(&self, host: usize) -> usize {
+        let output = Command::new("curl")
+            .args(["-s", "-m", "5"])
+            .arg(format!("http://{}:9100/metrics", self.lab().address(host)))
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let is_up = |it: &&str| {
+            it.starts_with("haproxy_server_status{")
+                && it.contains("state=\"UP\"")
+                && it.ends_with(" 1")
+        };
+        text.lines().filter(is_up).count()
+    }
+
+    /// Until all of them are given connections by both load balancers.
+    #[track_caller]
+    pub fn until_all_are_up(&self) {
+        self.until_all_are_up_for(&BOTH);
+    }
+
+    /// The same of these load balancers.
+    #[track_caller]
+    pub fn until_all_are_up_for(&self, balancers: &[usize]) {
+        for (_, host) in SERVERS {
+            self.control_plane.until_ready(host);
+        }
+        let is_so = || balancers.iter().all(|it| self.up(*it) == SERVERS.len()).then_some(());
+        until_within(UP, "every API server is given connections", is_so);
+    }
+
+    /// Sends a signal to the API server of a host, at once: a way by SSH takes a while of its own.
+    pub fn signal(&self, host: usize, signal: Signal) {
+        let processes = cgroup::processes(&self.lab().hosts[host].machine);
+        let name = |it: &Pid| fs::read_to_string(format!("/proc/{it}/comm")).unwrap_or_default();
+        let server = processes.into_iter().find(|it| name(it) == "kube-apiserver\n").unwrap();
+        kill_process(server, signal).unwrap();
+    }
+}

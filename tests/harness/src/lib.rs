@@ -1,0 +1,32 @@
+//! What tests and benchmarks start: Terraform and OpenTofu in a directory, real servers, and hosts, which are either directories of
+//! this machine (`local_*`) or machines with systemd ([`lab`]). It knows the provider as a binary only.
+#![cfg(target_os = "linux")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    clippy::missing_panics_doc,
+    clippy::missing_errors_doc,
+    clippy::return_self_not_must_use,
+    reason = "a test drives processes, fails by panicking, and reports what it leaves out"
+)]
+
+pub mod agents;
+pub mod backend;
+pub mod binaries;
+pub mod bind;
+pub mod connection;
+pub mod directory;
+pub mod engine;
+pub mod lab;
+pub mod load;
+pub mod local_control_plane;
+pub mod local_etcd;
+pub mod local_hosts;
+pub mod paths;
+pub mod processes;
+pub mod published;
+pub mod run;
+pub mod workspace;
