@@ -16,7 +16,7 @@ test:
 
 ## make check   the quick part of it, for while you work
 check:
-	@scripts/stages setup fmt shell deny fast
+	@scripts/stages setup fmt fast
 
 ## make lab     tests on real hosts, made on this machine by systemd-nspawn; needs root
 lab:
