@@ -118,7 +118,7 @@ fn recovers_lost_nodes_from_bundle() {
     spec_with_bundle(&on, &[RECIPIENT, OTHER_RECIPIENT], "");
     on.plan().prints("seal the keys in a recovery bundle, and keep it on a, b");
     on.apply_until_clean();
-    assert_eq!(opened(&stored_bundle(&on,), OTHER_IDENTITY).files, bundle.files);
+    assert_eq!(opened(&stored_bundle(&on), OTHER_IDENTITY).files, bundle.files);
     assert_eq!(NODES.map(|it| on.components(it)), before);
 
     // One machine is built again, and of the other the keys are lost.
