@@ -1,18 +1,15 @@
 //! Changes that do not serve: nothing more is changed, and what ran before comes back.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use futures_util::future::join_all;
 use planner::kubernetes::{Arguments, Component};
 use terraform_provider_ha::engine::chain;
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
-use crate::kubernetes::load::{CHECK, is_ready};
 use crate::kubernetes::local::Local;
 use crate::support::relabeled::{digest, relabel};
 
@@ -52,16 +49,22 @@ fn release(at: &Local) -> PathBuf {
     server
 }
 
-/// How many nodes did not report at the same time that they are ready, at the worst moment until `end`.
-async fn most_away(nodes: [&str; 3], end: CancellationToken) -> usize {
-    let servers = nodes.map(|it| SocketAddr::new(Local::placement(it).address, 6443));
-    let mut worst = 0;
-    while !end.is_cancelled() {
-        let answers = join_all(servers.map(|it| timeout(CHECK, is_ready(it)))).await;
-        worst = worst.max(answers.iter().filter(|it| **it != Ok(Some(true))).count());
-        sleep(Duration::from_millis(50)).await;
-    }
-    worst
+/// How many nodes did not report at the same time that they are ready, at the worst moment, until it is asked to end.
+fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::JoinHandle<()>) {
+    let (ends, worst) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+    let urls: Vec<_> = nodes.iter().map(|it| Local::url(it, "/readyz")).collect();
+    let (end, seen) = (Arc::clone(&ends), Arc::clone(&worst));
+    let watching = std::thread::spawn(move || {
+        while !end.load(Ordering::Relaxed) {
+            let is_away = |url: &&String| {
+                let mut curl = Command::new("curl");
+                curl.args(["-skf", "-m", "2", "-o", "/dev/null", url]);
+                !curl.status().unwrap().success()
+            };
+            seen.fetch_max(urls.iter().filter(is_away).count(), Ordering::Relaxed);
+        }
+    });
+    (ends, worst, watching)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,11 +75,11 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     let good = release(&at);
     at.programs = at.root("release");
     at.spec.version = "1.34.5".parse().unwrap();
-    let end = CancellationToken::new();
-    let worst = tokio::spawn(most_away(["a", "b", "c"], end.clone()));
+    let (end, worst, watching) = watch(&["a", "b", "c"]);
     let done = at.converge(false).await;
-    end.cancel();
-    assert_eq!(worst.await.unwrap(), 1, "nodes that were away at the same time");
+    end.store(true, Ordering::Relaxed);
+    watching.join().unwrap();
+    assert_eq!(worst.load(Ordering::Relaxed), 1, "nodes that were away at the same time");
     let stopped = chain(done.stopped.as_ref().unwrap());
     assert!(stopped.contains("b did not serve with the new settings"), "{stopped}");
     let steps: Vec<_> = done.steps.iter().map(|it| it.step.to_string()).collect();

@@ -21,7 +21,7 @@ const CLIENTS: usize = 5;
 const PERIOD: Duration = Duration::from_millis(100);
 /// Between two looks of the load balancer at an API server, and for one of them on a machine that has more to do.
 const PAUSE: Duration = Duration::from_millis(250);
-pub(crate) const CHECK: Duration = Duration::from_secs(2);
+const CHECK: Duration = Duration::from_secs(2);
 /// A client of Kubernetes tries again what was not begun, a few times.
 const TRIES: usize = 3;
 
@@ -152,7 +152,7 @@ async fn follow(backends: Arc<Vec<Backend>>, absence: Arc<Mutex<Absence>>) {
 }
 
 /// As anybody may ask.
-pub(crate) async fn is_ready(at: SocketAddr) -> Option<bool> {
+async fn is_ready(at: SocketAddr) -> Option<bool> {
     let stream = TcpStream::connect(at).await.ok()?;
     let api = Api::open(stream, at.ip(), &Credentials::none().ok()?).await.ok()?;
     api.is_ready().await.ok()

@@ -336,6 +336,11 @@ impl Local {
         }
     }
 
+    /// Where the API server of a node answers.
+    pub(crate) fn url(node: &str, path: &str) -> String {
+        format!("https://{}:6443{path}", Self::placement(node).address)
+    }
+
     /// All that runs on a host dies, also what would start it again, and what connects to it.
     pub(crate) fn kill_all_of(&self, host: &str) {
         for (pid, _) in processes_of(&format!("{}/", self.root(host).display())) {
