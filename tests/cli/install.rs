@@ -13,7 +13,7 @@ fn installs_for_both_engines() {
     let home = tempfile::tempdir().unwrap();
     let agents = agents_in(home.path().join("agents"), agent());
     let agent = fs::read_dir(agents).unwrap().next().unwrap().unwrap().path();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/install-files");
+    let script = harness::paths::script("install-files");
     let mut install = Command::new(script);
     install.args([env!("CARGO_PKG_VERSION"), env!("CARGO_BIN_EXE_terraform-provider-ha")]);
     install.arg(agent).env("HOME", home.path()).env_remove("XDG_DATA_HOME");

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use harness::binaries::COMPONENTS;
 use harness::binaries::binaries;
-use harness::local_control_plane::{ControlPlaneEnv, PROGRAMS, VERSION};
+use harness::local_control_plane::{ControlPlaneEnv, VERSION};
 use harness::processes::until;
 use rustix::process::{Signal, kill_process};
 
@@ -27,7 +28,7 @@ pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
     assert_eq!(on.attributes()["version"], VERSION);
 
     let sources = binaries("kubernetes", VERSION).unwrap();
-    for program in PROGRAMS {
+    for program in COMPONENTS {
         let file = on.path("programs").join(program);
         relabel(&sources.join(program), &file, &format!("v{VERSION}"), &format!("v{LATER}"));
         let sum = on.path("programs").join(format!("{program}.sha256"));
@@ -40,16 +41,16 @@ pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
 
     // An earlier provider took the files for what was asked for.
     let installed = on.root("a").join("usr/local/lib/ha/kubernetes").join(LATER);
-    mislabel(&installed, &sources, &PROGRAMS);
-    for pid in PROGRAMS.iter().flat_map(|it| on.processes("a", it)) {
+    mislabel(&installed, &sources, &COMPONENTS);
+    for pid in COMPONENTS.iter().flat_map(|it| on.processes("a", it)) {
         kill_process(pid, Signal::KILL).unwrap();
     }
     on.until_kubectl("a", &["get", "--raw", "/readyz"], "ok");
-    let are_back = || PROGRAMS.iter().all(|it| on.processes("a", it).len() == 1);
+    let are_back = || COMPONENTS.iter().all(|it| on.processes("a", it).len() == 1);
     until("all were started again", || are_back().then_some(()));
     runs(on, VERSION);
     let drift = |it: &str| format!("a: {it}-prod.service runs {VERSION}, not {LATER}");
-    PROGRAMS.iter().fold(on.plan(), |plan, it| plan.prints(&drift(it)));
+    COMPONENTS.iter().fold(on.plan(), |plan, it| plan.prints(&drift(it)));
     on.apply_until_clean();
     runs(on, LATER);
 }

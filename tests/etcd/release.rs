@@ -50,7 +50,7 @@ fn pack(on: &Local, to: &Path) -> String {
     let mut strip = Command::new("install");
     strip.args(["-s", env!("CARGO_BIN_EXE_terraform-provider-ha")]).arg(&program);
     output_of(&mut strip);
-    let mut dist = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/dist-pack"));
+    let mut dist = Command::new(harness::paths::script("dist-pack"));
     dist.arg(to).args([env!("CARGO_PKG_VERSION"), &platform]).arg(program).arg(agent);
     output_of(&mut dist);
     platform

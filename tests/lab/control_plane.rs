@@ -3,8 +3,9 @@
 use std::time::Duration;
 use std::{fs, thread};
 
+use harness::binaries::COMPONENTS;
 use harness::engine::Engine;
-use harness::lab::control_plane::{COMPONENTS, ControlPlaneEnv, LIMIT};
+use harness::lab::control_plane::{ControlPlaneEnv, LIMIT};
 use harness::processes::until_within;
 
 #[test]

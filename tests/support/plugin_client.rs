@@ -51,8 +51,7 @@ const MESSAGE_LIMIT: usize = 256 << 20;
 pub(crate) fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
 
-    let test = env::current_exe().unwrap();
-    let profile = test.ancestors().nth(2).unwrap();
+    let profile = harness::paths::built();
     BUILT.get_or_init(|| build_examples(profile.file_name().unwrap()));
     profile.join("examples").join(name)
 }

@@ -6,6 +6,9 @@ use std::process::Command;
 
 use crate::paths;
 
+/// What runs on each node of a control plane.
+pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+
 /// The directory with the binaries of a version. None: there are none, and that is reported; with CI in the environment it fails.
 pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
     let output = Command::new(paths::script("lab-binaries"))

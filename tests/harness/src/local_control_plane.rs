@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::binaries::binaries;
+use crate::binaries::{COMPONENTS, binaries};
 use crate::engine::Engine;
 use crate::local_hosts::{LocalHosts, processes_of};
 use crate::processes::until_within;
@@ -21,8 +21,6 @@ pub const ETCD: &str = "3.6.16";
 pub const VERSION: &str = "1.34.4";
 /// The keys of the nodes.
 pub const NODES: [&str; 3] = ["a", "b", "c"];
-/// What runs on each node.
-pub const PROGRAMS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 /// The port of API servers.
 pub const PORT: u16 = 6443;
 
@@ -177,7 +175,7 @@ impl ControlPlaneEnv {
     /// The process of each component of a node.
     #[track_caller]
     pub fn components(&self, node: &str) -> [Pid; 3] {
-        PROGRAMS.map(|program| match self.processes(node, program)[..] {
+        COMPONENTS.map(|program| match self.processes(node, program)[..] {
             [one] => one,
             ref all => panic!("{program} on {node}: {all:?}"),
         })

@@ -15,7 +15,7 @@ const FOCUS: &str = r"(two untainted nodes|Granular Checks: Pods|Services should
 #[ignore = "minutes: run by `make soak`"]
 fn passes_conformance_tests() {
     let Some(on) = hosts(Engine::Tofu, 3) else { return };
-    let built = run(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-conformance"), &[VERSION]);
+    let built = run(&harness::paths::script("lab-conformance"), &[VERSION]);
     let (built, at) = (built.unwrap().trim().to_owned(), &on.control_plane.on.at);
     let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
     let image = format!("{built}/agnhost.tar");

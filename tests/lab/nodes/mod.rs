@@ -44,10 +44,7 @@ fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
 }
 
 fn images(version: &str) -> String {
-    run(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/lab-pod-images"), &[version])
-        .unwrap()
-        .trim()
-        .to_owned()
+    run(&harness::paths::script("lab-pod-images"), &[version]).unwrap().trim().to_owned()
 }
 
 fn archives(version: &str) -> Value {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::binaries::COMPONENTS;
 use crate::engine::Engine;
 use crate::lab::cluster::{Cluster, VERSION as ETCD};
 use crate::paths;
@@ -13,8 +14,6 @@ use crate::processes::until_within;
 
 /// The version of Kubernetes that most tests run.
 pub const VERSION: &str = "1.34.4";
-/// What runs on each node.
-pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// Three hosts become ready at once on two cores.
 pub const LIMIT: Duration = Duration::from_mins(2);
