@@ -4,9 +4,9 @@ use host::messages::RunRequest;
 use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::service_request::Action;
-use host::{HostError, Locked};
+use host::{File, HostError, Locked};
 use planner::pool::node::{items, text};
-use planner::pool::{HostSettings, paths};
+use planner::pool::{HostSettings, ending_shims, paths};
 use serde_json::Value;
 
 use super::{KUBELET, RUNTIME, RunConfig};
@@ -14,6 +14,8 @@ use crate::actions::{record_name, remove_service};
 
 /// Seconds, for the import of a large archive.
 const LIMIT: u32 = 900;
+/// Where containerd keeps what belongs to Kubernetes.
+const NAMESPACE: &str = "k8s.io";
 
 /// Can be repeated from any point: the record goes last.
 pub(super) async fn clean(
@@ -22,10 +24,12 @@ pub(super) async fn clean(
     layout: &HostSettings,
 ) -> Result<(), HostError> {
     remove_service(host, KUBELET).await?;
-    if !host.read(paths::RUNTIME_UNIT, 0).await?.content.is_empty() {
+    let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;
+    if !unit.is_empty() {
         // Containers outlive their runtime. One whose configuration it refuses has to do without.
         if host.service(Action::Start, RUNTIME).await.is_ok() {
             remove_containers(host, config, layout).await?;
+            end_shims_at_stop(host, config, layout, &String::from_utf8_lossy(&unit)).await?;
         }
         // Not disabled: that link is the one of its package.
         host.service(Action::Stop, RUNTIME).await?;
@@ -55,6 +59,23 @@ async fn remove_containers(
         ctr(host, config, layout, &["containers", "delete", container]).await?;
     }
     Ok(())
+}
+
+/// containerd loses track of a shim when two deletions of its task meet, as ours and its own do. Containers in another namespace,
+/// such as those of Docker, need their shims.
+async fn end_shims_at_stop(
+    host: &Locked,
+    config: &RunConfig,
+    layout: &HostSettings,
+    unit: &str,
+) -> Result<(), HostError> {
+    let namespaces = ctr(host, config, layout, &["namespaces", "list", "--quiet"]).await?;
+    if namespaces.lines().any(|it| it != NAMESPACE) {
+        return Ok(());
+    }
+    let (path, content) = (paths::RUNTIME_UNIT.to_owned(), ending_shims(unit).into_bytes());
+    host.put(File { path, content, mode: 0o600, ..File::default() }).await?;
+    host.service(Action::ReadUnits, "").await.map(drop)
 }
 
 /// Of those of pods.
@@ -89,7 +110,7 @@ pub(super) async fn ctr(
     let wanted = config.settings.runtime.version.as_ref().filter(|it| versions.contains(it));
     let directory =
         wanted.or(versions.last()).map(|it| format!("{releases}/{it}")).unwrap_or_default();
-    run(host, Program::Ctr, &directory, &[&["--namespace=k8s.io"], arguments].concat()).await
+    run(host, Program::Ctr, &directory, &[&["--namespace", NAMESPACE], arguments].concat()).await
 }
 
 /// What it prints, if it succeeds.

@@ -30,14 +30,19 @@ fn runs_cluster_example() {
     it.pool["drain"] = json!({ "force": true });
     it.pool["labels"] = json!({ "node-role.kubernetes.io/web": "" });
     it.nodes(&[("w1", 1)]);
+    lose_shim(&it, 2, "containerd-lost");
     it.serves_during(0, |it| drop(it.apply_until_clean().prints("drain w1").prints("drain w2")));
     assert_eq!(it.kubectl("get nodes -l node-role.kubernetes.io/web -o name"), "node/w1\n");
     is_clean(&it, 2);
 
     lab.reboot(2);
     join::joins_by_kubeadm(&mut it, 2);
+    lab.ssh(1, "ctr namespaces create moby");
+    lose_shim(&it, 1, "shim-of-docker");
     it.example().run_on_state("destroy", &["-auto-approve"]).succeeds();
     is_clean(&it, 0);
+    // Next to it those of pods may stay.
+    lab.ssh(1, "pkill -x shim-of-docker && (pkill -KILL -x containerd-shim || true)");
     is_clean(&it, 1);
 }
 
@@ -170,6 +175,17 @@ fn asks_webhook_in_pod(it: &NodesEnv<'_>) {
     .unwrap();
     it.kubectl(&format!("apply -f {}", file.display()));
     it.until("create quota asked --dry-run=server", "denied by a pod");
+}
+
+/// A stand-in with this name for a shim that containerd does not list: a process in the control group of its service.
+fn lose_shim(it: &NodesEnv<'_>, host: usize, name: &str) {
+    let script = format!(
+        "cp /bin/sleep /root/{name} && (/root/{name} infinity <&- >&- 2>&- &
+         find /sys/fs/cgroup -path '*/containerd.service/cgroup.procs' | while read -r group; do echo $! >$group; done)"
+    );
+    it.on.lab().ssh(host, &script);
+    let members = it.on.lab().ssh(host, "systemctl status --lines=0 containerd");
+    assert!(members.contains(name), "{members}");
 }
 
 #[track_caller]

@@ -251,6 +251,12 @@ OOMScoreAdjust=-999",
     }
 }
 
+/// The unit of containerd on a host that leaves: whatever the runtime has started ends with it.
+#[must_use]
+pub fn ending_shims(runtime_unit: &str) -> String {
+    runtime_unit.replace("\nKillMode=process\n", "\nKillMode=mixed\n")
+}
+
 fn unit(description: &str, after: &str, service: &str) -> String {
     format!(
         "{HEADER}

@@ -15,7 +15,9 @@ mod steps;
 mod tests;
 
 pub use self::addons::addons;
-pub use self::files::{ClusterSettings, HostSettings, RESERVED_FIELDS, Runtime, Settings, paths};
+pub use self::files::{
+    ClusterSettings, HostSettings, RESERVED_FIELDS, Runtime, Settings, ending_shims, paths,
+};
 pub use self::next::{leave, next};
 pub use self::observed::{
     Cluster, Cordon, Desired, Facts, Files, Health, NodeFacts, Observed, Progress,
