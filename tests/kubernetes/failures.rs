@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use planner::kubernetes::{Arguments, Component};
 use terraform_provider_ha::engine::chain;
@@ -62,6 +63,8 @@ fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::Joi
                 !curl.status().unwrap().success()
             };
             seen.fetch_max(urls.iter().filter(is_away).count(), Ordering::Relaxed);
+            // A restart takes seconds.
+            std::thread::sleep(Duration::from_millis(400));
         }
     });
     (ends, worst, watching)
