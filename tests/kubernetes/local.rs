@@ -9,13 +9,15 @@ use clients::http::{Proxy, Route};
 use clients::kubernetes::Credentials;
 use harness::agents::{agent, agents_made_of};
 use harness::binaries::binaries;
+use harness::processes::gogc;
 use host::{Hosts, Target, Transport};
 use planner::Kind;
 use planner::artifacts::{Project, Source};
 use planner::etcd as etcd_domain;
 use planner::host::{Metrics, Placement};
 use planner::kubernetes::{
-    Admission, Audit, Desired, Encryption, Etcd, Extras, Observed, Spec, Step, TlsVersion,
+    Admission, Audit, Desired, Encryption, Environment, Etcd, Extras, Observed, Spec, Step,
+    TlsVersion,
 };
 use planner::name::OnDestroy;
 use planner::pki::CertificateSpec;
@@ -32,7 +34,7 @@ use terraform_provider_ha::actions::{OwnedResource, former_key};
 use terraform_provider_ha::engine::{
     ApprovedChanges, Backoff, Converged, Fleet, Run, chain, converge,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) const VERSION: &str = "1.34.4";
@@ -333,6 +335,7 @@ impl Local {
                 return report;
             }
             assert!(Instant::now() < by, "{report:?}");
+            sleep(Duration::from_millis(200)).await;
         }
     }
 
@@ -412,6 +415,9 @@ fn run(may_destroy: bool) -> Run {
 
 fn spec() -> Spec {
     let paths = ["/livez", "/readyz", "/healthz"];
+    let environment = gogc().map(|it| ("GOGC".to_owned(), it)).into_iter().collect();
+    let extras =
+        Extras { environment: Environment::new(environment).unwrap(), ..Extras::default() };
     Spec {
         name: "prod".parse().unwrap(),
         version: VERSION.parse().unwrap(),
@@ -424,9 +430,9 @@ fn spec() -> Spec {
         pod_cidrs: vec!["10.244.0.0/16".parse().unwrap()],
         cluster_domain: "cluster.local".parse().unwrap(),
         issuer: None,
-        api_server: Extras::default(),
-        controller_manager: Extras::default(),
-        scheduler: Extras::default(),
+        api_server: extras.clone(),
+        controller_manager: extras.clone(),
+        scheduler: extras,
         feature_gates: BTreeMap::new(),
         admission: Admission::default(),
         audit: Some(Audit {

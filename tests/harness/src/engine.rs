@@ -59,8 +59,6 @@ impl Engine {
                 command.env_remove(key);
             }
         }
-        // Engines end after a moment, and spend much of it collecting garbage.
-        command.env("GOGC", "400");
         command.env("CHECKPOINT_DISABLE", "1").stdin(Stdio::null());
         command
     }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::binaries::{COMPONENTS, binaries};
 use crate::engine::Engine;
 use crate::local_hosts::{LocalHosts, processes_of};
-use crate::processes::until_within;
+use crate::processes::{gogc, until_within};
 use crate::run::Run;
 
 /// The version of etcd.
@@ -64,6 +64,7 @@ impl ControlPlaneEnv {
         let nodes: String = nodes.iter().map(|it| element(it)).collect();
         let endpoint = format!("{}:{PORT}", self.address("a"));
         let (etcd, path) = (element("etcd"), self.path("kubeconfig"));
+        let more = with_gogc(more);
         self.config(&format!(
             "resource \"ha_etcd_cluster\" \"this\" {{\n  name = \"store\"\n  version = \"{ETCD}\"\n  \
              deletion_protection = false\n  on_destroy = \"purge\"\n  members = {{\n{etcd}  }}\n}}\n\
@@ -190,6 +191,16 @@ impl ControlPlaneEnv {
             }
         }
     }
+}
+
+/// These arguments of a control plane, with [`gogc`] for each component that they leave alone.
+fn with_gogc(arguments: &str) -> String {
+    let Some(percent) = gogc() else { return arguments.to_owned() };
+    let components = ["api_server", "controller_manager", "scheduler"].into_iter();
+    let unset = components.filter(|it| !arguments.contains(&format!("{it} =")));
+    unset.fold(arguments.to_owned(), |all, it| {
+        format!("{all}\n  {it} = {{ environment = {{ GOGC = \"{percent}\" }} }}")
+    })
 }
 
 impl Deref for ControlPlaneEnv {

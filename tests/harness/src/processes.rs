@@ -9,6 +9,11 @@ use std::time::{Duration, Instant};
 /// No wait is longer. Generous, for a machine that is busy with other tests.
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// `GOGC` of this test run, for servers, which do not inherit it. `scripts/stage` explains it.
+pub fn gogc() -> Option<String> {
+    std::env::var("GOGC").ok()
+}
+
 /// Waits until `condition` gives an answer, with a bound.
 #[track_caller]
 pub fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {

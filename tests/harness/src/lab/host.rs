@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::lab::cgroup;
 use crate::lab::network::port;
 use crate::lab::program::{run, within};
+use crate::processes::gogc;
 
 /// Enters the cgroups, then runs the host until it ends by anything but a reboot, for which systemd-nspawn exits with 133.
 /// The port of an earlier life may still be there: a connection that never got its last answer holds a network namespace.
@@ -90,7 +91,25 @@ impl Host {
         let root = self.root().display().to_string();
         run("mount", &["-t", "overlay", "overlay", "-o", &options, &root])?;
         self.identify(layout).unwrap();
+        self.tune().unwrap();
         Ok(())
+    }
+
+    /// Leaves the processors to what is tested.
+    fn tune(&self) -> std::io::Result<()> {
+        // They make units for disks, consoles and the command line of a kernel, and run again with each reload of the units.
+        let masks = self.root().join("etc/systemd/system-generators");
+        fs::create_dir_all(&masks)?;
+        for generator in fs::read_dir(self.root().join("lib/systemd/system-generators"))? {
+            symlink("/dev/null", masks.join(generator?.file_name()))?;
+        }
+        let Some(percent) = gogc() else { return Ok(()) };
+        let settings = self.root().join("etc/systemd/system.conf.d");
+        fs::create_dir_all(&settings)?;
+        fs::write(
+            settings.join("lab.conf"),
+            format!("[Manager]\nDefaultEnvironment=GOGC={percent}\n"),
+        )
     }
 
     fn identify(&self, layout: &LabContext) -> std::io::Result<()> {
