@@ -158,6 +158,8 @@ fn restores_from_rebooted_survivor() {
     let Some(on) = configured(3, "") else { return };
     on.at.apply();
     on.etcdctl(2, &["put", "fruit", "apple"]);
+    // That a write is committed reaches the disk with the next one, or after up to 100 ms.
+    on.etcdctl(2, &["put", "next", "pear"]);
     for host in [2, 1, 0] {
         on.lab.cut_power(host);
     }
