@@ -165,3 +165,9 @@ proptest! {
         prop_assert!(!tsig::is_signed(&bytes, &key(), b""), "byte {}", at);
     }
 }
+
+#[test]
+fn hides_secret_of_key() {
+    let key = Key::new("ha", Algorithm::Sha256, b"secret".to_vec()).unwrap();
+    assert_eq!(format!("{key:?}"), "Key(ha., Sha256, …)");
+}
