@@ -13,6 +13,7 @@ pub mod etcd;
 pub mod host;
 pub mod kubernetes;
 mod likely;
+pub mod log;
 pub mod maintenance;
 pub mod name;
 pub mod pki;
