@@ -34,8 +34,9 @@ model! {
         name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, none at the ends", |it| it.parse::<ClusterName>().is_ok())),
         /// The cluster: `access` of an `ha_etcd_cluster`. Another cluster is refused.
         cluster: Value<EtcdAccessModel> = required().from_resource().changes_online(),
-        /// Schedule in the five fields of cron: minute, hour, day of month, month, day of week. When clocks go forward, a skipped
-        /// time is moved by the same amount; when they go back, a repeated time counts once.
+        /// Schedule in the five fields of cron: minute, hour, day of month, month, day of week; or `@hourly`, `@daily`, `@weekly`,
+        /// `@monthly` or `@yearly`. When clocks go forward, a skipped time is moved by the same amount; when they go back, a repeated
+        /// time counts once.
         schedule: Value<String> = required().changes_online(),
         /// Time zone of `schedule`, by its IANA name, such as `Europe/Berlin`.
         time_zone: Value<String> = optional().default("UTC").changes_online(),

@@ -230,7 +230,8 @@ fn names() -> Vec<String> {
 pub(super) fn of_backups() -> Vec<String> {
     use ScheduleError as S;
     let field = S::Field { field: "hour", text: s("25"), low: 0, high: 23 };
-    let schedules = [S::Fields(1), field, S::Never, S::Zone(s("Berlin"))];
+    let schedules =
+        [S::Fields(1), field, S::Backwards(s("FRI-MON")), S::Never, S::Zone(s("Berlin"))];
     let buckets = [BucketError::Bucket, BucketError::Keys];
     let manifests = [
         ManifestError::Form(json()),

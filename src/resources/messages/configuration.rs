@@ -215,7 +215,7 @@ pub(super) async fn of_load_balancers() -> Vec<String> {
 pub(super) async fn of_backups() -> Vec<String> {
     let rows = [
         (None, json!({})),
-        (None, json!({"schedule": "@daily"})),
+        (None, json!({"schedule": "@reboot"})),
         (None, json!({"directory": null})),
         (None, json!({"store": "backups"})),
         (None, json!({"retention": {}})),

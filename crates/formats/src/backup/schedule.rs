@@ -31,6 +31,16 @@ pub enum ScheduleError {
         /// The most.
         high: u8,
     },
+    /// A range that ends before it begins, such as `FRI-MON`.
+    #[error(
+        "the range {0:?} ends before it begins: write two ranges, such as `FRI-SUN,MON` or `22-23,0-2`"
+    )]
+    Backwards(String),
+    /// A word with `@` that names no schedule, such as `@reboot`.
+    #[error(
+        "{0:?} is not a known schedule: write `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly` or the five fields of cron"
+    )]
+    Nickname(String),
     /// The 30th of February.
     #[error("it matches no date")]
     Never,
@@ -57,6 +67,7 @@ pub struct Schedule {
 struct Field {
     name: &'static str,
     range: RangeInclusive<u8>,
+    /// Names of the numbers, from the start of the range. Their first three letters are accepted as well.
     names: &'static [&'static str],
 }
 
@@ -68,15 +79,37 @@ const FIELDS: [Field; 5] = [
         name: "month",
         range: 1..=12,
         names: &[
-            "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+            "january",
+            "february",
+            "march",
+            "april",
+            "may",
+            "june",
+            "july",
+            "august",
+            "september",
+            "october",
+            "november",
+            "december",
         ],
     },
     // 7 is Sunday, too.
     Field {
         name: "day of the week",
         range: 0..=7,
-        names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
+        names: &["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"],
     },
+];
+
+/// The nicknames of crontab(5).
+const NICKNAMES: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
 ];
 
 /// Days that are looked through: between two 29ths of February there may be eight years.
@@ -88,7 +121,9 @@ impl Schedule {
     /// # Errors
     /// They mean nothing.
     pub fn new(cron: &str, zone: &str) -> Result<Self, ScheduleError> {
-        let words: Vec<_> = cron.split_ascii_whitespace().collect();
+        // Kubernetes CronJobs accept `?` for `*`.
+        let words = expand(cron.trim())?.split_whitespace();
+        let words: Vec<_> = words.map(|it| if it == "?" { "*" } else { it }).collect();
         let [minutes, hours, days, months, weekdays] = words[..] else {
             return Err(ScheduleError::Fields(words.len()));
         };
@@ -165,17 +200,22 @@ impl Schedule {
 impl Field {
     /// A bit for each number.
     fn read(&self, text: &str) -> Result<u64, ScheduleError> {
-        let parts = text.split(',').map(|it| self.part(it));
-        let all = parts.collect::<Option<Vec<_>>>().map(|it| it.into_iter().fold(0, |a, b| a | b));
-        all.ok_or_else(|| ScheduleError::Field {
-            field: self.name,
-            text: text.to_owned(),
-            low: *self.range.start(),
-            high: *self.range.end(),
+        text.split(',').try_fold(0, |all, part| {
+            let (low, high, step) = self.part(part).ok_or_else(|| ScheduleError::Field {
+                field: self.name,
+                text: text.to_owned(),
+                low: *self.range.start(),
+                high: *self.range.end(),
+            })?;
+            if high < low {
+                return Err(ScheduleError::Backwards(part.to_owned()));
+            }
+            Ok((low..=high).step_by(step.into()).fold(all, |all: u64, it| all | 1 << it))
         })
     }
 
-    fn part(&self, text: &str) -> Option<u64> {
+    /// Parses one item of a list into its first number, last number and step.
+    fn part(&self, text: &str) -> Option<(u8, u8, u8)> {
         let (range, step) = match text.split_once('/') {
             Some((range, step)) => (range, Some(number(step).filter(|it| *it != 0)?)),
             None => (text, None),
@@ -187,20 +227,30 @@ impl Field {
             None if step.is_some() => (self.number(range)?, *self.range.end()),
             None => (self.number(range)?, self.number(range)?),
         };
-        if high < low {
-            return None;
-        }
-        Some((low..=high).step_by(step.unwrap_or(1).into()).fold(0, |all, it| all | 1 << it))
+        // At the end of a range such as `MON-SUN`, Sunday is 7.
+        let ends_on_sunday = self.names.first() == Some(&"sunday") && high == 0 && low != 0;
+        Some((low, if ends_on_sunday { 7 } else { high }, step.unwrap_or(1)))
     }
 
     fn number(&self, text: &str) -> Option<u8> {
-        let named = self.names.iter().position(|it| text.eq_ignore_ascii_case(it));
+        let is_named =
+            |it: &&str| text.eq_ignore_ascii_case(it) || text.eq_ignore_ascii_case(&it[..3]);
+        let named = self.names.iter().position(is_named);
         let found = match named {
             Some(at) => u8::try_from(at).ok()? + *self.range.start(),
             None => number(text)?,
         };
         self.range.contains(&found).then_some(found)
     }
+}
+
+/// Replaces a nickname such as `@daily` with its five fields.
+fn expand(cron: &str) -> Result<&str, ScheduleError> {
+    if !cron.starts_with('@') {
+        return Ok(cron);
+    }
+    let found = NICKNAMES.iter().find(|it| it.0.eq_ignore_ascii_case(cron));
+    found.map(|it| it.1).ok_or_else(|| ScheduleError::Nickname(cron.to_owned()))
 }
 
 /// Without a sign.
@@ -286,6 +336,34 @@ mod tests {
     }
 
     #[test]
+    fn equates_spellings_of_schedule() {
+        let slots = |cron: &str| {
+            let schedule = Schedule::new(cron, "UTC").unwrap();
+            let slots = std::iter::successors(schedule.next(0), |it| schedule.next(*it));
+            slots.take(10).collect::<Vec<_>>()
+        };
+        for (spelling, plain) in [
+            ("@hourly", "0 * * * *"),
+            ("@daily", "0 0 * * *"),
+            (" @DAILY\r\n", "0 0 * * *"),
+            ("@midnight", "0 0 * * *"),
+            ("@weekly", "0 0 * * sun"),
+            ("@monthly", "0 0 1 * *"),
+            ("@yearly", "0 0 1 jan *"),
+            ("@annually", "0 0 1 jan *"),
+            ("0 2 * * MON-SUN", "0 2 * * *"),
+            ("0 2 * * sat-sun", "0 2 * * 6,0"),
+            ("0 2 * * 5-0", "0 2 * * 5-7"),
+            ("0 2 * * SUN-SUN", "0 2 * * 0"),
+            ("0 2 * * MON-SUN/2", "0 2 * * 1,3,5,0"),
+            ("0 2 * March Monday-Friday", "0 2 * 3 1-5"),
+            ("0\u{a0}2\t? * MON", "0 2 * * 1"),
+        ] {
+            assert_eq!(slots(spelling), slots(plain), "{spelling}");
+        }
+    }
+
+    #[test]
     fn handles_clock_change_once() {
         // 02:00 to 03:00 is left out on 29 March, and comes twice on 25 October.
         check(
@@ -313,14 +391,17 @@ mod tests {
         let refused = |cron: &str, zone: &str| Schedule::new(cron, zone).unwrap_err().to_string();
         for (cron, printed) in [
             ("", "it has 0 fields"),
-            ("@daily", "it has 1 fields"),
+            ("daily", "it has 1 fields"),
+            ("@reboot", "\"@reboot\" is not a known schedule"),
+            ("@every 1h", "\"@every 1h\" is not a known schedule"),
+            ("0 2 * * FRI-MON", "the range \"FRI-MON\" ends before it begins"),
             ("0 2 * * * *", "it has 6 fields"),
             ("60 2 * * *", "\"60\" is not a valid minute: numbers or names from 0 to 59"),
             ("0 24 * * *", "\"24\" is not a valid hour"),
             ("0 2 0 * *", "\"0\" is not a valid day of the month"),
             ("0 2 * 13 *", "\"13\" is not a valid month"),
             ("0 2 * * 8", "\"8\" is not a valid day of the week"),
-            ("5-3 2 * * *", "\"5-3\" is not a valid minute"),
+            ("5-3 2 * * *", "the range \"5-3\" ends before it begins"),
             ("*/0 2 * * *", "\"*/0\" is not a valid minute"),
             ("1, 2 * * *", "\"1,\" is not a valid minute"),
             ("+1 2 * * *", "\"+1\" is not a valid minute"),

@@ -1,4 +1,5 @@
-//! Durations in the notation of Go, which Terraform users write: `"250ms"`, `"1h30m"`, `"1.5h"`.
+//! Durations in the notation of Go, which Terraform users write: `"250ms"`, `"1h30m"`, `"1.5h"`. Unlike Go, they may also have
+//! days of 24 hours and weeks of 7 days: `"90d"`, `"2w"`.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ pub enum DurationError {
     #[error("a number is missing")]
     NoNumber,
     /// A number without a unit, or with one that is not known.
-    #[error("a number needs one of the units ns, us, ms, s, m, h")]
+    #[error("a number needs one of the units ns, us, ms, s, m, h, d, w")]
     NoUnit,
     /// More than Rust or Go can hold.
     #[error("it is too long")]
@@ -58,6 +59,8 @@ fn unit_nanos(number: &str, unit: &str) -> Result<u128, DurationError> {
         "s" => Ok(1_000_000_000),
         "m" => Ok(60_000_000_000),
         "h" => Ok(3_600_000_000_000),
+        "d" => Ok(86_400_000_000_000),
+        "w" => Ok(604_800_000_000_000),
         _ => Err(DurationError::NoUnit),
     }
 }
@@ -78,7 +81,7 @@ fn nanoseconds(number: &str, unit: u128) -> Result<u128, DurationError> {
     Ok(digits(whole) * unit + digits(fraction) * unit / scale)
 }
 
-/// The shortest text that [`parse_duration`] reads back.
+/// Formats a duration in units that both [`parse_duration`] and Go read.
 pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     if nanos == 0 {
@@ -124,7 +127,10 @@ mod tests {
         check("-1s", Err(DurationError::NoNumber));
         check("1..2s", Err(DurationError::NoNumber));
         check("10", Err(DurationError::NoUnit));
-        check("1d", Err(DurationError::NoUnit));
+        check("1d", Ok(86_400_000_000_000));
+        check("1w1.5d", Ok(734_400_000_000_000));
+        check("1y", Err(DurationError::NoUnit));
+        check("9999999999999999999w", Err(DurationError::TooLong));
         check("9999999h", Err(DurationError::TooLong));
         check("99999999999999999999999999h", Err(DurationError::TooLong));
     }
@@ -136,6 +142,7 @@ mod tests {
         };
         check("60m", "1h", true);
         check("0.1s", "100ms", true);
+        check("365d", "8760h", true);
         check("1m", "1h", false);
         check("soon", "soon", true);
         check("soon", "later", false);

@@ -123,7 +123,7 @@ fn reports_every_path() {
             (
                 "wait",
                 "This must be a duration like \"250ms\" or \"8760h\": a number needs one of the \
-                 units ns, us, ms, s, m, h.",
+                 units ns, us, ms, s, m, h, d, w.",
             ),
             ("lines[1]", "This must be a string, and is null."),
             ("books[\"b\"].pages", port),
