@@ -107,7 +107,7 @@ pub async fn file(url: &str, route: &Route, digest: &[u8; 32]) -> Result<Bytes, 
 async fn text_with(url: &str, route: &Route, pauses: &[Duration]) -> Result<String, FetchError> {
     let (url, content) = get(url, route, pauses, MOST_TEXT).await?;
     let content = content.ok_or_else(|| FetchError::NoText { url: url.clone() })?;
-    String::from_utf8(content).map_err(|_| FetchError::NoText { url })
+    formats::text::decode_lossy(&content).ok_or(FetchError::NoText { url })
 }
 
 async fn file_with(
@@ -226,6 +226,12 @@ mod tests {
         let (done, asked) = answers(&[CUT]).await;
         assert!(matches!(done, Err(FetchError::Unreachable { .. })));
         assert_eq!(asked, 3);
+    }
+
+    #[tokio::test]
+    async fn removes_byte_order_mark() {
+        let marked = FINE.replace("3\r\n", "6\r\n").replace("abc", "\u{feff}abc");
+        assert_eq!(answers(&[&marked]).await.0.unwrap(), "abc");
     }
 
     #[tokio::test]

@@ -10,3 +10,4 @@ pub mod node;
 pub mod recovery;
 pub mod renewal;
 pub mod service;
+pub mod text;

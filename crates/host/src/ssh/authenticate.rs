@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use formats::text::{decode, decode_lossy};
 use russh::client::AuthResult;
 use russh::keys::agent::AgentIdentity;
 use russh::keys::agent::client::AgentClient;
@@ -26,7 +27,7 @@ use super::error::SshError;
 use super::known_hosts::Key as PublicKey;
 use super::rsa::RsaKey;
 use super::session::{End, Session};
-use super::text::{decode, key_lines};
+use super::text::key_lines;
 use super::{Connection, Identities, Key, private_key};
 
 /// What is needed to log in, read from where it is.
@@ -139,7 +140,7 @@ fn is_missing(error: &SshError) -> bool {
 
 /// The public half of a key that cannot be opened: the file may have it, and the one next to it.
 fn public_half(path: &Path) -> Option<PublicKey> {
-    let read = |path: &Path| fs::read(path).ok().and_then(|it| decode(&it));
+    let read = |path: &Path| fs::read(path).ok().and_then(|it| decode_lossy(&it));
     let in_private = |text: &str| {
         let key = PrivateKey::from_openssh(key_lines(text)).ok()?;
         PublicKey::from_blob(key.public_key().to_bytes().ok()?)

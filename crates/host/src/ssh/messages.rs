@@ -37,6 +37,7 @@ pub fn of_config() -> Vec<ConfigError> {
     let all = [
         ErrorKind::File { path: "/home/ada/.ssh/config".into(), source },
         ErrorKind::Quote(location()),
+        ErrorKind::Encoding(location()),
         ErrorKind::Value { location: location(), keyword: Keyword::Port },
         ErrorKind::Token { location: location(), token: s("%C") },
         ErrorKind::Match { location: location(), criterion: s("exec") },

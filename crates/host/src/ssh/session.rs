@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use formats::text::decode_lossy;
 use russh::client::{Config, DisconnectReason, Handle, Handler, Msg, connect_stream};
 use russh::keys::PublicKeyOrCertificate;
 use russh::{AlgorithmKind, ChannelOpenFailure, ChannelStream, Preferred, cipher, compression};
@@ -18,7 +19,6 @@ use super::authenticate::{self, Credentials};
 use super::error::{At, SshError, printable};
 use super::host_key::{HostKeyError, Trust};
 use super::known_hosts::{Key, Name, PORT};
-use super::text::decode;
 use super::wire::{ConnectionGuard, GuardedStream, Prompt};
 use super::{Connection, SYSTEM_KNOWN_HOSTS, Target};
 use crate::Stream;
@@ -172,7 +172,7 @@ impl<'a> Hop<'a> {
     fn trust(&self) -> Result<Trust, SshError> {
         let read = |path: &Path| match fs::read(path) {
             Ok(bytes) => {
-                let text = decode(&bytes);
+                let text = decode_lossy(&bytes);
                 Ok(text.unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),

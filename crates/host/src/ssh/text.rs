@@ -1,21 +1,4 @@
-//! Files as people save them: with the marks, line ends and wraps of other systems and tools. Pure.
-
-/// Text in UTF-8, or in UTF-16 as PowerShell writes it, without its byte order mark, and in lines. `None`: it is no text.
-pub(super) fn decode(bytes: &[u8]) -> Option<String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, _) = rest.as_chunks::<2>();
-        char::decode_utf16(units.iter().map(|it| unit(*it))).collect::<Result<String, _>>().ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => {
-            let rest = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            str::from_utf8(rest).ok().map(str::to_owned)
-        }
-    }?;
-    Some(if text.contains('\n') { text } else { text.replace('\r', "\n") })
-}
+//! Repair of private keys whose lines an editor, a heredoc or a variable has changed. Pure.
 
 /// The lines of a private key as its format has them, whatever an editor, a heredoc or a variable did to them.
 pub(super) fn key_lines(text: &str) -> String {
@@ -50,25 +33,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn decodes_marked_text() {
-        let utf16 = |mark: &[u8], unit: fn(u16) -> [u8; 2]| {
-            let units: Vec<_> = "Host ä\n".encode_utf16().flat_map(unit).collect();
-            [mark, &units].concat()
-        };
-        for bytes in [
-            b"Host \xc3\xa4\n".to_vec(),
-            b"\xef\xbb\xbfHost \xc3\xa4\n".to_vec(),
-            utf16(b"\xff\xfe", u16::to_le_bytes),
-            utf16(b"\xfe\xff", u16::to_be_bytes),
-        ] {
-            assert_eq!(decode(&bytes).as_deref(), Some("Host ä\n"), "{bytes:?}");
-        }
-        assert_eq!(decode(b"\x30\x82\x01\x0a\xff"), None);
-        assert_eq!(decode(b"a\rb\r").as_deref(), Some("a\nb\n"));
-        assert_eq!(decode(b""), Some(String::new()));
-    }
 
     #[test]
     fn restores_lines_of_key() {
@@ -115,8 +79,7 @@ mod tests {
         }
 
         #[test]
-        fn survives_any_text(bytes in prop::collection::vec(any::<u8>(), 0..64), text in "\\PC*") {
-            decode(&bytes);
+        fn survives_any_text(text in "\\PC*") {
             key_lines(&text);
         }
     }

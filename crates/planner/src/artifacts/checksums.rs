@@ -16,13 +16,17 @@ pub enum ChecksumError {
     Twice(String),
 }
 
-/// The digest of a file. Both usual forms are read: lines as `sha256sum` writes them, and one digest alone.
+/// Finds the digest of a file. Reads the lines of `sha256sum`, the tagged lines of BSD and OpenSSL, and a digest without a
+/// name. Ignores byte order marks and comments.
 ///
 /// # Errors
-/// Also when a line is neither: a file that is partly something else is not to be trusted in the rest.
+/// Also when a line is none of these: a file that is partly something else is not to be trusted in the rest.
 pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
-    let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let lines: Vec<_> = lines.map(parse).collect::<Result<_, _>>()?;
+    // Concatenated files have a byte order mark at the start of each part.
+    let lines = text.split(['\r', '\n']).map(|it| it.trim_start_matches('\u{feff}').trim());
+    let lines = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let lines: Vec<_> =
+        lines.map(|it| parse(without_comment(it, file))).collect::<Result<_, _>>()?;
     if let [(digest, None)] = lines[..] {
         return Ok(digest);
     }
@@ -35,16 +39,35 @@ pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
     }
 }
 
-/// The digest and the name of the file without directories. A `*` before the name means that it was read as bytes.
+/// Removes a comment, which begins with `#` after whitespace. In `build #12/FILE`, the `#` is part of a directory name.
+fn without_comment<'a>(line: &'a str, file: &str) -> &'a str {
+    let is_path = line.strip_suffix(file).is_some_and(|it| it.ends_with('/'));
+    let comment = line.match_indices('#').find(|it| line[..it.0].ends_with(char::is_whitespace));
+    let Some((at, _)) = comment else { return line };
+    let before = line[..at].trim_end();
+    if is_path && !before.ends_with(file) && before.contains(char::is_whitespace) {
+        line
+    } else {
+        before
+    }
+}
+
+/// Splits `SHA256 (NAME) = DIGEST` into digest and name.
+fn split_tagged(line: &str) -> Option<(&str, &str)> {
+    let (tag, rest) = line.split_once('(')?;
+    let (name, digest) = rest.rsplit_once(')')?;
+    let digest = digest.trim_start().strip_prefix('=')?.trim_start();
+    matches!(tag.trim_end(), "SHA256" | "SHA2-256").then_some((digest, name))
+}
+
+/// Parses a line into its digest and its file name without directories. A `*` before the name marks binary mode, and the
+/// name `-` is standard input.
 fn parse(line: &str) -> Result<(Digest, Option<&str>), ChecksumError> {
-    let (digest, name) = match line.split_once(char::is_whitespace) {
-        None => (line, None),
-        Some((digest, name)) => {
-            let name = name.trim_start();
-            let name = name.strip_prefix('*').unwrap_or(name);
-            (digest, Some(name.rsplit('/').next().unwrap_or(name)))
-        }
-    };
+    let parts = split_tagged(line).or_else(|| line.split_once(char::is_whitespace));
+    let (digest, name) = parts.unwrap_or((line, "-"));
+    let name = name.trim_start();
+    let name = name.strip_prefix('*').unwrap_or(name);
+    let name = name.rsplit(['/', '\\']).next().filter(|it| *it != "-");
     let unreadable = |_: DigestError| ChecksumError::Unreadable(line.chars().take(60).collect());
     Ok((digest.parse().map_err(unreadable)?, name))
 }
@@ -79,6 +102,29 @@ mod tests {
         check("<html>".to_owned(), Err(ChecksumError::Unreadable("<html>".to_owned())));
         let line = format!("{}  x.tar.gz", "a".repeat(40));
         check(line.clone(), Err(ChecksumError::Unreadable(line)));
+    }
+
+    #[test]
+    fn reads_variants_of_same_line() {
+        let [a, b] = ["a", "b"].map(|it| it.repeat(64));
+        for text in [
+            format!("\u{feff}{a}"),
+            format!("\u{feff}# Release\r\n{a}  x.tar.gz\r\n"),
+            format!("\u{feff}{b}  y\n\u{feff}{a}  x.tar.gz\n"),
+            format!("{b}  y\r{a}  x.tar.gz\r"),
+            format!("{a}  x.tar.gz # verified\n{b}  y\t#x.tar.gz"),
+            format!("{a}  x.tar.gz # from https://example.test/x.tar.gz"),
+            format!("{a} # verified"),
+            format!("{a}  build #12/x.tar.gz\n{b}  y"),
+            format!("{}\t.\\out\\x.tar.gz", a.to_uppercase()),
+            format!("{a}  -"),
+            format!("SHA256 (x.tar.gz) = {a} # verified\nSHA256 (y) = {b}"),
+            format!("SHA2-256(out/x.tar.gz)= {a}"),
+        ] {
+            assert_eq!(find(&text, "x.tar.gz"), Ok(a.parse().unwrap()), "{text:?}");
+        }
+        assert!(find(&format!("{a}  y # x.tar.gz"), "x.tar.gz").is_err());
+        assert!(find(&format!("SHA3-256 (x.tar.gz) = {a}"), "x.tar.gz").is_err());
     }
 
     proptest! {

@@ -65,6 +65,8 @@ pub(super) enum ErrorKind {
     File { path: PathBuf, source: io::Error },
     #[error("{0}: a quote is not closed")]
     Quote(Location),
+    #[error("{0}: the value is not UTF-8; save the file as UTF-8")]
+    Encoding(Location),
     #[error("{location}: `{keyword:?}` has no valid value")]
     Value { location: Location, keyword: Keyword },
     #[error(

@@ -6,9 +6,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use formats::text::decode_lossy;
+
 use super::{ConfigFile, ErrorKind, Keyword, Location};
 use crate::ssh::known_hosts::{is_listed, matches};
-use crate::ssh::text::decode;
 
 /// As many as ssh follows.
 const MOST_DEPTH: usize = 16;
@@ -72,13 +73,22 @@ impl Search<'_> {
         around: &Block,
         depth: usize,
     ) -> Result<(), ErrorKind> {
-        let text = bytes.and_then(|it| decode(&it).ok_or(io::ErrorKind::InvalidData.into()));
+        let binary =
+            || io::Error::new(io::ErrorKind::InvalidData, "it has NUL bytes; save it as UTF-8");
+        let text = bytes.and_then(|it| decode_lossy(&it).ok_or_else(binary));
         let text = text.map_err(|source| ErrorKind::File { path: path.to_owned(), source })?;
         let mut block = around.clone();
         for (line, text) in (1..).zip(text.lines()) {
             let Some((name, rest)) = split(text) else { continue };
             let location = Location { file: path.to_owned(), line };
             let words = || words(rest).ok_or_else(|| ErrorKind::Quote(location.clone()));
+            // Other encodings are harmless in comments and patterns, but would change a value that is used.
+            let values = || match words()? {
+                all if all.iter().any(|it| it.contains(char::REPLACEMENT_CHARACTER)) => {
+                    Err(ErrorKind::Encoding(location.clone()))
+                }
+                all => Ok(all),
+            };
             let is_skipped = matches!(block, Block::Skipped);
             if name.eq_ignore_ascii_case("Host") {
                 let is_about = is_listed(words()?.iter().map(String::as_str), self.host);
@@ -92,7 +102,7 @@ impl Search<'_> {
                 if depth == MOST_DEPTH {
                     return Err(ErrorKind::Include(location));
                 }
-                let paths: Vec<_> = words()?.iter().flat_map(|it| self.included(it)).collect();
+                let paths: Vec<_> = values()?.iter().flat_map(|it| self.included(it)).collect();
                 for path in paths {
                     // One that has gone is passed over.
                     if let bytes @ Ok(_) = fs::read(&path) {
@@ -106,7 +116,7 @@ impl Search<'_> {
                 if name.eq_ignore_ascii_case("ProxyCommand") && rest != "none" {
                     return Err(ErrorKind::ProxyCommand(location));
                 }
-                let setting = Setting { keyword, words: words()?, location: location.clone() };
+                let setting = Setting { keyword, words: values()?, location: location.clone() };
                 if setting.value().is_empty() {
                     return Err(setting.invalid());
                 }

@@ -174,6 +174,21 @@ fn finds_keys_and_known_hosts() {
 }
 
 #[test]
+fn ignores_latin1_outside_used_values() {
+    let check = |config: &[u8], expected: &str| {
+        let home = home(&[("config", "")]);
+        fs::write(home.path().join(".ssh/config"), config).unwrap();
+        let found = ask(home.path(), "a", connection(home.path(), &[]));
+        assert_eq!(found.map_or_else(|it| it, |it| shown(&it)), expected, "{config:?}");
+    };
+    check(b"# B\xfcro\nHost a # M\xfcller\nPort 1 # gr\xfcn\n", "root@a:1");
+    check(b"Host b\xfcro\nUser j\xfcrgen\nHost a\nPort 1\n", "root@a:1");
+    let refused = "~/.ssh/config, line 2: the value is not UTF-8; save the file as UTF-8";
+    check(b"Host a\nUser j\xfcrgen\n", refused);
+    check(b"Host a\nInclude b\xfcro\n", refused);
+}
+
+#[test]
 fn prefers_attributes_to_file() {
     let config = "Host *\nUser file\nPort 1\nIdentityFile k\nProxyCommand nc\nHost jump\nHostName 10.0.0.9\n";
     let home = home(&[("config", config)]);
