@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::etcd::{ClusterName, DirPath, Name, Version};
+use planner::etcd::{ClusterName, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, Name, Version};
 use planner::pki::rotation::MAIN;
 use tfplugin::model;
 use tfplugin::model::{Model as _, Timeouts, same_duration};
-use tfplugin::schema::Change;
-use tfplugin::value::{Datum, Set, Value};
+use tfplugin::schema::{Change, Check};
+use tfplugin::value::{Datum, Number, Set, Value};
 
 use super::restore::{RestoreModel, shown};
 use crate::resources::cas::{self, CaModel, Cas, generation};
@@ -16,6 +16,13 @@ use crate::resources::certificates::CertificatesModel;
 use crate::resources::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
 use crate::resources::host::HostModel;
 use crate::resources::hosts::written_address;
+
+/// Refuses the quotas that only a stored state may have. The planner refuses still smaller ones, and names the likely unit.
+fn usable_quota() -> Check {
+    let too_small = Number::from(LEAST_STORED_QUOTA)..Number::from(LEAST_QUOTA);
+    let wanted = format!("at least {LEAST_QUOTA} bytes, such as 2147483648 for 2 GiB");
+    Check::new(wanted, move |it| !matches!(it, Datum::Number(bytes) if too_small.contains(bytes)))
+}
 
 model! {
     /// An etcd cluster with TLS whose members run as services on hosts that exist already. It is created, scaled, reconfigured and
@@ -56,7 +63,7 @@ model! {
         election_timeout: Value<Duration> = optional().default("1s").same_when(same_duration).restarts("etcd"),
         /// Limit of the size of the data, in bytes; at most 8 GiB. Once it is used up, etcd refuses writes until an apply frees
         /// space.
-        quota_backend_bytes: Value<u64> = optional().default(2_147_483_648_i64).restarts("etcd"),
+        quota_backend_bytes: Value<u64> = optional().default(2_147_483_648_i64).restarts("etcd").check(usable_quota()),
         /// How much history is kept. `0s`: clients compact, as API servers of Kubernetes do.
         auto_compaction_retention: Value<Duration> = optional().default("0s").same_when(same_duration).restarts("etcd"),
         /// More arguments, each `--flag=value`. What the provider sets itself is refused.

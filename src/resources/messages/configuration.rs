@@ -111,6 +111,7 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
     let restore = |it: Json| json!({"restore": it});
     let rows = [
         (None, json!({"name": "Prod"})),
+        (None, json!({"quota_backend_bytes": 16384})),
         (None, json!({"members": {"etcd 1": at("h", "10.0.0.11")}})),
         (None, json!({"members": {"a:b": at("h", "10.0.0.11")}})),
         (None, host(json!({"address": "127.0.0.2", "transport": "local"}))),

@@ -86,8 +86,13 @@ pub struct Desired(Spec);
 /// The most members that a cluster has: more make it slower and no safer.
 pub const MOST_MEMBERS: usize = 7;
 
-/// Less than an empty member has, in bytes: it would refuse every write.
-pub const LEAST_QUOTA: u64 = 16 << 10;
+/// The smallest quota that a configuration may set, in bytes. An empty database has 20 KiB, and a quota of 32 KiB is used up
+/// after about 30 writes of 100 bytes.
+pub const LEAST_QUOTA: u64 = 64 << 10;
+
+/// The smallest quota that a stored state may have, in bytes. Earlier versions accepted it, and such a cluster must remain
+/// readable, so that its quota can be raised.
+pub const LEAST_STORED_QUOTA: u64 = 16 << 10;
 
 /// The most that etcd suggests for its data (`server/storage/quota.go`), in bytes.
 pub const MOST_QUOTA: u64 = 8 << 30;
@@ -124,7 +129,7 @@ impl Desired {
         if spec.wal_dir.as_ref() == Some(&spec.data_dir) {
             errors.push(Refusal::WalDir);
         }
-        if !(LEAST_QUOTA..=MOST_QUOTA).contains(&spec.quota) {
+        if !(LEAST_STORED_QUOTA..=MOST_QUOTA).contains(&spec.quota) {
             errors.push(Refusal::Quota(spec.quota));
         }
         let is_odd = |it: &Duration| it.subsec_nanos() != 0;
@@ -267,13 +272,13 @@ mod tests {
         check(
             |it| it.quota = 9 << 30,
             &[
-                "quota_backend_bytes: a quota of 9663676416 bytes is not between 16384 and 8589934592",
+                "quota_backend_bytes: a quota of 9663676416 bytes is not between 65536 and 8589934592",
             ],
         );
         check(
             |it| it.quota = 8,
             &[
-                "quota_backend_bytes: a quota of 8 bytes is not between 16384 and 8589934592; for 8 GiB write 8589934592",
+                "quota_backend_bytes: a quota of 8 bytes is not between 65536 and 8589934592; for 8 GiB write 8589934592",
             ],
         );
         check(

@@ -84,8 +84,8 @@ mod warnings;
 
 pub use self::arguments::{ArgumentError, Arguments, Environment};
 pub use self::desired::{
-    ClusterName, Desired, DirPath, LEAST_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name, OnDestroy, PeerUrl,
-    Placement, Port, Ports, Spec, TextError,
+    ClusterName, Desired, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name,
+    OnDestroy, PeerUrl, Placement, Port, Ports, Spec, TextError,
 };
 pub use self::health_issues::{
     HealthIssue, MemberHealth, addresses_gone, are_replaceable, health_issues,

@@ -77,12 +77,17 @@ async fn names_attribute_of_each_refusal() {
     let heartbeat = json!({"heartbeat_interval": "100s"});
     check(heartbeat, "heartbeat_interval", "for 100 milliseconds write `100ms`").await;
 
-    let quota = "not between 16384 and 8589934592";
+    let quota = "not between 65536 and 8589934592";
     check(json!({"quota_backend_bytes": 8_589_934_593_u64}), "quota_backend_bytes", quota).await;
     check(json!({"quota_backend_bytes": 0}), "quota_backend_bytes", quota).await;
     let meant = "for 8 GiB write 8589934592";
     check(json!({"quota_backend_bytes": 8}), "quota_backend_bytes", meant).await;
     passes(None, json!({"quota_backend_bytes": 8_589_934_592_u64})).await;
+    let tiny = json!({"quota_backend_bytes": 16384});
+    check(tiny.clone(), "quota_backend_bytes", "at least 65536 bytes").await;
+    // A cluster that was created with it can still be read and repaired.
+    assert!(spec::desired(&applied(&tiny).0).unwrap().is_ok());
+    passes(Some(tiny), json!({"quota_backend_bytes": 65536})).await;
 
     let minutes = json!({"timeouts": {"create": "30ms"}});
     check(minutes, "timeouts.create", "no etcd cluster is created within a second").await;
