@@ -3,15 +3,16 @@
 use host::HostError;
 use planner::kubernetes::Version;
 use planner::maintenance::Unhealthy;
-use planner::pool::{Obstacle, Refusal};
+use planner::pool::{Obstacle, QuantityError, Refusal};
 use serde_json::json;
+use tfplugin::path::Path;
 
 use super::{listed, s};
 use crate::engine::Stopped;
 use crate::resources::host_resource::OnHosts;
 use crate::resources::node_pool::NodePool;
 use crate::resources::planned::{edited, planned};
-use crate::resources::{explain, maintenance, node_join};
+use crate::resources::{explain, maintenance, node_join, refused};
 
 pub(super) async fn all() -> Vec<String> {
     let host = json!({ "host": { "address": "10.0.0.31" } });
@@ -24,6 +25,7 @@ pub(super) async fn all() -> Vec<String> {
         json!({ "taints": [taint, taint] }),
         json!({ "registry": "https://images.example.test" }),
         json!({ "image_archives": { "images.tar": "" } }),
+        json!({ "kubelet": { "system_reserved": { "cpu": "-1", "memory": "2GiB", "disk": "1Gi" } } }),
     ] {
         let config = edited(
             json!({ "name": "workers", "control_plane": "?", "version": "1.34.4", "nodes": {} }),
@@ -39,6 +41,9 @@ pub(super) async fn all() -> Vec<String> {
         assert!(errors.has_errors(), "{edit}");
         found.extend(errors);
     }
+    let number = QuantityError::Type { found: s("1"), wanted: "a string, in quotes" };
+    let at = Path::root("kubelet").attribute("config").attribute("kubeReserved").key("cpu");
+    found.push(refused("node pool", Some(at), &number));
 
     let w1 = || "w1".parse().unwrap();
     let obstacles = [

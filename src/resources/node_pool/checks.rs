@@ -1,13 +1,13 @@
 //! What Kubernetes would refuse of a pool, or the pool cannot work with.
 
 use planner::artifacts::Digest;
-use planner::pool::RESERVED_FIELDS;
-use tfplugin::diagnostics::Diagnostics;
+use planner::pool::{InvalidQuantity, RESERVED_FIELDS, check_quantities};
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
-use super::model::{NodePoolModel, nodes};
-use super::spec::typed_fields;
+use super::model::{KubeletModel, NodePoolModel, nodes};
+use super::spec::{kubelet_fields, typed_fields};
 use crate::resources::explain::refused;
 
 /// A common name has 64 characters, and begins with `system:node:`.
@@ -105,5 +105,63 @@ pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
             require(field.starts_with(char::is_lowercase) && is_word(field, ""), at.clone(), &why);
         }
     }
+    let invalid = check_quantities(&kubelet_fields(&kubelet));
+    errors.extend(invalid.iter().map(|it| explain_quantity(it, &kubelet)));
     errors
+}
+
+/// Reports an invalid quantity at the attribute that sets it.
+fn explain_quantity(invalid: &InvalidQuantity, kubelet: &KubeletModel) -> Diagnostic {
+    let parent = Path::root("kubelet");
+    let mut at = match invalid.field {
+        "systemReserved" if kubelet.system_reserved.is_known() => {
+            parent.attribute("system_reserved")
+        }
+        "evictionHard" if kubelet.eviction_hard.is_known() => parent.attribute("eviction_hard"),
+        field => parent.attribute("config").attribute(field),
+    };
+    if let Some(key) = &invalid.key {
+        at = at.key(key);
+    }
+    refused("node pool", Some(at), &invalid.error)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::resources::planned::expect;
+
+    #[test]
+    fn names_attribute_of_invalid_quantity() {
+        let map =
+            |key: &str, value: &str| Value::Known([(key.to_owned(), value.to_owned())].into());
+        let errors = |kubelet| {
+            check(&NodePoolModel { kubelet: Value::Known(kubelet), ..Default::default() })
+        };
+        let valid = KubeletModel { system_reserved: map("memory", "2Gi"), ..Default::default() };
+        assert!(errors(valid).is_empty());
+        let size = Datum::Map([("containerLogMaxSize".to_owned(), "10MB".into())].into());
+        let config = Value::Known(Datum::Dynamic(Box::new((tfplugin::types::Type::Dynamic, size))));
+        for (kubelet, path, words) in [
+            (
+                KubeletModel { system_reserved: map("memory", "2GiB"), ..Default::default() },
+                "kubelet.system_reserved[\"memory\"]",
+                "\"2GiB\" is not a Kubernetes quantity: write \"2Gi\"",
+            ),
+            (
+                KubeletModel { eviction_hard: map("memory", "1Gi"), ..Default::default() },
+                "kubelet.eviction_hard[\"memory\"]",
+                "write one of memory.available,",
+            ),
+            (
+                KubeletModel { config, ..Default::default() },
+                "kubelet.config.containerLogMaxSize",
+                "write \"10M\"",
+            ),
+        ] {
+            expect(&errors(kubelet), &json!(path), path, words);
+        }
+    }
 }

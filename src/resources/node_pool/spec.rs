@@ -36,6 +36,14 @@ pub(super) fn typed_fields(kubelet: &KubeletModel) -> Map<String, Json> {
     fields
 }
 
+/// Merges `config` and the typed attributes into the fields of a KubeletConfiguration.
+pub(super) fn kubelet_fields(kubelet: &KubeletModel) -> Map<String, Json> {
+    let mut fields = object(value_of(&kubelet.config.or_default(), None)["value"].clone());
+    fields.retain(|_, it| !it.is_null());
+    fields.extend(typed_fields(kubelet));
+    fields
+}
+
 pub(super) fn run_config(
     client: &Client,
     model: &NodePoolModel,
@@ -43,16 +51,13 @@ pub(super) fn run_config(
 ) -> Result<RunConfig, Unresolved> {
     let desired = desired(model).ok_or_else(unknown::<NodePool>)?;
     let (kubelet, runtime) = (model.kubelet.or_default(), model.container_runtime.or_default());
-    let mut fields = object(value_of(&kubelet.config.or_default(), None)["value"].clone());
-    fields.retain(|_, it| !it.is_null());
-    fields.extend(typed_fields(&kubelet));
     let config = runtime.config.or_default().trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let taint = |it: &TaintModel| json!({ "key": it.key.known(), "value": it.value.or_default(), "effect": it.effect.known() });
     let has_dns = model.network_addons.or_default();
     Ok(RunConfig {
         settings: Settings {
             version: desired.version,
-            kubelet: fields,
+            kubelet: kubelet_fields(&kubelet),
             runtime: Runtime { version: runtime.version.into_known(), config },
             registry: model.registry.or_default(),
         },

@@ -9,6 +9,7 @@ mod next;
 pub mod node;
 pub mod objects;
 mod observed;
+mod quantities;
 mod refusal;
 mod steps;
 #[cfg(test)]
@@ -22,5 +23,6 @@ pub use self::next::{leave, next};
 pub use self::observed::{
     Cluster, Cordon, Desired, Facts, Files, Health, NodeFacts, Observed, Progress,
 };
+pub use self::quantities::{InvalidQuantity, QuantityError, check_quantities};
 pub use self::refusal::{Obstacle, Refusal};
 pub use self::steps::{Action, Step, predict};
