@@ -7,6 +7,7 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+use super::checks::document_size;
 use super::explain::refused;
 use super::pem::{check_key, clean, signing_key};
 use crate::actions::ca_rotation::UNFINISHED;
@@ -16,14 +17,17 @@ pub(super) const ROTATES: &str =
 pub(super) const ENDS: &str =
     "`false` ends a rotation, for which services restart twice, one at a time";
 
+/// Maximum number of certificates in `ca.certificate`. Ordering a chain takes quadratic time.
+const MAX_CHAIN: usize = 100;
+
 model! {
     /// A CA that is not made by the hosts.
     pub(crate) struct CaModel {
         /// Its certificate in PEM; for an intermediate CA, with those above it up to the root. Leave it out to get `ca_signing_request`.
-        certificate: Value<String> = optional(),
+        certificate: Value<String> = optional().check(document_size()),
         /// Its private key in PEM, not encrypted. It is not in the state. Leave it out for a certificate that was issued for
         /// `ca_signing_request`.
-        private_key_wo: Value<String> = optional().write_only(),
+        private_key_wo: Value<String> = optional().write_only().check(document_size()),
         /// 1 or more, together with `private_key_wo`. The key is sent whenever `certificate` changes.
         private_key_wo_version: Value<i64> = optional().check(at_least(1)),
     }
@@ -93,6 +97,12 @@ impl Cas {
         let wrong = |why: &str| self.refused("certificate", why);
         let mut all = Certificate::parse_all(text.as_bytes())
             .map_err(|it| wrong(&format!("It must be certificates in PEM, but {it}.")))?;
+        if MAX_CHAIN < all.len() {
+            return Err(wrong(&format!(
+                "It has {} certificates, and the limit is {MAX_CHAIN}. Keep the CA and those above it.",
+                all.len()
+            )));
+        }
         let [own] = &issuers(&text)[..] else {
             return Err(wrong(
                 "It has certificates that are not in one chain. Keep the CA and those above it.",

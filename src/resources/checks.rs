@@ -101,6 +101,16 @@ pub(super) fn certificates() -> Check {
     })
 }
 
+/// A bundle of CA certificates, which may have a byte order mark and comments.
+pub(super) fn ca_bundle() -> Check {
+    text("PEM with `-----BEGIN CERTIFICATE-----`", |it| it.contains("-----BEGIN CERTIFICATE-----"))
+}
+
+/// The size limit of documents. YAML documents are checked by their parser instead, which also limits their nesting.
+pub(super) fn document_size() -> Check {
+    text("at most 1 MiB", |it| it.len() <= planner::yaml::MAX_BYTES)
+}
+
 /// Where a service is.
 pub(super) fn url() -> Check {
     text("a URL that begins with `https://` or `http://`", |it| {
@@ -182,6 +192,12 @@ mod tests {
     #[test]
     fn validates_other_texts() {
         check(&certificates(), &["\n-----BEGIN CERTIFICATE-----\nMII"], &["", "/etc/ca.pem"]);
+        check(
+            &ca_bundle(),
+            &["\u{feff}# Root\n-----BEGIN CERTIFICATE-----\nMII"],
+            &["/etc/ca.pem"],
+        );
+        check(&document_size(), &[&"a".repeat(1 << 20)], &[&"a".repeat((1 << 20) + 1)]);
         check(
             &url(),
             &["https://a", "http://a:1/b"],

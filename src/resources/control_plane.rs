@@ -1,6 +1,7 @@
 //! `ha_control_plane`: API server, controller manager and scheduler on hosts, against an external etcd.
 
 mod authentication;
+mod documents;
 #[cfg(test)]
 mod fault_injection;
 mod imported;

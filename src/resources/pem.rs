@@ -20,6 +20,13 @@ pub(super) fn clean(pem: &str) -> String {
         .collect()
 }
 
+/// Makes a bundle of CA certificates readable for PEM parsers, which skip a block whose first line has a byte order mark or
+/// is indented. A bundle that is readable already stays unchanged, because hosts store its text.
+pub(super) fn readable(bundle: &str) -> String {
+    let is_readable = bundle.lines().any(|it| it.trim_end() == "-----BEGIN CERTIFICATE-----");
+    if is_readable { bundle.replace('\u{feff}', "") } else { clean(bundle) }
+}
+
 /// Why a key is not that of a certificate.
 pub(super) fn check_key(pem: &str, certificate: &Certificate) -> Result<(), &'static str> {
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
@@ -54,4 +61,22 @@ pub(super) fn signing_key(pem: &str) -> Option<String> {
             .to_vec()
     };
     Some(rcgen::KeyPair::try_from(pkcs8).ok()?.serialize_pem())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repairs_only_unreadable_bundles() {
+        let plain = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
+        let indented = format!("  {}", plain.replace('\n', "\n  "));
+        for text in [format!("\u{feff}{plain}"), indented, plain.replace('\n', "\r")] {
+            assert_eq!(readable(&text), plain, "{text:?}");
+        }
+        assert_eq!(readable(&format!("\u{feff}{plain}").repeat(2)), plain.repeat(2));
+        for text in [plain.replace('\n', "\r\n"), format!("# Root\n\n{}", plain.trim_end())] {
+            assert_eq!(readable(&text), text);
+        }
+    }
 }

@@ -1,10 +1,23 @@
 //! YAML that people write, as far as it is needed to find out what a file holds, and YAML for binaries. JSON is YAML.
 
+mod json;
+mod tabs;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::iter::{once, repeat};
 
-use granit_parser::{Event, Parser, ScanError, Span, StructureStyle};
+use granit_parser::{ErrorKind, Event, Parser, ScanError, StrInput, StructureStyle};
+
+pub use self::json::to_json;
+use self::tabs::LeadingTabs;
+
+/// Maximum size of a document in bytes, also with its aliases expanded. A host's record, which holds the configured
+/// documents, has the same limit.
+pub const MAX_BYTES: usize = 1 << 20;
+
+/// Maximum nesting of sequences and mappings.
+pub const MAX_DEPTH: usize = 100;
 
 /// A value. Without tags and types: a number is its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +49,18 @@ pub enum YamlError {
     /// It is YAML that is not understood here.
     #[error("{0}")]
     Unsupported(&'static str),
+    /// A syntax error by the YAML specification that Go's parser accepts, such as `"a"#comment`.
+    #[error("{0}")]
+    Nonstandard(Box<Self>),
+    /// The text has this many bytes, which is more than [`MAX_BYTES`].
+    #[error("it has {0} bytes, and the limit is 1 MiB ({MAX_BYTES} bytes): shorten it")]
+    TooLarge(usize),
+    /// The nesting exceeds [`MAX_DEPTH`] in this line.
+    #[error("line {0} is nested more than {MAX_DEPTH} levels deep: reduce the nesting")]
+    TooDeep(usize),
+    /// The alias in this line expands the document beyond [`MAX_BYTES`].
+    #[error("the alias in line {0} expands it beyond the limit of 1 MiB: use fewer aliases")]
+    AliasExpansion(usize),
 }
 
 impl Node {
@@ -126,11 +151,9 @@ fn quoted(text: &str) -> String {
 /// # Errors
 /// Where it is not YAML, or has what is not understood here.
 pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
-    // The parser takes tabs here and there. Binaries in Go take them between brackets, and nowhere else: so it sees spaces,
-    // and lines are judged by what begins in them.
-    let spaced: String = text.split_inclusive('\n').map(spaced).collect();
-    let events = Parser::new_from_str(&spaced);
-    let mut reader = Reader { events, tabbed: tabbed(text), flow: 0 };
+    check_size(text)?;
+    let spaced = spaced_lines(text);
+    let mut reader = Reader::new(text, &spaced);
     let mut documents = Vec::new();
     loop {
         match reader.next()? {
@@ -140,6 +163,20 @@ pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
             event => documents.push(reader.node(event)?),
         }
     }
+}
+
+/// Checks the size limit alone.
+///
+/// # Errors
+/// The text is larger than [`MAX_BYTES`].
+pub fn check_size(text: &str) -> Result<(), YamlError> {
+    if MAX_BYTES < text.len() { Err(YamlError::TooLarge(text.len())) } else { Ok(()) }
+}
+
+/// Replaces tabs in the indentation with spaces. The parser accepts such tabs in more places than Go's parser, which accepts
+/// them only between brackets. So the parser sees spaces, and [`Reader`] checks the lines that had tabs.
+fn spaced_lines(text: &str) -> String {
+    text.split_inclusive('\n').map(spaced).collect()
 }
 
 /// The indentation of a line, and the rest.
@@ -162,24 +199,40 @@ fn tabbed(text: &str) -> BTreeSet<usize> {
     (1..).zip(text.lines()).filter(|(_, it)| is_tabbed(it)).map(|(number, _)| number).collect()
 }
 
-struct Reader<Events> {
-    events: Events,
+/// Parser events, checked for tabs and for the nesting limit.
+struct Reader<'a> {
+    text: &'a str,
+    events: Parser<'a, StrInput<'a>>,
+    /// Lines in which no node may begin outside brackets.
     tabbed: BTreeSet<usize>,
-    /// How many brackets are open.
+    /// Tabs in other lines, which only [`to_json`] checks.
+    leading_tabs: LeadingTabs,
+    /// Number of open brackets.
     flow: usize,
+    /// Number of open sequences and mappings.
+    depth: usize,
+    /// Line in which the previous event ended.
+    line: usize,
 }
 
-impl<'a, Events: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<Events> {
+impl<'a> Reader<'a> {
+    /// Creates a reader of `spaced`, which is the result of [`spaced_lines`] for `text`.
+    fn new(text: &str, spaced: &'a str) -> Self {
+        let (events, leading_tabs) = (Parser::new_from_str(spaced), LeadingTabs::default());
+        Self {
+            text: spaced,
+            events,
+            tabbed: tabbed(text),
+            leading_tabs,
+            flow: 0,
+            depth: 0,
+            line: 0,
+        }
+    }
+
     fn next(&mut self) -> Result<Event<'a>, YamlError> {
         let next = self.events.next().ok_or(YamlError::Unsupported("it ends early"))?;
-        let (event, span) = next.map_err(|error| {
-            let at = error.marker();
-            // Of a text that continues in the next line, the beginning is named.
-            if let Some(line) = self.tabbed.range(at.line()..=at.line() + 1).next() {
-                return YamlError::Tab(*line);
-            }
-            YamlError::Syntax { line: at.line(), column: at.col() + 1, reason: error.info() }
-        })?;
+        let (event, span) = next.map_err(|error| self.explain(&error))?;
         let line = span.start.line();
         let is_node = matches!(
             event,
@@ -188,18 +241,48 @@ impl<'a, Events: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<E
         if self.flow == 0 && is_node && self.tabbed.contains(&line) {
             return Err(YamlError::Tab(line));
         }
+        if self.flow == 0 {
+            self.leading_tabs.check(&event, &span, self.line)?;
+        }
         match &event {
-            Event::SequenceStart { style, .. } | Event::MappingStart { style, .. }
-                if self.flow != 0 || *style == StructureStyle::Flow =>
-            {
-                self.flow += 1;
+            Event::StreamStart { .. } | Event::DocumentStart { .. } => return Ok(event),
+            Event::SequenceStart { style, .. } | Event::MappingStart { style, .. } => {
+                self.depth += 1;
+                self.flow += usize::from(self.flow != 0 || *style == StructureStyle::Flow);
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                self.depth = self.depth.saturating_sub(1);
                 self.flow = self.flow.saturating_sub(1);
             }
             _ => {}
         }
-        Ok(event)
+        self.line = span.end.line();
+        if MAX_DEPTH < self.depth { Err(YamlError::TooDeep(line)) } else { Ok(event) }
+    }
+
+    fn explain(&self, error: &ScanError) -> YamlError {
+        let at = error.marker();
+        // The scanner reads ahead, and can reach its own, higher limit first.
+        if matches!(error.kind(), ErrorKind::RecursionLimitExceeded) {
+            return YamlError::TooDeep(at.line());
+        }
+        let syntax =
+            YamlError::Syntax { line: at.line(), column: at.col() + 1, reason: error.info() };
+        let is_accepted_by_go = match error.kind() {
+            ErrorKind::CommentNotSeparated | ErrorKind::PlainScalarStartsWithDashFlowIndicator => {
+                true
+            }
+            ErrorKind::UnknownQuotedScalarEscape => self.text.contains("\\'"),
+            _ => false,
+        };
+        if is_accepted_by_go {
+            return YamlError::Nonstandard(Box::new(syntax));
+        }
+        // For a scalar that continues in the next line, the parser reports the line in which it begins.
+        if let Some(line) = self.tabbed.range(at.line()..=at.line() + 1).next() {
+            return YamlError::Tab(*line);
+        }
+        syntax
     }
 
     fn node(&mut self, event: Event<'a>) -> Result<Node, YamlError> {
@@ -215,7 +298,7 @@ impl<'a, Events: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<E
                 }
             }
             Event::MappingStart { .. } => {
-                let mut entries: Vec<(String, Node)> = Vec::new();
+                let (mut entries, mut keys) = (Vec::new(), BTreeSet::new());
                 loop {
                     let key = match self.next()? {
                         Event::MappingEnd { .. } => return Ok(Node::Map(entries)),
@@ -224,7 +307,7 @@ impl<'a, Events: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<E
                     let Node::Text(key) = key else {
                         return Err(YamlError::Unsupported("the name of a field is not a text"));
                     };
-                    if entries.iter().any(|it| it.0 == key) {
+                    if !keys.insert(key.clone()) {
                         return Err(YamlError::Unsupported("a mapping has a field twice"));
                     }
                     let event = self.next()?;

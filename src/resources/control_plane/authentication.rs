@@ -10,8 +10,9 @@ use tfplugin::value::{Datum, Value};
 use time::OffsetDateTime;
 
 use super::spec::WHAT;
+use crate::resources::checks::document_size;
 use crate::resources::provider::Unresolved;
-use crate::resources::refused;
+use crate::resources::{pem, refused};
 
 model! {
     /// How people log in with accounts that they have elsewhere.
@@ -46,7 +47,7 @@ model! {
         /// Client IDs that tokens are for. A token needs one of them.
         audiences: Value<Vec<String>> = required().check(non_empty_texts()),
         /// Certificates of the CAs that sign for the issuer, in PEM. Default: the CAs that the nodes trust.
-        certificate_authority: Value<String> = optional().check(text("certificates in PEM and nothing else", |it| Certificate::parse_all(it.as_bytes()).is_ok())),
+        certificate_authority: Value<String> = optional().check(text("certificates in PEM and nothing else", |it| Certificate::parse_all(pem::readable(it).as_bytes()).is_ok())).check(document_size()),
     }
 }
 
@@ -182,7 +183,7 @@ fn issuer(model: &JwtModel, at: &Path, errors: &mut Diagnostics) -> Option<Jwt> 
             None => None,
         },
         audiences: issuer.audiences.known()?.clone(),
-        certificate_authority: issuer.certificate_authority.known().cloned(),
+        certificate_authority: issuer.certificate_authority.known().map(|it| pem::readable(it)),
         username: username?,
         groups: match groups {
             Some(groups) => Some(groups?),

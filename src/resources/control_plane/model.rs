@@ -17,7 +17,7 @@ use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
 use crate::resources::cas::{self, CaModel, Cas, generation};
 use crate::resources::certificates::CertificatesModel;
-use crate::resources::checks::between_of;
+use crate::resources::checks::{between_of, document_size};
 use crate::resources::control_plane_access::{
     ControlPlaneAccessHostModel, ControlPlaneAccessModel,
 };
@@ -129,7 +129,7 @@ model! {
         /// A copy of `recovery_bundle` that was kept elsewhere, and is opened with `recovery_identity` of the provider. Used
         /// at create, and when no node has the keys any more: the nodes are set up again in place then, as the plan shows.
         /// Otherwise it is ignored. The etcd that holds the objects must be there.
-        recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))),
+        recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start_matches('\u{feff}').trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
         /// Nodes whose machines are gone permanently: neither a destroy nor a recovery waits for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// Refuses to destroy the control plane.
@@ -185,7 +185,8 @@ model! {
 model! {
     /// What is logged, and how much is kept.
     pub(crate) struct AuditModel {
-        /// Audit policy in YAML. Default: who did what to which object, without the content of requests and responses.
+        /// Audit policy in YAML, of at most 1 MiB and 100 levels of nesting. Default: who did what to which object, without the
+        /// content of requests and responses.
         policy: Value<String> = optional().check(text("YAML with `apiVersion: audit.k8s.io/v1` and `kind: Policy`", |it| it.parse::<AuditPolicy>().is_ok())),
         /// Days that a file is kept.
         max_age: Value<i64> = optional().default(30).check(between_of(1, 100_000, "days")),

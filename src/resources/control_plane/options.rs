@@ -2,17 +2,17 @@
 //! stored is read and destroyed whatever it holds.
 
 use planner::kubernetes::{
-    Arguments, Component, OptionKind, Version, Word, check_audit_policy, check_gate_value,
-    check_option,
+    Arguments, Component, OptionKind, Version, Word, check_gate_value, check_option,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
+use super::documents;
 use super::model::ControlPlaneModel;
 
 const SUMMARY: &str = "A component would not start";
 
-/// Flags, feature gates, admission plugins and the audit policy.
+/// Flags, feature gates, admission plugins and YAML documents.
 pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
     let version = model.version.known().and_then(|it| it.parse::<Version>().ok());
     let mut errors = Diagnostics::new();
@@ -57,11 +57,6 @@ pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
         let at = Path::root("feature_gates").key(gate);
         errors.extend(error.map(|it| Diagnostic::error(SUMMARY, &it).at(at)));
     }
-    let policy = model.audit.known().and_then(|it| it.policy.known());
-    let policy = policy.filter(|_| model.audit_log.known() != Some(&false));
-    if let Some(Err(error)) = policy.map(|it| check_audit_policy(it)) {
-        let at = Path::root("audit").attribute("policy");
-        errors.push(Diagnostic::error("The audit policy is not valid", &error).at(at));
-    }
+    errors.extend(documents::check(model));
     errors
 }

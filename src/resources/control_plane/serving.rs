@@ -9,6 +9,7 @@ use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
 use super::spec::WHAT;
+use crate::resources::checks::document_size;
 use crate::resources::pem::{check_key, clean};
 use crate::resources::refused;
 
@@ -16,9 +17,9 @@ model! {
     /// A certificate of another CA.
     pub(crate) struct ServingCertificateModel {
         /// The certificate in PEM, followed by its intermediate CAs.
-        certificate: Value<String> = required(),
+        certificate: Value<String> = required().check(document_size()),
         /// Its private key in PEM, not encrypted: RSA, ECDSA or Ed25519. It is not in the state. Needed.
-        private_key_wo: Value<String> = optional().write_only(),
+        private_key_wo: Value<String> = optional().write_only().check(document_size()),
         /// 1 or more. Raise it to send another `private_key_wo`.
         private_key_wo_version: Value<i64> = required().check(at_least(1)),
         /// DNS names that it is shown for. Default: all that it has.

@@ -7,7 +7,6 @@ use planner::kubernetes::{
     ALWAYS_ADMIT, Admission, Authorizer, Domain, OWN_AUTHORIZERS, POD_SECURITY, PodSecurity,
     Refusal, SecretFile, Word,
 };
-use planner::yaml;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
 use tfplugin::model::same_duration;
@@ -34,7 +33,8 @@ model! {
     pub(crate) struct AuthorizerModel {
         /// Name of the webhook in metrics: lower-case letters, digits, `-` and `.`.
         name: Value<String> = required().check(text("lower-case letters, digits, `-` and `.`, such as `policy`", |it| it.parse::<Domain>().is_ok())),
-        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it. It is not in the state. Needed.
+        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it, of at most 1 MiB and 100 levels of
+        /// nesting. It is not in the state. Needed.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
         /// 1 or more. Raise it to send another `kubeconfig_wo`.
         kubeconfig_wo_version: Value<i64> = required().check(at_least(1)),
@@ -65,9 +65,10 @@ model! {
         /// What namespaces without `pod-security.kubernetes.io` labels ask of pods.
         pod_security: Value<PodSecurityModel> = optional(),
         /// Configurations in YAML by the names of their plugins, which are enabled, such as `EventRateLimit` or `ImagePolicyWebhook`.
-        /// `{kubeconfig}` in them stands for the path of `kubeconfig_wo` on the node.
+        /// `{kubeconfig}` in them stands for the path of `kubeconfig_wo` on the node. Each has at most 1 MiB and 100 levels of nesting.
         plugins: Value<BTreeMap<String, String>> = optional(),
-        /// Kubeconfig in YAML for webhooks that `plugins` name. It is not in the state. Needs `kubeconfig_wo_version`.
+        /// Kubeconfig in YAML for webhooks that `plugins` name, of at most 1 MiB and 100 levels of nesting. It is not in the state.
+        /// Needs `kubeconfig_wo_version`.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
         /// 1 or more. Raise it to send another `kubeconfig_wo`.
         kubeconfig_wo_version: Value<i64> = optional().check(at_least(1)),
@@ -95,7 +96,8 @@ model! {
 model! {
     /// A webhook that gets what is logged of requests.
     pub(crate) struct AuditWebhookModel {
-        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it. It is not in the state. Needed.
+        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it, of at most 1 MiB and 100 levels of
+        /// nesting. It is not in the state. Needed.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
         /// 1 or more. Raise it to send another `kubeconfig_wo`.
         kubeconfig_wo_version: Value<i64> = required().check(at_least(1)),
@@ -104,7 +106,9 @@ model! {
 
 /// Credentials, of which a state has the version alone.
 fn secret(content: &Value<String>, version: &Value<i64>) -> Option<SecretFile> {
-    Some(SecretFile { version: *version.known()?, content: content.known().cloned() })
+    // The file on the node begins with a version line, and Kubernetes skips a byte order mark only at the start of a file.
+    let content = content.known().map(|it| it.trim_start_matches('\u{feff}').to_owned());
+    Some(SecretFile { version: *version.known()?, content })
 }
 
 /// Those for the webhook that gets events.
@@ -177,22 +181,19 @@ pub(super) fn admission(
     let kubeconfig = secret(&model.kubeconfig_wo, &model.kubeconfig_wo_version);
     let mut plugins = BTreeMap::new();
     for (name, written) in model.plugins.known().into_iter().flatten() {
-        let error = match (name.parse::<Word>(), yaml::parse(written)) {
-            (Err(error), _) => format!("{error}."),
-            (_, Err(error @ (yaml::YamlError::Tab(_) | yaml::YamlError::Syntax { .. }))) => {
-                format!("It is not valid YAML: {error}.")
-            }
-            (Ok(word), _) if word.as_str() == POD_SECURITY => {
+        let error = match name.parse::<Word>() {
+            Err(error) => format!("{error}."),
+            Ok(word) if word.as_str() == POD_SECURITY => {
                 "Write it as `admission.pod_security`.".to_owned()
             }
-            (Ok(word), _) if word.as_str() == ALWAYS_ADMIT => {
+            Ok(word) if word.as_str() == ALWAYS_ADMIT => {
                 format!("{}.", Refusal::UnsafePlugin(word))
             }
             _ if kubeconfig.is_none() && written.contains(Admission::KUBECONFIG) => {
                 "It names a kubeconfig, and there is none: set `admission.kubeconfig_wo`."
                     .to_owned()
             }
-            (Ok(word), _) => {
+            Ok(word) => {
                 plugins.insert(word, written.clone());
                 continue;
             }

@@ -117,7 +117,7 @@ model! {
         /// `https` requests `path` and verifies the certificate, `tcp` only connects.
         protocol: Value<String> = optional().default("https").changes_online().check(one_of(&["https", "tcp"])),
         /// CA certificate of the backends, in PEM. Required with `https`.
-        ca_certificate: Value<String> = optional().changes_online(),
+        ca_certificate: Value<String> = optional().changes_online().check(crate::resources::checks::document_size()),
         /// The name in the certificate of every backend.
         server_name: Value<String> = optional().default("kubernetes").changes_online().check(text("a DNS name of letters, digits, `-` and `.`, and no IP address", |it| it.parse::<ServerName>().is_ok())),
         /// Path that a healthy backend answers with status 200.

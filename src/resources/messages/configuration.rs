@@ -160,6 +160,8 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         json!({"audit": {"policy": text}})
     };
     let rule = |text: &str| policy(&format!("rules:\n- level: None\n  {text}\n"));
+    let rate_limit = "apiVersion: eventratelimit.admission.k8s.io/v1alpha1\nkind: Configuration\n\
+                      limits: [{type: Server, qps: \"50\", burst: 100}]";
     let (login, authorizer) = (control_plane::tests::login, control_plane::tests::authorizer);
     let rows = [
         (None, json!({"endpoint": "api.example.test"})),
@@ -171,6 +173,9 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, policy("rules: [")),
         (None, policy("rules:\n\t- level: Metadata\n")),
         (None, policy("")),
+        (None, policy(&"#".repeat(1 << 20))),
+        (None, policy(&format!("rules:\n{}", "- ".repeat(101)))),
+        (None, policy(&format!("a: &a {}\nb: [{}]", "x".repeat(1024), "*a, ".repeat(1024)))),
         (None, policy("rules:\n- level: All\n")),
         (None, rule("nonResourceURLs: [healthz]")),
         (None, rule("nonResourceURLs: [/healthz]\n  namespaces: [a]")),
@@ -178,6 +183,8 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, json!({"anonymous_paths": [], "recovery_recipients": []})),
         (None, login(json!({"claim_mappings": {"username": {}}}))),
         (None, authorizer(json!({"kubeconfig_wo": null}))),
+        (None, authorizer(json!({"kubeconfig_wo": "users:\n\t- name: api"}))),
+        (None, json!({"admission": {"plugins": {"EventRateLimit": rate_limit}}})),
         (None, authorizer(json!({"timeout": "31s"}))),
         (None, json!({"admission": {"plugins": {"EventRateLimit": "a: ["}}})),
         (None, login(json!({"claim_mappings": {"username": {"claim": "email"}}}))),

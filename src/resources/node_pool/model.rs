@@ -12,6 +12,7 @@ use tfplugin::value::{Datum, Set, Value};
 
 use super::checks::{is_label_key, is_label_value, is_registry};
 use crate::actions::pool::DrainPolicy;
+use crate::resources::checks::document_size;
 use crate::resources::control_plane_access::ControlPlaneAccessModel;
 use crate::resources::host::HostModel;
 
@@ -132,7 +133,7 @@ model! {
         /// its published checksum or the one in `artifacts.checksums`.
         version: Value<String> = optional().check(text("a version such as `2.1.4`", |it| it.parse::<artifacts::Version>().is_ok())),
         /// TOML of configuration version 2 that continues the table `plugins."io.containerd.grpc.v1.cri"`, and may begin others.
-        config: Value<String> = optional(),
+        config: Value<String> = optional().check(document_size()),
     }
 }
 

@@ -10,7 +10,7 @@ use tfplugin::value::Value;
 
 use super::reading::{Environment, Reading};
 use super::unresolved::{Unknown, Unresolved};
-use crate::resources::checks;
+use crate::resources::{checks, pem};
 
 model! {
     /// Where binaries come from.
@@ -30,7 +30,7 @@ model! {
         /// URL of the proxy for downloads.
         proxy: Value<String> = optional().check(checks::url()),
         /// Certificates in PEM that downloads trust, instead of those of the system.
-        ca_certificate: Value<String> = optional().check(checks::certificates()),
+        ca_certificate: Value<String> = optional().check(checks::ca_bundle()).check(checks::document_size()),
     }
 }
 
@@ -92,7 +92,10 @@ impl Artifacts {
             directory: reading.path("directory", &settings.directory),
             fetch_from,
             proxy: reading.known("proxy", &settings.proxy),
-            ca_certificate: reading.known("ca_certificate", &settings.ca_certificate),
+            ca_certificate: reading
+                .known("ca_certificate", &settings.ca_certificate)
+                .as_deref()
+                .map(pem::readable),
         };
         reading.end(reported)?;
         Ok(artifacts)

@@ -13,7 +13,7 @@ use tfplugin::value::{Secret, Value};
 use super::reading::{Environment, Reading, check_name};
 use super::settings::Settings;
 use super::unresolved::{Named, Unknown, Unresolved};
-use crate::resources::checks;
+use crate::resources::{checks, pem};
 
 model! {
     /// A store for objects, exactly one kind.
@@ -39,7 +39,7 @@ model! {
         /// What the names of all objects begin with.
         prefix: Value<String> = optional().check(text("visible ASCII letters and signs, without `%`, an empty part, `.` and `..`", is_prefix)),
         /// Certificates in PEM that are trusted in addition to those of the system.
-        ca_certificate: Value<String> = optional().check(checks::certificates()),
+        ca_certificate: Value<String> = optional().check(checks::ca_bundle()).check(checks::document_size()),
         /// URL of the proxy between the hosts and the service. `proxy` of `artifacts` is for downloads alone.
         proxy: Value<String> = optional().check(checks::url()),
         /// Whether uploads go without a SHA-256 in their header, which some services refuse; a bucket with Object Lock wants it.
@@ -115,7 +115,10 @@ fn s3(
         endpoint: reading.known("endpoint", &settings.endpoint),
         path_style: reading.known("path_style", &settings.path_style).unwrap_or(false),
         prefix: reading.known("prefix", &settings.prefix).unwrap_or_default(),
-        ca_certificate: reading.known("ca_certificate", &settings.ca_certificate),
+        ca_certificate: reading
+            .known("ca_certificate", &settings.ca_certificate)
+            .as_deref()
+            .map(pem::readable),
         proxy: reading.known("proxy", &settings.proxy),
         skip_checksum: reading.known("skip_checksum", &settings.skip_checksum).unwrap_or(false),
     };

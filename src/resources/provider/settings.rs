@@ -49,7 +49,7 @@ model! {
         port: Value<u16> = optional().check(checks::port()),
         /// Text of a private key: Ed25519, ECDSA, or RSA with at least 2048 bits. The environment variable `HA_SSH_PRIVATE_KEY`
         /// when no key is chosen.
-        private_key: Value<Secret<String>> = optional().sensitive().check(private_key()),
+        private_key: Value<Secret<String>> = optional().sensitive().check(private_key()).check(checks::document_size()),
         /// File with a private key.
         private_key_file: Value<String> = optional().check(not_empty()),
         /// Whether the keys of an SSH agent are used. `true` when no key is chosen and `SSH_AUTH_SOCK` is set.

@@ -102,6 +102,7 @@ pub(super) fn armor(bytes: &[u8]) -> String {
 /// None: it is no armour.
 #[cfg(feature = "aws-lc-rs")]
 pub(super) fn unarmor(text: &str) -> Option<Vec<u8>> {
+    let text = text.trim_start_matches('\u{feff}');
     let inner = text.trim().strip_prefix(BEGIN_ARMOR)?.strip_suffix(END_ARMOR)?;
     let signs: String = inner.split_whitespace().collect();
     BASE64_STANDARD.decode(signs).ok()

@@ -50,6 +50,7 @@ impl FromStr for Identity {
 
     /// Takes a file of `age-keygen` as well, whose other lines are comments.
     fn from_str(text: &str) -> Result<Self, OpenError> {
+        let text = text.trim_start_matches('\u{feff}');
         let mut lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
         let line = lines.find(|it| !it.starts_with('#')).ok_or(OpenError::Identity)?;
         decode(line, BEGIN).and_then(Self::of).ok_or(OpenError::Identity)

@@ -31,6 +31,13 @@ fn identity() -> Identity {
     SECRET.parse().unwrap()
 }
 
+#[test]
+fn opens_files_saved_on_windows() {
+    let windows = |it: &str| format!("\u{feff}{}", it.replace('\n', "\r\n"));
+    let identity: Identity = windows(&format!("# created: today\n{SECRET}\n")).parse().unwrap();
+    assert!(open(&windows(THEIRS), &identity).is_ok_and(|it| it == bundle()));
+}
+
 /// A key that another would have made.
 fn other() -> Identity {
     Identity::of([7; 32]).unwrap()

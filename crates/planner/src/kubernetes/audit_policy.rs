@@ -1,14 +1,17 @@
 //! Whether an API server starts with an audit policy. What is refused here, it refuses too: see `pkg/audit/policy/reader.go`
 //! and `pkg/apis/audit/validation` of `k8s.io/apiserver`. A field that it does not know is only logged there.
 
-use crate::yaml::{Node, YamlError, parse};
+use serde_json::Value;
+
+use super::shape::Shape::{self, Bool, List, Object, Text};
+use super::shape::{Content, DocumentError, field, read};
 
 /// Why no API server starts with a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyError {
-    /// It is not YAML.
-    #[error("it is not valid YAML: {0}")]
-    Syntax(YamlError),
+    /// The text is not YAML, exceeds a limit, or has a field of a wrong type.
+    #[error(transparent)]
+    Document(#[from] DocumentError),
     /// Another version, or another object.
     #[error("{field} is {found:?}: write `{field}: {wanted}`")]
     Type {
@@ -56,20 +59,34 @@ pub enum PolicyError {
 const LEVELS: &[&str] = &["None", "Metadata", "Request", "RequestResponse"];
 const STAGES: &[&str] = &["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"];
 
+const POLICY: Shape =
+    Object(&[("rules", List(&RULE)), ("omitStages", List(&Text)), ("omitManagedFields", Bool)]);
+
+const RULE: Shape = Object(&[
+    ("level", Text),
+    ("users", List(&Text)),
+    ("userGroups", List(&Text)),
+    ("verbs", List(&Text)),
+    (
+        "resources",
+        List(&Object(&[
+            ("group", Text),
+            ("resources", List(&Text)),
+            ("resourceNames", List(&Text)),
+        ])),
+    ),
+    ("namespaces", List(&Text)),
+    ("nonResourceURLs", List(&Text)),
+    ("omitStages", List(&Text)),
+    ("omitManagedFields", Bool),
+]);
+
 /// Judges a policy as an API server does when it starts.
 ///
 /// # Errors
 /// The first thing that it would end for.
 pub fn check_audit_policy(text: &str) -> Result<(), PolicyError> {
-    let documents = match parse(text) {
-        Ok(documents) => documents,
-        // What is not understood here may be right.
-        Err(YamlError::Unsupported(_)) => return Ok(()),
-        Err(error) => return Err(PolicyError::Syntax(error)),
-    };
-    // The API server reads the first document alone.
-    let empty = Node::Text(String::new());
-    let policy = documents.first().unwrap_or(&empty);
+    let Some(policy) = &read(text, &POLICY, Content::Public)? else { return Ok(()) };
     for (field, wanted) in [("apiVersion", "audit.k8s.io/v1"), ("kind", "Policy")] {
         let found = text_of(policy, field);
         if found != wanted {
@@ -77,27 +94,26 @@ pub fn check_audit_policy(text: &str) -> Result<(), PolicyError> {
         }
     }
     stages(policy, "omitStages")?;
-    let rules = policy.field("rules").map(Node::items).unwrap_or_default();
+    let rules = items(policy, "rules");
     if rules.is_empty() {
         return Err(PolicyError::NoRules);
     }
     rules.iter().enumerate().try_for_each(|(index, it)| rule(it, &format!("rules[{index}]")))
 }
 
-fn rule(rule: &Node, at: &str) -> Result<(), PolicyError> {
+fn rule(rule: &Value, at: &str) -> Result<(), PolicyError> {
     word(text_of(rule, "level"), format!("{at}.level"), LEVELS)?;
     stages(rule, &format!("{at}.omitStages"))?;
-    let items = |name| rule.field(name).map(Node::items).unwrap_or_default();
-    let urls = items("nonResourceURLs");
-    for (index, url) in urls.iter().filter_map(Node::text).enumerate() {
+    let urls = items(rule, "nonResourceURLs");
+    for (index, url) in urls.iter().filter_map(Value::as_str).enumerate() {
         let path = url.strip_suffix('*').unwrap_or(url);
         if url != "*" && (!path.starts_with('/') || path.contains('*')) {
             let at = format!("{at}.nonResourceURLs[{index}]");
             return Err(PolicyError::Url { at, found: url.to_owned() });
         }
     }
-    let resources = items("resources");
-    let is_of_objects = !resources.is_empty() || !items("namespaces").is_empty();
+    let resources = items(rule, "resources");
+    let is_of_objects = !resources.is_empty() || !items(rule, "namespaces").is_empty();
     if !urls.is_empty() && is_of_objects {
         return Err(PolicyError::Mixed(at.to_owned()));
     }
@@ -111,9 +127,8 @@ fn rule(rule: &Node, at: &str) -> Result<(), PolicyError> {
     Ok(())
 }
 
-fn stages(of: &Node, at: &str) -> Result<(), PolicyError> {
-    let stages = of.field("omitStages").map(Node::items).unwrap_or_default();
-    let mut stages = stages.iter().filter_map(Node::text).enumerate();
+fn stages(of: &Value, at: &str) -> Result<(), PolicyError> {
+    let mut stages = items(of, "omitStages").iter().filter_map(Value::as_str).enumerate();
     stages.try_for_each(|(index, it)| word(it.to_owned(), format!("{at}[{index}]"), STAGES))
 }
 
@@ -125,8 +140,12 @@ fn word(found: String, at: String, wanted: &'static [&'static str]) -> Result<()
 }
 
 /// Empty: there is none.
-fn text_of(node: &Node, field: &str) -> String {
-    node.field(field).and_then(Node::text).unwrap_or_default().to_owned()
+fn text_of(object: &Value, name: &str) -> String {
+    field(object, name).as_str().unwrap_or_default().to_owned()
+}
+
+fn items<'a>(object: &'a Value, name: &str) -> &'a [Value] {
+    field(object, name).as_array().map_or(&[], Vec::as_slice)
 }
 
 #[cfg(test)]
@@ -164,7 +183,6 @@ rules:
             check(policy, "");
         }
         check(&format!("---\n{CLEAN}---\n"), "");
-        // Not understood here, and right.
         let alias = "- &all\n  level: Metadata\n- *all\n";
         check(&format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n{alias}"), "");
     }
@@ -188,6 +206,16 @@ rules:
         edited("- level: Metadata", "\t- level: Metadata", &tab(13));
         edited("- RequestReceived", "\t- RequestReceived", &tab(4));
         edited("[/healthz*,", "[\n\t/healthz*,", "");
+        edited(
+            "[deployments]",
+            "deployments",
+            "rules[1].resources[0].resources is the string \"deployments\": write a list",
+        );
+        edited(
+            "- level: Metadata",
+            "- &all {level: Metadata}\n- {<<: *all, users: [1000]}",
+            "rules[3].users[0] is the number 1000: write a string, in quotes",
+        );
         let levels = "write None, Metadata, Request, RequestResponse";
         let unknown = format!("rules[2].level is \"Everything\": {levels}");
         edited("level: Metadata", "level: Everything", &unknown);

@@ -60,6 +60,7 @@ mod change;
 mod cidr;
 mod create;
 mod desired;
+mod documents;
 mod dry_run;
 mod files;
 mod flags;
@@ -83,6 +84,7 @@ mod rescue;
 mod rotation;
 mod secret_file;
 mod serving;
+mod shape;
 mod shrink;
 #[cfg(test)]
 mod simulate;
@@ -103,6 +105,7 @@ pub use self::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
 pub use self::certificates::{CaKind, KUBELET_CLIENT};
 pub use self::cidr::{Cidr, CidrError};
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
+pub use self::documents::{check_kubeconfig, check_plugin_configuration};
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_unit, verdict};
 pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::flags::{SIGNER_FILES, flags};
@@ -121,6 +124,7 @@ pub use self::refusal::{Refusal, Subject};
 pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
 pub use self::secret_file::{SecretFile, has_version, is_secret_file};
 pub use self::serving::ServingCertificate;
+pub use self::shape::DocumentError;
 pub use self::steps::Step;
 pub use self::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,

@@ -102,13 +102,52 @@ async fn refuses_incomplete_webhooks() {
 }
 
 #[tokio::test]
+async fn refuses_invalid_kubeconfigs() {
+    let tabbed = json!({"kubeconfig_wo": "users:\n\t- name: api", "kubeconfig_wo_version": 1});
+    for (edit, parent) in [
+        (authorizer(tabbed.clone()), "authorization.webhooks[0]"),
+        (json!({"admission": tabbed}), "admission"),
+        (json!({"audit": {"webhook": tabbed}}), "audit.webhook"),
+    ] {
+        check(edit, &format!("{parent}.kubeconfig_wo"), "line 2 is indented with a tab").await;
+    }
+}
+
+#[test]
+fn removes_byte_order_mark_of_kubeconfig() {
+    let webhook = webhooks::AuditWebhookModel {
+        kubeconfig_wo: "\u{feff}kind: Config\r\n".into(),
+        kubeconfig_wo_version: Value::Known(1),
+    };
+    let file = webhooks::of_audit(&Value::Known(webhook)).unwrap();
+    assert_eq!(file.content.unwrap(), "kind: Config\r\n");
+}
+
+#[tokio::test]
+async fn limits_size_of_documents() {
+    let large = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{}", "#".repeat(1 << 20));
+    for audit_log in [true, false] {
+        let edit = json!({"audit": {"policy": large}, "audit_log": audit_log});
+        check(edit, "audit.policy", "it has 1048617 bytes, and the limit is 1 MiB").await;
+    }
+    check(json!({"ca": {"certificate": large}}), "ca.certificate", "at most 1 MiB").await;
+    let ca = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
+    check(json!({"ca": {"certificate": ca.repeat(101)}}), "ca.certificate", "the limit is 100")
+        .await;
+}
+
+#[tokio::test]
 async fn refuses_unusable_plugin_configuration() {
     let plugin = async |name: &str, text: &str, words: &str| {
         let edit = json!({"admission": {"plugins": {name: text}}});
         check(edit, &format!("admission.plugins[\"{name}\"]"), words).await;
     };
     plugin("EventRateLimits", "a: b", "did you mean EventRateLimit?").await;
-    plugin("EventRateLimit", "a: [", "It is not valid YAML").await;
+    plugin("EventRateLimit", "a: [", "is not valid YAML").await;
+    let quoted = "apiVersion: eventratelimit.admission.k8s.io/v1alpha1\nkind: Configuration\n\
+                  limits: [{type: Server, qps: \"50\", burst: 100}]";
+    plugin("EventRateLimit", quoted, "limits[0].qps is the string \"50\"").await;
+    plugin("EventRateLimit", &"#".repeat(2 << 20), "the limit is 1 MiB").await;
     plugin("PodSecurity", "a: b", "`admission.pod_security`").await;
     plugin("AlwaysAdmit", "a: b", "switches all admission control off").await;
     let images = "imagePolicy: {kubeConfigFile: '{kubeconfig}'}";

@@ -96,7 +96,8 @@ async fn restarts_only_readers_of_change() {
     check(authorizer(json!({})), &[&server, confirm]).await;
     let webhook = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
     check(json!({"audit": {"webhook": webhook}}), &[&server, confirm]).await;
-    let limits = json!({"plugins": {"EventRateLimit": "limits: []"}});
+    let limits = "apiVersion: eventratelimit.admission.k8s.io/v1alpha1\nkind: Configuration\nlimits: [{type: Server, qps: 1, burst: 1}]";
+    let limits = json!({"plugins": {"EventRateLimit": limits}});
     check(json!({"admission": limits}), &[&server, confirm]).await;
     check(json!({"admission": {"pod_security": {"warn": "baseline"}}}), &[&server, confirm]).await;
     check(json!({"admission": {}, "authorization": {"webhooks": []}}), &[]).await;
