@@ -177,6 +177,13 @@ impl Terraform {
         done
     }
 
+    /// Refreshes without storing the result, and returns each diagnostic as `summary: detail`.
+    pub(super) async fn refresh_diagnostics(&self, machines: &impl SimulatedHosts) -> Vec<String> {
+        let stored = self.stored.as_ref().unwrap();
+        let seen = self.resource.read(&self.client(machines), stored, &context()).await;
+        seen.diags.iter().map(|it| format!("{}: {}", it.summary(), it.detail())).collect()
+    }
+
     /// `terraform import`.
     pub(super) async fn import(&mut self, machines: &impl SimulatedHosts, id: &str) -> Outcome {
         let client = self.client(machines);

@@ -78,6 +78,7 @@ fn logs_in_admits_and_monitors() {
     on.apply();
 
     let (before, authentication) = (on.components("a"), dex.authentication());
+    dex.refuses_trailing_slash(&on, |it| configure(&on, &webhook, it));
     configure(&on, &webhook, &authentication);
     on.apply_until_clean();
     dex.grants_rights_of_group(&on);

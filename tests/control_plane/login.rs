@@ -41,6 +41,16 @@ impl Dex {
         )
     }
 
+    /// Applies the issuer with a trailing slash, which the discovery document of Dex does not have.
+    pub(super) fn refuses_trailing_slash(&self, on: &ControlPlaneEnv, configure: impl Fn(&str)) {
+        let url = &self.url;
+        configure(&self.authentication().replace(url, &format!("{url}/")));
+        let run = on.apply_fails().prints(&format!("is \"{url}/\""));
+        run.prints(&format!("names the issuer \"{url}\""));
+        let file = on.root("a").join("etc/kubernetes-prod/authentication.yaml");
+        assert!(!fs::read_to_string(file).unwrap().contains(url));
+    }
+
     /// By the authorization code flow, with curl as the browser.
     fn token(&self, on: &ControlPlaneEnv) -> Value {
         let curl = |arguments: &[&str]| {

@@ -145,7 +145,7 @@ async fn get(
     Ok((shown, get_once(&client, url, most).await?))
 }
 
-async fn get_once(
+pub(crate) async fn get_once(
     client: &Client,
     url: reqwest::Url,
     most: usize,

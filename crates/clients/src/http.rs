@@ -108,6 +108,15 @@ fn build(
         .map_err(RouteError::Tls)?
         .with_root_certificates(roots)
         .with_no_client_auth();
+    with_tls(config, proxy, stall)
+}
+
+/// Builds a client that uses the given TLS configuration.
+pub(crate) fn with_tls(
+    config: ClientConfig,
+    proxy: &Proxy,
+    stall: Duration,
+) -> Result<Client, RouteError> {
     let client = Client::builder()
         .tls_backend_preconfigured(config)
         .redirect(Policy::limited(MOST_REDIRECTS))
@@ -144,7 +153,7 @@ pub fn failure(error: reqwest::Error) -> io::Error {
 }
 
 /// None of the system at all is no error here: the server may need none.
-fn of_system() -> RootCertStore {
+pub(crate) fn of_system() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     // One that cannot be read or used is one that no server is trusted by.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -152,7 +161,7 @@ fn of_system() -> RootCertStore {
 }
 
 /// With these, one at least.
-fn given(mut roots: RootCertStore, pem: &str) -> Result<RootCertStore, RouteError> {
+pub(crate) fn given(mut roots: RootCertStore, pem: &str) -> Result<RootCertStore, RouteError> {
     let before = roots.len();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let certificate = certificate.map_err(|_| RouteError::CaBundle)?;

@@ -10,4 +10,5 @@ pub mod fetch;
 pub mod haproxy;
 pub mod http;
 pub mod kubernetes;
+pub mod oidc;
 mod tls;

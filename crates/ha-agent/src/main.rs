@@ -30,6 +30,7 @@ mod mutex;
 mod name;
 mod network_check;
 mod nginx;
+mod oidc;
 mod options;
 mod own;
 mod packages;

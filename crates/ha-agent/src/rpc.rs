@@ -18,7 +18,8 @@ use super::lock::Asker;
 use super::path_handle::{HostPath, Root};
 use super::{
     artifacts, backup, binaries, clock, dial, facts, forward, journal, kubernetes, listen, machine,
-    network_check, own, packages, pki, record, recovery, restore, run, services, snapshot, users,
+    network_check, oidc, own, packages, pki, record, recovery, restore, run, services, snapshot,
+    users,
 };
 
 /// Of the messages. Rises when an older client would misread.
@@ -151,13 +152,7 @@ impl Agent for Rpc {
     }
 
     async fn run(&self, request: Request<RunRequest>) -> Answer<RunReply> {
-        let mut request = request.into_inner();
-        let claim = request.claim.take();
-        let journaled =
-            JournaledChange::new(format!("run {}", request.program().as_str_name()), &request);
-        let (root, ending) = (Arc::clone(&self.host.root), self.host.life.ending());
-        let work = async move { run::run(&root, request, ending).await };
-        answer(self.host.change(claim, journaled, work).await?)
+        answer(run::serve(&self.host, request.into_inner()).await?)
     }
 
     async fn append_journal(
@@ -336,6 +331,10 @@ impl Agent for Rpc {
 
     async fn dial(&self, request: Request<DialRequest>) -> Answer<DialReply> {
         answer(dial::dial(&self.host, request.into_inner()).await?)
+    }
+
+    async fn discover(&self, request: Request<DiscoverRequest>) -> Answer<DiscoverReply> {
+        answer(oidc::discover(request.into_inner()).await?)
     }
 
     async fn listen(&self, request: Request<ListenRequest>) -> Answer<ListenReply> {

@@ -15,12 +15,26 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::change::{Host, JournaledChange};
 use super::error::AgentError;
 use super::files::owner::Owner;
 use super::path_handle::{HostPath, Root};
 use super::program::{self, Call, Confined};
 
 const LIMIT: u32 = 60;
+
+/// Runs a binary as a change: under the lock of the client, with an entry in the journal.
+pub(super) async fn serve(
+    host: &Arc<Host>,
+    mut request: RunRequest,
+) -> Result<RunReply, AgentError> {
+    let claim = request.claim.take();
+    let journaled =
+        JournaledChange::new(format!("run {}", request.program().as_str_name()), &request);
+    let (root, ending) = (Arc::clone(&host.root), host.life.ending());
+    let work = async move { run(&root, request, ending).await };
+    host.change(claim, journaled, work).await
+}
 
 /// Runs one of them.
 pub(super) async fn run(

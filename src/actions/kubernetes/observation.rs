@@ -54,6 +54,8 @@ pub struct HostObservation {
     pub(super) has_accounts: bool,
     /// The encryption configuration: its path, and what it holds or why that cannot be determined.
     pub(super) encryption: (String, Result<EncryptionFile, String>),
+    /// Whether its authentication configuration lists exactly the desired OIDC issuers.
+    pub(super) has_desired_issuers: bool,
     pub(super) copies: Copies,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
@@ -361,6 +363,7 @@ fn assemble(
         keyring,
         has_accounts: matches!(accounts, Found::Is(_)),
         encryption: (layout.encryption(), raw.encryption()),
+        has_desired_issuers: raw.has_desired_issuers()?,
         copies,
         host_state: raw.host_state.clone(),
         ca_rotation: raw.ca_rotation.clone(),

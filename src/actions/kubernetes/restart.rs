@@ -45,6 +45,9 @@ impl ControlPlane<'_> {
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
+        if components.contains(&Component::ApiServer) {
+            self.check_new_issuers().await?;
+        }
         let wanted = self.all_wanted(keys, components, version)?;
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let tried = self.fleet.some(keys, async |key, host| {

@@ -2,7 +2,7 @@
 
 use planner::kubernetes::{ClaimRule, Issuer, Jwt, Mapping, Rule};
 use planner::pki::Certificate;
-use tfplugin::diagnostics::Diagnostics;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::schema::Check;
@@ -10,6 +10,8 @@ use tfplugin::value::{Datum, Value};
 use time::OffsetDateTime;
 
 use super::spec::WHAT;
+use crate::actions::kubernetes::{IssuerMismatch, RunConfig, issuer_mismatches};
+use crate::engine::Fleet;
 use crate::resources::checks::document_size;
 use crate::resources::provider::Unresolved;
 use crate::resources::{pem, refused};
@@ -262,4 +264,18 @@ pub(super) fn check_expiry(expired: Option<(usize, OffsetDateTime)>) -> Result<(
         since.date()
     );
     Err(Unresolved::Invalid(refused(WHAT, Some(at), why)))
+}
+
+/// Returns a warning for each issuer whose discovery document names another issuer.
+pub(super) async fn warnings(fleet: &Fleet, run_config: &RunConfig) -> Vec<Diagnostic> {
+    let found = issuer_mismatches(fleet, &run_config.desired.jwt).await;
+    found.iter().map(|it| mismatch(run_config.desired.name.as_str(), it)).collect()
+}
+
+pub(super) fn mismatch(control_plane: &str, found: &IssuerMismatch) -> Diagnostic {
+    let summary = format!(
+        "OIDC issuer {} of the control plane {control_plane} does not match its discovery document",
+        found.configured
+    );
+    Diagnostic::warning(summary, format!("{found}."))
 }

@@ -2,6 +2,7 @@
 //! two minors from another, and no keys are made in addition to those that wrote what is in etcd.
 
 mod foreign;
+mod issuers;
 mod network;
 mod repairs;
 mod rotations;

@@ -186,7 +186,8 @@ impl HostResource for ControlPlane {
             "The control plane needs attention",
             health_issues(&layouts, &observations, &health),
         );
-        unobserved(&unreachable).chain(health_issues).collect()
+        let issuers = authentication::warnings(fleet, &run_config).await;
+        unobserved(&unreachable).chain(health_issues).chain(issuers).collect()
     }
 
     fn ready(

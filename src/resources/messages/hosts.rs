@@ -226,7 +226,8 @@ pub(super) fn warnings() -> Vec<String> {
     };
     let network = NetworkErrors { closed: None, differences: vec![name, mtu] };
     let all = [as_one("…", members), as_one("…", health), as_one("…", nodes)];
-    listed(all.into_iter().flatten().chain(network::warning(&network)))
+    let others = [network::warning(&network), Some(control_plane::tests::mismatched_issuer())];
+    listed(all.into_iter().chain(others).flatten())
 }
 
 pub(super) fn records() -> Vec<String> {

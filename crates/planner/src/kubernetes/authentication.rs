@@ -137,7 +137,21 @@ pub fn is_read_in_part(path: &str) -> bool {
     is_secret_file(path) || has_issuers(path)
 }
 
+/// Returns the section of a file that lists the issuers. It is empty for files other than the authentication configuration.
+pub fn issuer_section<'a>(path: &str, content: &'a [u8]) -> &'a [u8] {
+    if has_issuers(path) { &content[read_at_start(path, content).len()..] } else { &[] }
+}
+
 impl Jwt {
+    /// Returns the URL from which API servers fetch the discovery document.
+    pub fn document_url(&self) -> String {
+        if let Some(url) = &self.discovery_url {
+            return url.to_string();
+        }
+        let issuer = self.issuer.as_str();
+        format!("{}/.well-known/openid-configuration", issuer.strip_suffix('/').unwrap_or(issuer))
+    }
+
     /// When the last of its CAs has expired: then no API server gets its keys. None: one is valid, or it has none of its own.
     pub fn expired(&self, now: OffsetDateTime) -> Option<OffsetDateTime> {
         let all = Certificate::parse_all(self.certificate_authority.as_ref()?.as_bytes()).ok()?;

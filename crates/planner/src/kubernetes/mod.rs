@@ -22,7 +22,7 @@
 //! # To those who perform
 //! A name means the wanted host of that key; in [`Step::Decommission`] the former one, in [`Step::CleanUp`] and
 //! [`Step::Destroy`] both. Steps with many hosts do them all at once, and one that ended partway is asked for again for
-//! what is left.
+//! what is left. A dry start of the API server includes comparing new OIDC issuers with their discovery documents.
 //!
 //! | step | what it must guarantee |
 //! |---|---|
@@ -100,7 +100,9 @@ mod warnings;
 pub use self::admission::{ALWAYS_ADMIT, POD_SECURITY, PodSecurity};
 pub use self::arguments::{ArgumentError, Arguments, Component, Environment};
 pub use self::audit_policy::{PolicyError, check_audit_policy};
-pub use self::authentication::{ClaimRule, Jwt, Mapping, Rule, is_read_in_part, read_at_start};
+pub use self::authentication::{
+    ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
+};
 pub use self::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
 pub use self::certificates::{CaKind, KUBELET_CLIENT};
 pub use self::cidr::{Cidr, CidrError};

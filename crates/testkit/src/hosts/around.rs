@@ -94,6 +94,11 @@ impl FakeHost {
         self.state().addresses = addresses;
     }
 
+    /// Lets the host reach an OIDC discovery document at `url` that names `issuer`.
+    pub fn reach_issuer(&self, url: &str, issuer: &str) {
+        self.state().issuers.insert(url.to_owned(), issuer.to_owned());
+    }
+
     /// SELinux is enforcing there from now on.
     pub fn enforce_selinux(&self) {
         self.state().enforces_selinux = true;

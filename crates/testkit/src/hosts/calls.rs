@@ -106,11 +106,14 @@ impl Agent for Calls {
         Ok(Response::new(super::forward::dial(&self.host, request.into_inner())))
     }
 
-    async fn listen(&self, request: Request<ListenRequest>) -> Answer<ListenReply> {
+    async fn listen(&self, _: Request<ListenRequest>) -> Answer<ListenReply> {
         // That it fails is for changes alone.
         self.host.comes(None);
-        drop(request);
         Ok(Response::new(self.host.state().conflicts.clone()))
+    }
+
+    async fn discover(&self, request: Request<DiscoverRequest>) -> Answer<DiscoverReply> {
+        Ok(Response::new(network::discover(&self.host, &request.into_inner().url)?))
     }
 
     type CheckNetworkStream = network::Replies;
@@ -333,8 +336,7 @@ impl Agent for Calls {
         &self,
         request: Request<ReadSnapshotRequest>,
     ) -> Answer<Self::ReadSnapshotStream> {
-        let path = text(&request.into_inner().path);
-        let content = self.host.state().files.get(&path).map(|it| it.content.clone());
+        let content = self.host.file(&text(&request.into_inner().path));
         let data = content.ok_or_else(|| Status::failed_precondition("it is not there"))?;
         let all = iter([Ok(ReadSnapshotReply { data: data.into() })]);
         Ok(Response::new(Box::pin(all) as Self::ReadSnapshotStream))

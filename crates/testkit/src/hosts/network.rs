@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use agent_api::opened_port::State;
 use agent_api::{
-    Address, CheckNetworkReply, CheckNetworkRequest, DialRequest, InterfaceAddress, OpenedPort,
-    ResolvedName,
+    Address, CheckNetworkReply, CheckNetworkRequest, DialRequest, DiscoverReply, InterfaceAddress,
+    OpenedPort, ResolvedName,
 };
 use tonic::Status;
 use tonic::codegen::tokio_stream::{Once, once};
@@ -39,4 +39,11 @@ pub(super) fn check(host: &FakeHost, request: CheckNetworkRequest) -> Replies {
         names: names.into_iter().map(resolve).collect(),
         addresses: addresses.into_iter().map(address).collect(),
     }))
+}
+
+/// Returns the issuer of a discovery document that the test has made reachable.
+pub(super) fn discover(host: &FakeHost, url: &str) -> Result<DiscoverReply, Status> {
+    let issuer = host.state().issuers.get(url).cloned();
+    let issuer = issuer.ok_or_else(|| Status::failed_precondition("connection refused"))?;
+    Ok(DiscoverReply { issuer })
 }

@@ -47,6 +47,8 @@ pub(super) struct State {
     pub(super) between: BTreeMap<String, String>,
     /// Addresses that none of its packets reach.
     pub(super) walls: BTreeSet<String>,
+    /// The issuer that each reachable OIDC discovery document names, by the URL of the document.
+    pub(super) issuers: BTreeMap<String, String>,
     pub(super) addresses: Vec<Address>,
     pub(super) enforces_selinux: bool,
     /// From where its services run binaries, if that is elsewhere.
@@ -107,6 +109,7 @@ impl State {
             taken: BTreeMap::new(),
             between: BTreeMap::new(),
             walls: BTreeSet::new(),
+            issuers: BTreeMap::new(),
             addresses: Vec::new(),
             enforces_selinux: false,
             other_directory: String::new(),

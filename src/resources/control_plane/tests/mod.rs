@@ -68,6 +68,17 @@ pub(in crate::resources) fn expired_issuer() -> Diagnostic {
     authentication::check_expiry(expired).err().unwrap().into_error()
 }
 
+/// Returns the warning about an issuer whose discovery document names it with a trailing slash.
+pub(in crate::resources) fn mismatched_issuer() -> Diagnostic {
+    let found = crate::actions::kubernetes::IssuerMismatch {
+        index: 0,
+        configured: "https://login.example.test".to_owned(),
+        document: "https://login.example.test/.well-known/openid-configuration".to_owned(),
+        published: "https://login.example.test/".to_owned(),
+    };
+    authentication::mismatch("prod", &found)
+}
+
 /// A control plane of three, with these attributes instead.
 fn control_plane(edit: &Json) -> Json {
     let it = json!({
