@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod balancer;
+mod binaries;
 pub mod ca_rotation;
 pub mod dns;
 pub mod etcd;

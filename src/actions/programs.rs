@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use bytes::Bytes;
 use clients::fetch;
@@ -12,8 +13,12 @@ use planner::artifacts::{
     self, Architecture, Artifact, Checksum, Digest, Located, Release, Source, Version, find,
 };
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 
 use crate::engine::chain;
+
+/// The longest wait for a checksum file that a run can continue without.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where the binaries of a project come from.
 #[derive(Debug)]
@@ -24,7 +29,13 @@ pub struct Programs {
     pub by: By,
     /// For what this machine fetches.
     pub route: Route,
+    /// The checksum files that this run has read.
+    pub checksum_files: ChecksumFiles,
 }
+
+/// Cache of checksum files by URL. It also remembers a failure, so that a run waits only once for an unreachable mirror.
+#[derive(Debug, Default)]
+pub struct ChecksumFiles(Mutex<HashMap<String, Result<String, String>>>);
 
 /// Who gets files.
 #[derive(Debug)]
@@ -104,6 +115,7 @@ impl Programs {
             Checksum::Given(digest) => *digest,
             Checksum::Published(url) => {
                 let text = self.published(url).await.map_err(failed)?;
+                self.checksum_files.0.lock().await.insert(url.clone(), Ok(text.clone()));
                 find(&text, &located.file).map_err(|it| failed(it.to_string()))?
             }
         };
@@ -133,6 +145,25 @@ impl Programs {
             }
             lost => lost,
         })
+    }
+
+    /// Returns the checksum that the source has for a release, or why it is not known within a short timeout.
+    pub(super) async fn checksum(&self, release: &Release) -> Result<Digest, String> {
+        let located = self.source.locate(release);
+        let url = match located.checksum {
+            Checksum::Given(digest) => return Ok(digest),
+            Checksum::Published(url) => url,
+        };
+        let cached = self.checksum_files.0.lock().await.get(&url).cloned();
+        let text = if let Some(text) = cached {
+            text
+        } else {
+            let read = timeout(OPTIONAL_TIMEOUT, self.published(&url)).await;
+            let read = read.unwrap_or_else(|it| Err(it.to_string()));
+            self.checksum_files.0.lock().await.insert(url, read.clone());
+            read
+        };
+        find(&text?, &located.file).map_err(|it| it.to_string())
     }
 
     /// The file of checksums: next to the files, where these lie in a directory.

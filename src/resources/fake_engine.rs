@@ -76,6 +76,11 @@ impl Terraform {
         Self { stored: None, ..self.clone() }
     }
 
+    /// Sets an entry of `artifacts.checksums` to a digest that consists of one digit.
+    pub(super) fn pin(&mut self, file: &str, digit: &str) {
+        self.provider["artifacts"]["checksums"][file] = digit.repeat(64).into();
+    }
+
     /// Hosts get agents from there.
     pub(super) fn with_agents(self, directory: PathBuf) -> Self {
         Self { agents: Some(directory), ..self }

@@ -10,7 +10,7 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::provider::{Artifacts, Client, FetchFrom, Unresolved};
-use crate::actions::programs::{By, Downloads, Programs};
+use crate::actions::programs::{By, ChecksumFiles, Downloads, Programs};
 
 /// Where the binaries of a project come from.
 ///
@@ -23,6 +23,7 @@ pub(super) fn programs(client: &Client, project: Project) -> Result<Programs, Un
         source: source(settings, project)?,
         by: by(settings),
         route: Route { proxy, ca_bundle: settings.ca_certificate.clone() },
+        checksum_files: ChecksumFiles::default(),
     })
 }
 

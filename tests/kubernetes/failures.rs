@@ -98,13 +98,9 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     };
     assert_eq!(releases(&at), ["1.34.5", "1.34.4", "1.34.4"]);
 
-    // A good binary comes in its place, and the same apply continues.
-    for host in ["b", "c"] {
-        let on_disk = at.root(host).join("usr/local/lib/ha/kubernetes/1.34.5/kube-apiserver");
-        fs::remove_file(&on_disk).unwrap();
-        fs::copy(&good, &on_disk).unwrap();
-        fs::set_permissions(&on_disk, fs::Permissions::from_mode(0o755)).unwrap();
-    }
+    // The source is corrected, and the next apply replaces the installed binary.
+    fs::copy(&good, at.programs.join("kube-apiserver")).unwrap();
+    fs::write(at.programs.join("kube-apiserver.sha256"), digest(&good)).unwrap();
     let done = at.converge(false).await;
     Local::steps(&done);
     assert_eq!(releases(&at), ["1.34.5"; 3]);

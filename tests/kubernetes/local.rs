@@ -29,7 +29,7 @@ use terraform_provider_ha::actions::kubernetes::{
     ADMINISTRATORS, Access, ControlPlane, HostLayout, HostObservation, KIND, Report, RunConfig,
     drift, issue, observe_all, status,
 };
-use terraform_provider_ha::actions::programs::{By, Programs};
+use terraform_provider_ha::actions::programs::{By, ChecksumFiles, Programs};
 use terraform_provider_ha::actions::{OwnedResource, former_key};
 use terraform_provider_ha::engine::{
     ApprovedChanges, Backoff, Converged, Fleet, Run, chain, converge,
@@ -119,6 +119,7 @@ impl Local {
             source: Source::upstream(project),
             by: By::Directory(directory),
             route,
+            checksum_files: ChecksumFiles::default(),
         })
     }
 

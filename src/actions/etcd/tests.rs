@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::fit::needs;
 use super::*;
 use crate::actions::OwnedResource;
-use crate::actions::programs::{By, Downloads, Programs};
+use crate::actions::programs::{By, ChecksumFiles, Downloads, Programs};
 use crate::engine::record::Claim;
 
 const ABC: [&str; 3] = ["a", "b", "c"];
@@ -75,6 +75,7 @@ fn run_config() -> RunConfig {
             source: Source::upstream(Project::Etcd),
             by: By::Here(Downloads::default()),
             route,
+            checksum_files: ChecksumFiles::default(),
         }),
     }
 }

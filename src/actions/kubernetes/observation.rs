@@ -25,6 +25,7 @@ use super::layout::HostLayout;
 use super::raw::{PartOnDisk, Raw};
 use super::recovery::Sealed;
 use super::run_config::RunConfig;
+use crate::actions::binaries::Binaries;
 use crate::actions::ca_rotation::{MARK, Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::installed;
@@ -74,6 +75,8 @@ pub struct HostObservation {
     released: BTreeSet<Component>,
     /// What runs, and the other version that it was started as.
     mislabeled: BTreeMap<Component, (Version, Version)>,
+    /// The installed binaries that contradict a pinned checksum.
+    pin_drift: Option<String>,
     marker: Option<Marker>,
     host_key: Option<String>,
 }
@@ -182,6 +185,7 @@ impl HostObservation {
                 found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
             }
         }
+        found.extend(self.pin_drift.iter().map(|it| format!("{name}: {it}")));
         if self.facts.keys.is_none() {
             found.push(format!("{name}: keys of the control plane are missing"));
         }
@@ -337,6 +341,10 @@ fn assemble(
     }
     let sealed = Sealed::of(records, &run_config.own.claim);
     let binaries: Vec<_> = Component::ALL.iter().map(|it| it.program()).collect();
+    let (all, version) = (Binaries::ControlPlane(Component::ALL), run_config.desired.version);
+    let pin_drift = run_config.programs.pin_drift(raw.facts, all, &version);
+    let mut installed = installed(&raw.facts.projects, &binaries);
+    installed.retain(|it| pin_drift.is_none() || *it != version);
     let facts = Facts {
         bundle: Sealed::seen(
             sealed,
@@ -350,7 +358,7 @@ fn assemble(
         owner: run_config.own.owner(&recorded),
         keys,
         is_begun: raw.host_state.is_begun,
-        installed: installed(&raw.facts.projects, &binaries),
+        installed,
         parts: parts.try_into().unwrap_or([Part::ABSENT; 3]),
         previous: raw.host_state.previous(),
         certificates: renewal.judge(raw.judge(&pki, copies)),
@@ -375,6 +383,7 @@ fn assemble(
         edited,
         released,
         mislabeled,
+        pin_drift,
         marker: Marker::of(records, &run_config.own.claim),
         host_key: host_key.map(str::to_owned),
     })

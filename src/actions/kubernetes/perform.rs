@@ -13,12 +13,14 @@ use super::ControlPlane;
 use super::access::ADMINISTRATORS;
 use super::host_state::HostState;
 use super::leaving::Keys;
+use crate::actions::binaries::Binaries;
 use crate::actions::host_state::Journal as _;
 use crate::actions::{former_key, write_record};
 use crate::engine::most_severe;
 
 impl ControlPlane<'_> {
     pub(super) async fn perform_step(&mut self, step: &Step) -> Result<(), HostError> {
+        self.replace_outdated_binaries(step).await?;
         let one = |host: &Name| BTreeSet::from([host.to_string()]);
         match step {
             Step::TakeOwnership { hosts } => self.record(hosts, false).await,
@@ -82,6 +84,21 @@ impl ControlPlane<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Replaces the binaries that a step is about to start, if their source has been corrected.
+    async fn replace_outdated_binaries(&mut self, step: &Step) -> Result<(), HostError> {
+        let desired = self.run_config.desired.version;
+        let (components, version) = match step {
+            Step::Prepare { version, .. } => (Component::ALL, *version),
+            Step::Begin { .. } | Step::Join { .. } => (&[Component::ApiServer][..], desired),
+            Step::Start { components, .. } => (&components[..], desired),
+            Step::Restart { component, .. } => (std::slice::from_ref(component), desired),
+            Step::Reconfigure { components, version, .. } => (&components[..], *version),
+            _ => return Ok(()),
+        };
+        let (hosts, binaries) = (planner::Step::hosts(step), Binaries::ControlPlane(components));
+        self.run_config.programs.replace_outdated(self.fleet, &hosts, binaries, &version).await
     }
 
     /// Changes the notes of these hosts.

@@ -76,15 +76,26 @@ impl Source {
     /// Where a release is to be found.
     pub fn locate(&self, release: &Release) -> Located {
         let url = self.url.render(release);
-        let path = url.split('?').next().unwrap_or_default();
-        let is_of = |key: &str| path.strip_suffix(key).is_some_and(|it| it.ends_with('/'));
-        let given = self.checksums.iter().filter(|(key, _)| is_of(key));
-        // The longest is the most specific.
-        let checksum = match given.max_by_key(|(key, _)| key.len()) {
+        let checksum = match self.given(&url) {
             Some((_, digest)) => Checksum::Given(*digest),
             None => Checksum::Published(self.checksums_url.render(release)),
         };
         Located { file: file(&url).to_owned(), checksum, url }
+    }
+
+    /// Returns the checksum that the user gave for exactly this version of a release.
+    ///
+    /// A key without the version, such as `kubelet`, does not count: it may be meant for hosts that run another version.
+    pub fn pinned(&self, release: &Release) -> Option<Digest> {
+        let (key, digest) = self.given(&self.url.render(release))?;
+        key.contains(release.version().as_str()).then_some(*digest)
+    }
+
+    /// Returns the entry of `checksums` for a URL. The longest key is the most specific.
+    fn given(&self, url: &str) -> Option<(&String, &Digest)> {
+        let path = url.split('?').next().unwrap_or_default();
+        let is_of = |key: &str| path.strip_suffix(key).is_some_and(|it| it.ends_with('/'));
+        self.checksums.iter().filter(|(key, _)| is_of(key)).max_by_key(|(key, _)| key.len())
     }
 }
 

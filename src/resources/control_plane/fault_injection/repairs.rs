@@ -94,3 +94,16 @@ async fn keeps_kubeconfig_of_webhook_on_nodes_alone() {
     assert_eq!(host.file(path), None);
     assert!(engine.is_content(&machines, Some(&last)).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn replaces_binary_that_contradicts_pinned_checksum() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    let (host, spec) = (machines.host(HOSTS[0]), plain("a1"));
+    engine.apply(&machines, Some(&spec)).await.unwrap();
+    let before = host.processes();
+    engine.pin("v1.34.4/bin/linux/amd64/kube-apiserver", "b");
+    assert!(!engine.is_content(&machines, Some(&spec)).await);
+    engine.apply(&machines, Some(&spec)).await.unwrap();
+    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert_eq!(host.processes(), before, "nothing restarts");
+}
