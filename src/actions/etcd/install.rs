@@ -3,13 +3,44 @@
 use std::collections::BTreeSet;
 
 use host::HostError;
+use host::messages::FactsReply;
 use planner::artifacts::Release;
-use planner::etcd::Version;
+use planner::etcd::{Step, Version};
 
 use super::EtcdCluster;
+use super::run_config::RunConfig;
+use crate::actions::binaries::Binaries;
+use crate::actions::installed::installed;
 use crate::engine::most_severe;
 
+impl RunConfig {
+    /// Returns the installed versions, without the desired one if it contradicts a pinned checksum, and the drift in that case.
+    pub(super) fn installed(&self, facts: &FactsReply) -> (BTreeSet<Version>, Option<String>) {
+        let drift = self.programs.pin_drift(facts, Binaries::Etcd, &self.desired.version);
+        let mut versions = installed(&facts.projects, &["etcd", "etcdctl", "etcdutl"]);
+        versions.retain(|it| drift.is_none() || *it != self.desired.version);
+        (versions, drift)
+    }
+}
+
 impl EtcdCluster<'_> {
+    /// Replaces the binaries that a step is about to start, if their source has been corrected.
+    pub(super) async fn replace_outdated_binaries(&mut self, step: &Step) -> Result<(), HostError> {
+        let version = match step {
+            Step::Reconfigure { version, .. } => *version,
+            Step::Bootstrap { .. }
+            | Step::Start { .. }
+            | Step::Restart { .. }
+            | Step::StartLearner { .. } => self.run_config.desired.version,
+            _ => return Ok(()),
+        };
+        let hosts = planner::Step::hosts(step);
+        self.run_config
+            .programs
+            .replace_outdated(self.fleet, &hosts, Binaries::Etcd, &version)
+            .await
+    }
+
     pub(super) async fn install_release(
         &mut self,
         keys: &BTreeSet<String>,

@@ -214,6 +214,7 @@ impl World for EtcdCluster<'_> {
     }
 
     async fn perform(&mut self, step: &Step) -> Result<(), HostError> {
+        self.replace_outdated_binaries(step).await?;
         self.perform_step(step).await?;
         self.done.note(step);
         Ok(())

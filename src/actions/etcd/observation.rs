@@ -23,7 +23,7 @@ use super::layout::{HostLayout, Initial, UnitOnDisk};
 use super::run_config::{PEER, RunConfig, SERVER};
 use crate::actions::ca_rotation::{Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
-use crate::actions::installed::{actual, installed};
+use crate::actions::installed::actual;
 use crate::actions::renewal::Change;
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
@@ -54,6 +54,8 @@ pub struct HostObservation {
     is_newer: bool,
     /// What runs, and the other version that it was started as.
     mislabeled: Option<(Version, Version)>,
+    /// The installed binaries that contradict a pinned checksum.
+    pin_drift: Option<String>,
     /// What its record states of an object of this kind and name.
     pub(super) marker: Option<Marker>,
     /// SHA-256 of what the data there, and what may take its place, are marked with.
@@ -190,6 +192,7 @@ impl HostObservation {
         } else if self.is_unit_released {
             found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
         }
+        found.extend(self.pin_drift.iter().map(|it| format!("{name}: {it}")));
         found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
         found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
         if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
@@ -265,6 +268,7 @@ pub(super) async fn observe(
     let runs = host_state.started.as_ref().map(|it| it.address).filter(|_| !unit.is_down());
     let specs = run_config.leaves(layout, runs).unwrap_or_default();
     let recorded = Recorded::of(&records, &run_config.own.claim);
+    let (installed, pin_drift) = run_config.installed(&facts);
     let facts_of = Facts {
         machine: MachineId(facts.machine_id.clone()),
         memory: facts.memory.as_ref().map(|it| it.total),
@@ -274,7 +278,7 @@ pub(super) async fn observe(
         data: has_data.then(|| host_state.data()),
         unit,
         seeds: initial.seeds(),
-        installed: installed(&facts.projects, &["etcd", "etcdctl", "etcdutl"]),
+        installed,
         reported: host_state.reported,
         on_disk,
         is_address_gone: on_disk.is_some_and(|it| is_gone(it.address, &facts.addresses)),
@@ -292,6 +296,7 @@ pub(super) async fn observe(
         is_unit_released,
         is_newer: on_disk.is_some_and(|it| run_config.desired.version < it.version),
         mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
+        pin_drift,
         marker: Marker::of(&records, &run_config.own.claim),
         facts: facts_of,
         ca_rotation,

@@ -10,6 +10,7 @@ use sha256::{Sha256, hex};
 
 use super::cluster::ClusterView;
 use super::{KUBELET, RUNTIME, RunConfig};
+use crate::actions::binaries::Binaries;
 use crate::actions::installed::installed;
 use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
 
@@ -42,7 +43,10 @@ impl HostObservation {
         let facts = &self.facts;
         let all = [
             (!facts.owner.is_us(), "the host has no record of the pool"),
-            (!facts.is_installed, "packages or binaries are missing"),
+            (
+                !facts.is_installed,
+                "packages or binaries are missing, or do not match `artifacts.checksums`",
+            ),
             (
                 facts.files == Files::Outdated,
                 "units or configuration files are outdated or were edited",
@@ -204,12 +208,11 @@ fn is_installed(reply: &FactsReply, config: &RunConfig, packages: &[String]) -> 
         .all(|name| reply.packages.iter().any(|it| it.name == *name && !it.version.is_empty()))
         && installed::<String>(&reply.projects, &["kubelet"])
             .contains(&config.desired.version.to_string())
-        && config
-            .settings
-            .runtime
-            .version
-            .as_ref()
-            .is_none_or(|wanted| releases.any(|it| it.name == *wanted))
+        && config.settings.runtime.version.as_ref().is_none_or(|wanted| {
+            releases.any(|it| it.name == *wanted)
+                && config.containerd.pin_drift(reply, Binaries::Containerd, wanted).is_none()
+        })
+        && config.kubernetes.pin_drift(reply, Binaries::Kubelet, &config.desired.version).is_none()
 }
 
 /// A cluster gets its network after its first nodes: until one is ready, they serve without it.

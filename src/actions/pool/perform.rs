@@ -13,6 +13,7 @@ use host::messages::service_request::Action as Service;
 use host::messages::{Artifact, Member};
 use host::{File, HostError, Locked, Origin};
 use planner::artifacts::Release;
+use planner::name::Name;
 use planner::pool::node::{Drainer, Node, STARTED_WITH};
 use planner::pool::objects::kubeconfig;
 use planner::pool::{Action, ClusterSettings, Cordon, HostSettings, Step, paths};
@@ -23,9 +24,10 @@ use tokio::time::Instant;
 use super::clean::{clean, ctr};
 use super::cluster::{NODES, apply, node};
 use super::{DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, update_node};
+use crate::actions::binaries::Binaries;
 use crate::actions::kubernetes::issue;
 use crate::actions::{Act, former_key, run_service, stamp, write_record};
-use crate::engine::most_severe;
+use crate::engine::{Fleet, most_severe};
 
 /// Of the certificate with which a kubelet asks for its own.
 const BOOTSTRAP_LIFETIME: Duration = Duration::from_hours(1);
@@ -68,6 +70,7 @@ impl Pool<'_> {
                     .await
             }
             (Action::Start, Some(cluster)) => {
+                replace_outdated_binaries(self.fleet, config, nodes).await?;
                 let answers = self
                     .fleet
                     .some(&keys, async |key, host| {
@@ -168,6 +171,21 @@ async fn install(
     };
     let (packages, binaries) = tokio::join!(packages, binaries);
     packages.and(binaries)
+}
+
+/// Replaces the kubelet and containerd before they are started, if their source has been corrected.
+async fn replace_outdated_binaries(
+    fleet: &mut Fleet,
+    config: &RunConfig,
+    nodes: &[Name],
+) -> Result<(), HostError> {
+    if let Some(version) = &config.settings.runtime.version {
+        config.containerd.replace_outdated(fleet, nodes, Binaries::Containerd, version).await?;
+    }
+    config
+        .kubernetes
+        .replace_outdated(fleet, nodes, Binaries::Kubelet, &config.desired.version)
+        .await
 }
 
 /// An archive travels as a release does, so its digest is verified, and is removed once the runtime has its content.

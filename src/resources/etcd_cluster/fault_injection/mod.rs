@@ -1,5 +1,6 @@
 //! The operations of a cluster, [swept](Scenario).
 
+mod binaries;
 mod restores;
 mod scenarios;
 
