@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, NODES};
+use rustix::process::{Signal, kill_process};
 
 const WORKLOAD: &str = r"
 apiVersion: apps/v1
@@ -35,6 +36,7 @@ fn creates_changes_repairs_and_destroys_control_plane() {
     a_version_without_programs_restarts_nothing(&on);
     an_added_encryption_key_is_kept(&on);
     a_node_that_died_is_repaired(&on);
+    an_unencrypted_secret_is_encrypted_again(&on);
 
     let text = fs::read_to_string(on.root("a").join("var/log/kubernetes-prod/audit.log")).unwrap();
     assert!(text.contains("\"resource\":\"secrets\""), "the log has no Secret");
@@ -154,4 +156,22 @@ fn a_node_that_died_is_repaired(on: &ControlPlaneEnv) {
     on.apply_until_clean();
     assert_eq!(on.kubectl("b", &["get", "--raw", "/readyz"]), "ok");
     assert_eq!(["a", "c"].map(|it| on.components(it)), others, "the others were touched");
+}
+
+fn an_unencrypted_secret_is_encrypted_again(on: &ControlPlaneEnv) {
+    let path = on.root("b").join("etc/kubernetes-prod/encryption.yaml");
+    let (own, identity) = (fs::read_to_string(&path).unwrap(), "  - identity: {}\n");
+    let edited =
+        own.replace(identity, "").replace("providers:\n", &format!("providers:\n{identity}"));
+    fs::write(&path, edited).unwrap();
+    // Its supervisor restarts the API server sooner than it would reload the file.
+    kill_process(on.components("b")[0], Signal::KILL).unwrap();
+    let create = ["create", "secret", "generic", "open", "--from-literal=word=Sesame"];
+    on.until_kubectl("b", &create, "secret/open created");
+    let is_encrypted =
+        || on.raw("/registry/secrets/default/open").starts_with(b"k8s:enc:secretbox:");
+    assert!(!is_encrypted());
+    on.apply_until_clean().prints("encryption.yaml stores Secrets unencrypted");
+    assert!(is_encrypted());
+    assert_eq!(fs::read_to_string(&path).unwrap(), own);
 }

@@ -16,6 +16,10 @@ pub(super) struct EncryptionFile {
     candidates: Vec<(String, EncryptionKey)>,
     /// Everything else that objects may be encrypted with.
     others: Vec<String>,
+    /// Whether the file lists any resource. An API server does not load a file that lists none.
+    has_resources: bool,
+    /// The type of the provider that writes Secrets: the first provider of the first entry that covers them.
+    secrets_provider: Option<String>,
 }
 
 impl EncryptionFile {
@@ -39,12 +43,17 @@ impl EncryptionFile {
         let [names, providers] = fields(resource, ["resources", "providers"])?;
         let names = list(names, "resources")?.iter().map(text).collect::<Result<Vec<_>, _>>()?;
         let others: Vec<_> = names.iter().filter(|it| *it != "secrets").cloned().collect();
+        let has_secrets = names.iter().any(|it| ["secrets", "*.", "*.*"].contains(&it.as_str()));
+        self.has_resources = true;
         let mut encrypts = false;
         for provider in list(providers, "providers")? {
             let Node::Map(provider) = provider else {
                 return Err("a provider is not a mapping".to_owned());
             };
             for (name, settings) in provider {
+                if has_secrets {
+                    self.secrets_provider.get_or_insert_with(|| name.clone());
+                }
                 encrypts |= name != "identity";
                 self.read_provider(name, settings)?;
             }
@@ -84,6 +93,11 @@ impl EncryptionFile {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether an API server that loads this file writes Secrets unencrypted.
+    pub(super) fn stores_plaintext(&self) -> bool {
+        self.has_resources && self.secrets_provider.as_ref().is_none_or(|it| it == "identity")
     }
 
     /// `ours` are the keys that hosts of the control plane have. Without any it cannot be determined which is its own.
@@ -239,6 +253,27 @@ mod tests {
         );
         let plain = "- resources: [configmaps]\n  providers: [{identity: {}}]\n";
         check(&format!("{own}{plain}"), &[]);
+    }
+
+    #[test]
+    fn detects_file_that_stores_secrets_unencrypted() {
+        let check = |content: &str, expected: bool| {
+            let file = EncryptionFile::parse(content.as_bytes()).unwrap();
+            assert_eq!(file.stores_plaintext(), expected, "{content}");
+        };
+        let own = own();
+        let plain =
+            |name| format!("- {{resources: ['{name}'], providers: [{{identity: {{}}}}]}}\n");
+        let before =
+            |name| own.replacen("resources:\n", &format!("resources:\n{}", plain(name)), 1);
+        check(&own, false);
+        check("", false);
+        check(&before("configmaps"), false);
+        check(&format!("{own}{}", plain("*.*")), false);
+        check(&own.replace("  - secretbox:", "  - identity: {}\n  - secretbox:"), true);
+        check(&before("secrets"), true);
+        check(&before("*."), true);
+        check(&format!("resources:\n{}", plain("configmaps")), true);
     }
 
     #[test]

@@ -415,6 +415,7 @@ mod tests {
             bundle: planner::kubernetes::StoredBundle::Absent,
             rotation: planner::kubernetes::Rotation::default(),
             unmanaged: None,
+            stores_plaintext: false,
         };
         round.judge("a", &mut facts);
         facts.part(component).unit

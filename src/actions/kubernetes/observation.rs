@@ -12,7 +12,7 @@ use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::host::{MachineId, Owner};
 use planner::kubernetes::{
-    CaKind, Component, Desired, EncryptionKey, Facts, Keyring, Part, Settings, StoredBundle,
+    CaKind, Component, Desired, EncryptionKey, Facts, Keyring, Part, Phase, Settings, StoredBundle,
     UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::pki::{Found, Pair, Seen};
@@ -189,8 +189,16 @@ impl HostObservation {
         if self.facts.keys.is_none() {
             found.push(format!("{name}: keys of the control plane are missing"));
         }
-        if self.facts.rotation.next(&run_config.desired).is_some() {
-            found.push(format!("{name}: a rotation of keys is not finished"));
+        if self.facts.stores_plaintext {
+            found.push(format!(
+                "{name}: {} stores Secrets unencrypted; an apply reverts it, restarts the API server and encrypts all Secrets again",
+                layout.encryption()
+            ));
+        }
+        match self.facts.rotation.next(&run_config.desired) {
+            Some(Phase::Rewrite) => found.push(format!("{name}: Secrets must be encrypted again")),
+            Some(_) => found.push(format!("{name}: a rotation of keys is not finished")),
+            None => {}
         }
         let is_sealed = match self.facts.bundle {
             StoredBundle::Absent => run_config.desired.recipients.is_empty(),
@@ -345,6 +353,7 @@ fn assemble(
     let pin_drift = run_config.programs.pin_drift(raw.facts, all, &version);
     let mut installed = installed(&raw.facts.projects, &binaries);
     installed.retain(|it| pin_drift.is_none() || *it != version);
+    let encryption = raw.encryption();
     let facts = Facts {
         bundle: Sealed::seen(
             sealed,
@@ -354,6 +363,9 @@ fn assemble(
         ),
         rotation: keyring.rotation,
         unmanaged: None,
+        stores_plaintext: raw.host_state.is_begun
+            && run_config.desired.needs_key(Component::ApiServer)
+            && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         machine: MachineId(raw.facts.machine_id.clone()),
         owner: run_config.own.owner(&recorded),
         keys,
@@ -370,7 +382,7 @@ fn assemble(
         cas,
         keyring,
         has_accounts: matches!(accounts, Found::Is(_)),
-        encryption: (layout.encryption(), raw.encryption()),
+        encryption: (layout.encryption(), encryption),
         has_desired_issuers: raw.has_desired_issuers()?,
         copies,
         host_state: raw.host_state.clone(),

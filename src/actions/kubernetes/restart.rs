@@ -66,6 +66,9 @@ impl ControlPlane<'_> {
         components: &[Component],
         version: Version,
     ) -> Result<(), HostError> {
+        if components.contains(&Component::ApiServer) {
+            self.require_restart_after_plaintext(keys).await?;
+        }
         let wanted = self.all_wanted(keys, components, version)?;
         let layouts = &self.layouts;
         let done = self.fleet.some(keys, async |key, host| {
@@ -84,6 +87,19 @@ impl ControlPlane<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Forgets the settings that an API server was started with if it stores Secrets unencrypted, so that it is restarted.
+    ///
+    /// An API server reloads a reverted encryption configuration up to a minute later. Without the restart, it could write
+    /// unencrypted Secrets during or after their rewrite.
+    async fn require_restart_after_plaintext(
+        &mut self,
+        keys: &BTreeSet<String>,
+    ) -> Result<(), HostError> {
+        let mut keys = keys.clone();
+        keys.retain(|it| self.observations.get(it).is_some_and(|it| it.facts.stores_plaintext));
+        self.note(&keys, |_, it| it.start(Component::ApiServer, None)).await
     }
 
     /// Starts components with what is on disk, and notes that: a crash in between costs one more restart, never one too few.

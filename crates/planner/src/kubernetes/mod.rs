@@ -41,7 +41,7 @@
 //! | `Confirm` | credentials for webhooks that no API server asks any more are gone; then the journal has no previous any more |
 //! | `Rollback` | the run remembers it as failed; then the kept files take the place of the new ones, and all three are restarted with them |
 //! | `Decommission` | stops the API server last; removes units and files, wipes keys, and removes the record last |
-//! | `Rewrite` | files and units as rendered, and issuers of tokens have passed a dry start; nothing restarts |
+//! | `Rewrite` | files and units as rendered, and issuers of tokens have passed a dry start; nothing restarts. An API server whose file stored Secrets unencrypted counts as running with other settings afterwards |
 //! | `StoreBundle` | the bundle of that node, or one that was sealed on the first of these hosts, is on all of them |
 //! | `ForgetBundle` | none is there |
 //! | `ShareKeyring` | they have the latest keyring; nothing restarts |

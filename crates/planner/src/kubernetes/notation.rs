@@ -224,6 +224,11 @@ const MACHINE: &Words<Machine> = &[
         let on_disk = &mut it.facts.parts[2].on_disk;
         *on_disk = on_disk.map(|it| Settings { is_current: false, ..it });
     }),
+    ("`identity` first", |it| {
+        it.facts.stores_plaintext = true;
+        let on_disk = &mut it.facts.parts[0].on_disk;
+        *on_disk = on_disk.map(|it| Settings { is_current: false, ..it });
+    }),
     ("the new release", |it| it.facts.installed.extend([it.version])),
     ("controllers of the minor before", |it| {
         it.settings(&Component::ALL[1..], |it| it.version = minor_before(it.version));

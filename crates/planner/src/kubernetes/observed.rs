@@ -70,6 +70,8 @@ pub struct Facts {
     pub bundle: StoredBundle,
     /// What objects in etcd may be encrypted with in addition to the key of the control plane. None: nothing.
     pub unmanaged: Option<UnmanagedEncryption>,
+    /// Whether its encryption configuration was edited so that the API server stores Secrets unencrypted.
+    pub stores_plaintext: bool,
 }
 
 /// An encryption configuration that an administrator has edited: to replace it may lose a key. It holds no secret.
@@ -211,6 +213,7 @@ impl Facts {
             certificates: Certificates::Missing,
             bundle: StoredBundle::Absent,
             unmanaged: None,
+            stores_plaintext: false,
         }
     }
 

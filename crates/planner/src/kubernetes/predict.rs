@@ -129,6 +129,10 @@ fn clean(facts: &mut Facts) {
 }
 
 fn put(facts: &mut Facts, components: &[Component], version: Version) {
+    if components.contains(&Component::ApiServer) && std::mem::take(&mut facts.stores_plaintext) {
+        let running = &mut facts.part_mut(Component::ApiServer).running;
+        *running = running.map(|it| Settings { is_current: false, ..it });
+    }
     for component in components {
         facts.part_mut(*component).on_disk = Some(Settings { version, is_current: true });
     }
@@ -149,7 +153,8 @@ fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
     }
     let has_same_signer = before.active.service_account_key == after.active.service_account_key;
     // With one key alone, there is none to take away.
-    let has_same_keys = phase == Phase::Rewrite && after.newest.encryption_key == 1;
+    let has_same_keys =
+        matches!(phase, Phase::RequireRewrite | Phase::Rewrite) && after.newest.encryption_key == 1;
     for (component, is_same) in
         [(Component::ApiServer, has_same_keys), (Component::ControllerManager, has_same_signer)]
     {

@@ -86,6 +86,8 @@ pub enum Phase {
     Add,
     /// They encrypt and sign.
     Switch,
+    /// A node may have stored Secrets unencrypted, so `Rewrite` becomes due.
+    RequireRewrite,
     /// All Secrets are written again, and API servers lose the older keys.
     Rewrite,
     /// Tokens of older keys are refused.
@@ -138,6 +140,7 @@ impl Rotation {
                     _ => KmsUse::Reads,
                 };
             }
+            Phase::RequireRewrite => it.rewrite = Rewrite::Pending,
             Phase::Rewrite => {
                 let kms = if it.kms == KmsUse::Reads { KmsUse::None } else { it.kms };
                 (it.kms, it.rewrite) = (kms, Rewrite::Done(desired.etcd.generation));
@@ -158,6 +161,7 @@ impl fmt::Display for Phase {
             Self::Create => "create the keyring",
             Self::Add => "add the new keys next to the previous ones",
             Self::Switch => "switch to the new keys",
+            Self::RequireRewrite => "record that all Secrets must be encrypted again",
             Self::Rewrite => "encrypt all Secrets again, then stop using previous encryption keys",
             Self::DropPrevious => "stop accepting tokens of previous service account keys",
         })
@@ -182,9 +186,15 @@ pub(super) fn prepare(view: &View) -> PhaseResult {
         return Some(Next::Act(Step::ShareKeyring { hosts }));
     }
     let is_new = !observed.is_known && observed.recovery.is_none() && !ours().any(|it| it.is_begun);
-    match rotation.next(desired)? {
-        _ if is_new => rotate(view, Phase::Create, is_alike),
-        Phase::Add => rotate(view, Phase::Add, is_alike),
+    match rotation.next(desired) {
+        Some(_) if is_new => rotate(view, Phase::Create, is_alike),
+        Some(Phase::Add) => rotate(view, Phase::Add, is_alike),
+        // Reverting the file removes the only evidence, so the keyring records the rewrite first. An unreachable node must not
+        // delay the revert: it gets the keyring when it returns.
+        _ if rotation.rewrite != Rewrite::Pending && ours().any(|it| it.stores_plaintext) => {
+            let (phase, hosts) = (Phase::RequireRewrite, view.names_of(is_alike));
+            (!hosts.is_empty()).then_some(Next::Act(Step::RotateKeys { phase, hosts }))
+        }
         _ => None,
     }
 }

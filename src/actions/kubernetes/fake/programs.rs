@@ -29,6 +29,10 @@ pub(crate) struct Programs {
     pub(super) has_admins: bool,
     /// The keys that Secrets may be encrypted with.
     secrets: BTreeSet<String>,
+    /// The hosts and process numbers of API servers that have loaded an encryption configuration with `identity` first.
+    plaintext_writers: BTreeSet<(String, u32)>,
+    /// Whether etcd has unencrypted Secrets.
+    has_plaintext: bool,
     leases: [Lease; 2],
     /// A component has led since the first of those that are established.
     was_led: bool,
@@ -52,8 +56,19 @@ impl Programs {
         let running: Vec<_> = self.running.iter().map(process).collect();
         let holder = |it: &Lease| it.holder.as_ref().map(|it| it.0.clone());
         let holders: Vec<_> = self.leases.iter().map(holder).collect();
-        let Self { data, has_admins, established, .. } = self;
-        format!("{running:?} {data:?} {has_admins} {holders:?} {established:?}")
+        let Self { data, has_admins, established, has_plaintext, .. } = self;
+        format!("{running:?} {data:?} {has_admins} {holders:?} {established:?} {has_plaintext}")
+    }
+
+    /// Lets the API server of a host write Secrets unencrypted until it is restarted.
+    pub(crate) fn write_plaintext(&mut self, at: &str) {
+        let number = self.running[&(at.to_owned(), Component::ApiServer)].number;
+        self.plaintext_writers.insert((at.to_owned(), number));
+        self.has_plaintext = true;
+    }
+
+    pub(crate) fn has_plaintext(&self) -> bool {
+        self.has_plaintext
     }
 
     /// What runs, in words, and whether it can be administrated.
@@ -231,6 +246,10 @@ impl Programs {
             );
         }
         if path == "/api/v1/namespaces/a/secrets/b" {
+            self.has_plaintext = self.plaintext_writers.iter().any(|(at, number)| {
+                let server = self.running.get(&(at.clone(), Component::ApiServer));
+                server.is_some_and(|it| it.number == *number)
+            });
             self.secrets =
                 self.running.values().filter_map(|it| it.secrets.first().cloned()).collect();
             return (200, "{}".to_owned());

@@ -113,3 +113,40 @@ async fn keeps_previous_ca_for_unreachable_node() {
     assert_eq!((trusted(&machines, 2), trusted(&machines, 0).len()), (trusted(&machines, 1), 1));
     assert_eq!(machines.violations(), [""; 0]);
 }
+
+/// The apply is also killed before each change of the keyring, the file, the notes and the API server.
+#[tokio::test(start_paused = true)]
+async fn encrypts_secrets_again_after_identity_was_first() {
+    const FILE: &str = "/etc/kubernetes-prod/encryption.yaml";
+    const STAGES: [&str; 4] = [KEYRING, FILE, "restart kube-apiserver", ".notes"];
+    for (generation, stages) in [(1, &STAGES[..]), (2, &[])] {
+        let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+        let spec = rotated("a1 b2", generation);
+        engine.apply(&machines, Some(&spec)).await.unwrap();
+        let host = machines.host(HOSTS[1]);
+        let own = String::from_utf8(host.file(FILE).unwrap()).unwrap();
+        let identity = "  - identity: {}\n";
+        let edited =
+            own.replace(identity, "").replace("providers:\n", &format!("providers:\n{identity}"));
+        host.edit(FILE, edited.as_bytes());
+        machines.programs().write_plaintext(HOSTS[1]);
+
+        let (before, other) = (engine.clone(), machines.host(HOSTS[0]).processes());
+        machines.keep_checkpoints();
+        engine.apply(&machines, Some(&spec)).await.unwrap();
+        assert!(!machines.programs().has_plaintext());
+        assert_eq!((host.file(FILE), machines.violations()), (Some(own.into_bytes()), vec![]));
+        assert!(engine.is_content(&machines, Some(&spec)).await);
+        assert!(1 < generation || machines.host(HOSTS[0]).processes() == other, "a was restarted");
+
+        let mut checkpoints = machines.checkpoints();
+        checkpoints
+            .retain(|it| stages.iter().any(|stage| format!("{:?}", it.next).contains(stage)));
+        assert!(stages.len() <= checkpoints.len());
+        for checkpoint in checkpoints {
+            let (it, mut engine) = (checkpoint.resume(), before.clone());
+            engine.apply(&it, Some(&spec)).await.unwrap();
+            assert!(!it.programs().has_plaintext(), "killed before {:?}", checkpoint.next);
+        }
+    }
+}
