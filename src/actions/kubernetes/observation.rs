@@ -25,10 +25,8 @@ use super::layout::HostLayout;
 use super::raw::{PartOnDisk, Raw};
 use super::recovery::Sealed;
 use super::run_config::RunConfig;
-use crate::actions::binaries::Binaries;
 use crate::actions::ca_rotation::{MARK, Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
-use crate::actions::installed::installed;
 use crate::actions::renewal::Change;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
@@ -348,11 +346,7 @@ fn assemble(
         parts.push(part);
     }
     let sealed = Sealed::of(records, &run_config.own.claim);
-    let binaries: Vec<_> = Component::ALL.iter().map(|it| it.program()).collect();
-    let (all, version) = (Binaries::ControlPlane(Component::ALL), run_config.desired.version);
-    let pin_drift = run_config.programs.pin_drift(raw.facts, all, &version);
-    let mut installed = installed(&raw.facts.projects, &binaries);
-    installed.retain(|it| pin_drift.is_none() || *it != version);
+    let (installed, pin_drift) = raw.installed();
     let encryption = raw.encryption();
     let facts = Facts {
         bundle: Sealed::seen(

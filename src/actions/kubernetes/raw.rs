@@ -1,6 +1,6 @@
 //! What a host has answered, and what follows from that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use formats::service;
@@ -21,8 +21,9 @@ use super::layout::{HostLayout, Wanted, stamp, start_digest};
 use super::observation::{LEAVES, now};
 use super::run_config::RunConfig;
 use super::{keys, rotation};
+use crate::actions::binaries::Binaries;
 use crate::actions::ca_rotation::Rotation;
-use crate::actions::installed::actual;
+use crate::actions::installed::{actual, installed};
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
 
@@ -88,6 +89,17 @@ impl Raw<'_> {
         })?;
         let first = self.content(&self.layout.pki(keys::SECRETBOX)).and_then(keys::secret);
         Ok(Keyring { first, ca_mark: self.ca_rotation.mark.clone(), ..stored })
+    }
+
+    /// Returns the installed versions, without the desired one if it contradicts a pinned checksum, and the drift in that case.
+    pub(super) fn installed(&self) -> (BTreeSet<Version>, Option<String>) {
+        let (all, desired) =
+            (Binaries::ControlPlane(Component::ALL), self.run_config.desired.version);
+        let drift = self.run_config.programs.pin_drift(self.facts, all, &desired);
+        let binaries: Vec<_> = Component::ALL.iter().map(|it| it.program()).collect();
+        let mut versions = installed(&self.facts.projects, &binaries);
+        versions.retain(|it| drift.is_none() || *it != desired);
+        (versions, drift)
     }
 
     /// SHA-256 of a regular file.
