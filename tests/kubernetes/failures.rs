@@ -14,10 +14,13 @@ use terraform_provider_ha::engine::chain;
 use crate::kubernetes::local::Local;
 use crate::support::relabeled::{digest, relabel};
 
+/// The line that the bad API server logs before it exits.
+const CAUSE: &str = "Error: failed to create listener";
+
 /// An API server that passes a dry start and then ends at once, on this host.
 fn bad_on(host: &str, server: &Path) -> String {
     format!(
-        "#!/bin/sh\ncase \"$*\" in */hosts/{host}/*--cert-dir=*) ;; */hosts/{host}/*) exit 3 ;; esac\n\
+        "#!/bin/sh\ncase \"$*\" in */hosts/{host}/*--cert-dir=*) ;; */hosts/{host}/*) echo '{CAUSE}' >&2; exit 3 ;; esac\n\
          exec {} \"$@\"\n",
         server.display()
     )
@@ -85,6 +88,8 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     assert_eq!(worst.load(Ordering::Relaxed), 1, "nodes that were away at the same time");
     let stopped = chain(done.stopped.as_ref().unwrap());
     assert!(stopped.contains("b did not serve with the new settings"), "{stopped}");
+    let (_, quoted) = stopped.split_once("kube-apiserver on b logged").expect(&stopped);
+    assert!(quoted.contains("failed to create listener"), "{stopped}");
     let steps: Vec<_> = done.steps.iter().map(|it| it.step.to_string()).collect();
     let is_put_back = |it: &String| it.starts_with("roll back b to Kubernetes 1.34.4");
     assert!(steps.iter().any(is_put_back), "{steps:?}");

@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clients::kubernetes::Credentials;
 use host::HostError;
 use planner::Next;
-use planner::kubernetes::{Data, Node, Observed, Refusal, Step, leave, next};
+use planner::kubernetes::{Data, FailureCause, Node, Observed, Refusal, Step, leave, next};
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
@@ -70,7 +70,7 @@ pub struct ControlPlane<'a> {
     credentials: Option<Credentials>,
     round: Round,
     data: Data,
-    failed: BTreeSet<Name>,
+    failed: BTreeMap<Name, Option<FailureCause>>,
 }
 
 impl<'a> ControlPlane<'a> {
@@ -93,7 +93,7 @@ impl<'a> ControlPlane<'a> {
             credentials: None,
             round: Round::default(),
             data: Data::Unknown,
-            failed: BTreeSet::new(),
+            failed: BTreeMap::new(),
         }
     }
 

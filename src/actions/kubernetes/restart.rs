@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
-use planner::kubernetes::{Component, Version, is_secret_file};
+use planner::kubernetes::{Component, FailureCause, Version, is_secret_file};
+use planner::log::decisive_line;
 use planner::name::Name;
 
 use super::dry_run::dry_run;
@@ -17,6 +18,8 @@ use crate::engine::most_severe;
 
 /// For the service manager itself, beyond what the service may take to stop.
 const MARGIN: u64 = 30;
+/// The number of log lines that are searched for the cause of a failure.
+const LOG_LINES: u32 = 200;
 
 impl ControlPlane<'_> {
     /// What a component is to have on the host of this key.
@@ -266,6 +269,16 @@ impl ControlPlane<'_> {
         Ok(all.cloned().collect())
     }
 
+    /// Reads why a component of a node does not serve. A rollback calls it first, because its restart fills the log.
+    async fn failure_cause(&mut self, key: &str) -> Option<FailureCause> {
+        let component = Component::ALL.iter().copied().find(|it| self.round.is_stuck(key, *it))?;
+        let unit = self.layouts[key].unit(component);
+        let log = self.fleet.one(key, async |_, host| host.logs(&unit, LOG_LINES).await).await;
+        let line = decisive_line(&log.ok()??)?;
+        tracing::warn!(host = key, %component, line, "does not serve, and is rolled back");
+        Some(FailureCause { component, line })
+    }
+
     pub(super) async fn roll_back(&mut self, host: &Name) -> Result<(), HostError> {
         let key = host.to_string();
         let previous = self.observations.get(&key).and_then(|it| it.host_state.previous.clone());
@@ -274,7 +287,10 @@ impl ControlPlane<'_> {
             return self.forget(&keys).await;
         }
         // Whatever becomes of it, this is not tried once more in this run.
-        self.failed.insert(host.clone());
+        if !self.failed.contains_key(host) {
+            let cause = self.failure_cause(&key).await;
+            self.failed.insert(host.clone(), cause);
+        }
         let Some(previous) = previous else { return Ok(()) };
         let files = self.files(host)?;
         let layouts = &self.layouts;

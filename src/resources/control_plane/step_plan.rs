@@ -135,7 +135,7 @@ fn observed(
             !drift.any(|it| is_binding_drift(it))
         }),
         recovery: may_recover.then(|| KeysId(String::new())),
-        failed: BTreeSet::new(),
+        failed: BTreeMap::new(),
         nodes: wanted,
     }
 }

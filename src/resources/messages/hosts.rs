@@ -117,7 +117,7 @@ pub(super) fn left_behind() -> Vec<String> {
         leaders: None,
         has_admins: None,
         recovery: None,
-        failed: BTreeSet::new(),
+        failed: BTreeMap::new(),
     };
     let backup = backup::Observed {
         hosts: BTreeMap::from([(lost(), None)]),

@@ -191,7 +191,13 @@ pub(super) fn of_control_planes() -> Vec<String> {
         R::UnreachableAtRecovery(vec![a()]),
         R::NothingInCommon,
         R::WouldStopLast(a()),
-        R::Failed(vec![a()]),
+        R::Failed(BTreeMap::from([(
+            a(),
+            Some(kubernetes::FailureCause {
+                component: kubernetes::Component::ApiServer,
+                line: s("Error: failed to create listener: bind: address already in use"),
+            }),
+        )])),
         R::UnreachableAtDestroy(vec![a()]),
         R::Protected,
     ];

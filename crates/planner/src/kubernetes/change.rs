@@ -42,9 +42,8 @@ pub(super) fn next(view: &View) -> PhaseResult {
 
 /// What stands against a new version, and against another try in the same run.
 fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
-    let is_failed = |it: &&&Name| view.observed.failed.contains(**it);
-    let names = candidates.iter().map(|(name, _)| name);
-    let failed: Vec<_> = names.filter(is_failed).map(|it| (**it).clone()).collect();
+    let mut failed = view.observed.failed.clone();
+    failed.retain(|name, _| candidates.iter().any(|it| it.0 == name));
     if !failed.is_empty() {
         return Some(Refusal::Failed(failed));
     }

@@ -39,7 +39,7 @@
 //! | `Restart` | ends a process that hangs, if need be with SIGKILL, and starts it |
 //! | `Reconfigure` | the settings have passed a dry start; what was there is kept and noted as previous, unless something is already; then files and binaries are written and these components restarted, and no component is waited for |
 //! | `Confirm` | credentials for webhooks that no API server asks any more are gone; then the journal has no previous any more |
-//! | `Rollback` | the run remembers it as failed; then the kept files take the place of the new ones, and all three are restarted with them |
+//! | `Rollback` | the run remembers it as failed, with the cause from the log; then the kept files take the place of the new ones, and all three are restarted with them |
 //! | `Decommission` | stops the API server last; removes units and files, wipes keys, and removes the record last |
 //! | `Rewrite` | files and units as rendered, and issuers of tokens have passed a dry start; nothing restarts. An API server whose file stored Secrets unencrypted counts as running with other settings afterwards |
 //! | `StoreBundle` | the bundle of that node, or one that was sealed on the first of these hosts, is on all of them |
@@ -117,8 +117,8 @@ pub use self::layout::{API_SERVER_LEAVES, Layout};
 pub use self::leave::leave;
 pub use self::next::next;
 pub use self::observed::{
-    Data, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Settings, StoredBundle,
-    UnmanagedEncryption,
+    Data, Facts, FailureCause, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
+    StoredBundle, UnmanagedEncryption,
 };
 pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
 pub use self::predict::predict;

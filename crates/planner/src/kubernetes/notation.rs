@@ -270,7 +270,7 @@ const FLEET: &Words<Observed> = &[
 /// What is seen of such nodes. It was formed if one of them has a complete record.
 pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String> {
     let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
-    let (mut leader, mut failed, mut of_all) = (Leader::Vacant, BTreeSet::new(), Vec::new());
+    let (mut leader, mut failed, mut of_all) = (Leader::Vacant, BTreeMap::new(), Vec::new());
     for text in text.split(',').map(str::trim) {
         let Some((key, words)) = letter(text) else {
             of_all.push(text);
@@ -293,7 +293,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         if it.leads {
             leader = Leader::Node(key.clone());
         }
-        failed.extend(it.has_failed.then(|| key.clone()));
+        failed.extend(it.has_failed.then(|| (key.clone(), None)));
         let last = it.facts.parts[0].on_disk;
         let node = if it.is_reachable {
             Node::Seen(Box::new(it.facts))

@@ -29,8 +29,17 @@ pub struct Observed {
     pub has_admins: Option<bool>,
     /// The keys of the recovery bundle that the user gives. None: there is none.
     pub recovery: Option<KeysId>,
-    /// Nodes that were put back in this run, since they did not serve with the spec.
-    pub failed: BTreeSet<Name>,
+    /// Nodes that were rolled back in this run because they did not serve with the spec, each with the cause if a log had one.
+    pub failed: BTreeMap<Name, Option<FailureCause>>,
+}
+
+/// The log line that explains why a component did not serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailureCause {
+    /// The component that logged it.
+    pub component: Component,
+    /// The decisive line of its log.
+    pub line: String,
 }
 
 /// A host, if it answered.

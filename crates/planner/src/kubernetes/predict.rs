@@ -65,7 +65,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         }
         Step::Confirm { hosts, .. } => on(observed, hosts, |it| it.previous = None),
         Step::Rollback { host, version } => {
-            observed.failed.insert(host.clone());
+            observed.failed.insert(host.clone(), None);
             on(observed, std::slice::from_ref(host), |it| {
                 let settings = Settings { version: *version, is_current: false };
                 for part in &mut it.parts {

@@ -1,5 +1,6 @@
 //! Why the planner does not continue, and which attribute can change that.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use super::arguments::{ArgumentError, Component};
 use super::cidr::Cidr;
 use super::files::EncryptionKey;
-use super::observed::UnmanagedEncryption;
+use super::observed::{FailureCause, UnmanagedEncryption};
 use super::text::Word;
 use super::version::VersionError;
 use crate::likely;
@@ -232,9 +233,11 @@ pub enum Refusal {
     WouldStopLast(Name),
     /// It did not become ready with what it was given.
     #[error(
-        "{} did not serve with the new settings, and runs again as before: see `journalctl -u 'kube-*'` there, and apply again", List(.0)
+        "{} did not serve with the new settings, and runs again as before{}: see `journalctl -u 'kube-*'` there, and apply again",
+        List(&.0.keys().collect::<Vec<_>>()),
+        causes(.0)
     )]
-    Failed(Vec<Name>),
+    Failed(BTreeMap<Name, Option<FailureCause>>),
     /// A destroy cannot clean it.
     #[error("{} cannot be reached to be cleaned: make it reachable, or add it to `lost_hosts`", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
@@ -306,12 +309,14 @@ impl Refusal {
             | Self::Newer { name, .. }
             | Self::KeysDiffer { name, .. }
             | Self::UnmanagedEncryption { name, .. } => Subject::Node(name.clone()),
-            Self::StateUnknown(names) | Self::Unreachable(names) | Self::Failed(names) => {
-                match names.as_slice() {
-                    [name] => Subject::Node(name.clone()),
-                    _ => Subject::Nodes,
-                }
-            }
+            Self::Failed(nodes) => match nodes.first_key_value() {
+                Some((name, _)) if nodes.len() == 1 => Subject::Node(name.clone()),
+                _ => Subject::Nodes,
+            },
+            Self::StateUnknown(names) | Self::Unreachable(names) => match names.as_slice() {
+                [name] => Subject::Node(name.clone()),
+                _ => Subject::Nodes,
+            },
             Self::ForeignData(_) => Subject::EtcdPrefix,
             Self::KeysLost | Self::WouldStopLast(_) => Subject::Cluster,
             Self::UnreachableAtDestroy(_) | Self::UnreachableAtRecovery(_) => Subject::LostHosts,
@@ -355,6 +360,15 @@ impl fmt::Display for Subject {
     }
 }
 
+/// Quotes what the components of rolled-back nodes logged, each in parentheses.
+fn causes(failed: &BTreeMap<Name, Option<FailureCause>>) -> String {
+    let quote = |(name, cause): (&Name, &Option<FailureCause>)| {
+        let FailureCause { component, line } = cause.as_ref()?;
+        Some(format!(" ({component} on {name} logged \"{line}\")"))
+    };
+    failed.iter().filter_map(quote).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -365,7 +379,7 @@ mod tests {
         let name = || -> Name { "a".parse().unwrap() };
         check(Refusal::NothingInCommon, "nodes");
         check(Refusal::StateUnknown(vec![name()]), "nodes[\"a\"]");
-        check(Refusal::Failed(vec![name(), name()]), "nodes");
+        check(Refusal::Failed([(name(), None), ("b".parse().unwrap(), None)].into()), "nodes");
         check(Refusal::ForeignData("/registry".to_owned()), "etcd_prefix");
         check(Refusal::WouldStopLast(name()), "the control plane");
         check(Refusal::UnreachableAtDestroy(vec![name()]), "lost_hosts");

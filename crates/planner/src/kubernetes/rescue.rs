@@ -89,7 +89,7 @@ fn repair(view: &View, name: &Name, facts: &Facts, component: Component) -> Phas
         });
     }
     // It was put back, and is to serve as it was.
-    if view.observed.failed.contains(name) && part.on_disk.is_some() {
+    if view.observed.failed.contains_key(name) && part.on_disk.is_some() {
         return None;
     }
     let version = remedy(view, facts, component);

@@ -183,7 +183,7 @@ impl World {
             | Refusal::UnreachableAtRecovery(names) => lacks(names),
             Refusal::WouldStopLast(_) => self.locations.values().any(|at| !self.is_visible(*at)),
             Refusal::Failed(names) => {
-                names.iter().any(|it| self.machines[self.at(it)].bad.is_some())
+                names.keys().any(|it| self.machines[self.at(it)].bad.is_some())
             }
             Refusal::Version(fault) => matches!(fault, VersionError::SkipsMinor { .. }),
             Refusal::KeysLost => {

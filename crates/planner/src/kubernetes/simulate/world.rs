@@ -292,7 +292,7 @@ impl World {
             leaders: can_ask.then_some(Leaders { controller_manager, scheduler }),
             has_admins: can_ask.then_some(self.has_admins),
             recovery: self.recovery.clone(),
-            failed: self.failed.iter().map(|it| key_name(*it)).collect(),
+            failed: self.failed.iter().map(|it| (key_name(*it), None)).collect(),
         }
     }
 
