@@ -4,6 +4,7 @@ mod cas;
 mod conformance;
 mod join;
 mod life;
+mod released;
 mod speed;
 
 use std::collections::BTreeMap;

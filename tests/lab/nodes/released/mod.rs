@@ -1,0 +1,159 @@
+//! The update of the provider under a cluster with a node pool that a released provider has built.
+//!
+//! With `UPDATE=released` the test also captures that cluster as fixtures: see `tests/fixtures/released/README.md`.
+
+mod capture;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use harness::bind::Bind;
+use harness::engine::Engine;
+use harness::lab::control_plane::VERSION;
+use harness::lab::program::run;
+use harness::paths;
+use serde_json::Value;
+
+use self::capture::Capture;
+use super::{IMAGE, NodesEnv, hosts, images};
+use crate::examples::example;
+
+const COMMIT: &str = "4156378d";
+/// The configuration and the fixtures of that commit.
+const DIRECTORY: &str = "tests/fixtures/released/4156378d";
+const HOSTS: [(&str, usize); 2] = [("a", 0), ("w1", 1)];
+/// The services that an update of the provider must not restart, with their hosts.
+const SERVICES: [(usize, &str); 8] = [
+    (0, "etcd-store"),
+    (0, "kube-apiserver-prod"),
+    (0, "kube-controller-manager-prod"),
+    (0, "kube-scheduler-prod"),
+    (0, "kubelet"),
+    (0, "containerd"),
+    (1, "kubelet"),
+    (1, "containerd"),
+];
+
+#[test]
+#[ignore = "needs a second build: run by `make soak`"]
+fn updates_provider_without_drain_or_restart() {
+    let released = run(&paths::script("released-binaries"), &[COMMIT, "agents"]).unwrap();
+    let released = Path::new(released.trim());
+    let (Some(mut on), Some(bind)) = (hosts(Engine::Terraform, 2), Bind::start()) else { return };
+    let at = &mut on.control_plane.on.at;
+    let (agents, archive) = (at.path("agents"), at.path("images.tar"));
+    at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
+    // The state records this path, and fixtures must not name the cache of a developer.
+    symlink(images(VERSION), &archive).unwrap();
+    let mut it = NodesEnv { on: &on, example: example(&on, DIRECTORY, &HOSTS), pool: Value::Null };
+    it.example.variables.insert("image_archive", archive.display().to_string());
+    it.example.variables.insert("dns_server", bind.server.to_string());
+    it.example.secret = Some(bind.secret.clone());
+
+    use_provider(&it, released, &released.join("agents"));
+    build_cluster(&mut it);
+
+    let (processes_before, pods_before) = (processes(&it), pods(&it));
+    let version = node_list_version(&it);
+    let agents = std::env::var_os("HA_AGENT_DIRECTORY").unwrap();
+    use_provider(&it, &paths::built(), Path::new(&agents));
+    let update = it.example.apply_until_clean().text;
+    eprintln!("{update}");
+    assert!(!was_cordoned_since(&it, &version), "a node was cordoned");
+    assert_eq!(processes(&it), processes_before);
+    assert_eq!(pods(&it), pods_before);
+
+    // The watch must notice a cordon that has already ended.
+    it.kubectl("cordon w1");
+    it.kubectl("uncordon w1");
+    assert!(was_cordoned_since(&it, &version));
+
+    finish_rotation_and_maintenance(&mut it);
+    assert!(processes(&it).iter().all(|(service, id)| processes_before[service] != *id));
+    assert_ne!(pods(&it), pods_before);
+}
+
+/// Selects the provider and the agents for all later runs of the engine.
+fn use_provider(it: &NodesEnv<'_>, provider: &Path, agents: &Path) {
+    let at = &it.on.control_plane.on.at;
+    at.overrides(provider);
+    let _ = fs::remove_file(at.path("agents"));
+    symlink(agents, at.path("agents")).unwrap();
+}
+
+/// Creates the cluster, rotates its keys, begins a rotation of its CAs, maintains its hosts and starts a sample application.
+fn build_cluster(it: &mut NodesEnv<'_>) {
+    let flannel = paths::repository().join("examples/cluster/flannel.yaml");
+    it.example.run_on_state("apply", &["-auto-approve"]).succeeds();
+    it.kubectl(&format!("apply -f {}", flannel.display()));
+    it.kubectl("wait nodes --all --for=condition=Ready --timeout=5m");
+    it.kubectl("create secret generic early --from-literal=text=kept");
+
+    it.example.variables.insert("generation", "2".to_owned());
+    let capture = Capture::if_requested(it);
+    match &capture {
+        Some(capture) => capture.apply(),
+        None => drop(it.example.apply_until_clean()),
+    }
+    // A drain does not restart these pods, so they would trust only the previous CA.
+    it.kubectl("-n kube-system delete pods -l app=flannel");
+    it.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
+    if let Some(capture) = capture {
+        capture.save();
+    }
+
+    it.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));
+    it.kubectl("rollout status deployment/sample --timeout=5m");
+}
+
+/// Continues from the keyring, the CA files and the maintenance notes that the released provider has left on the hosts.
+fn finish_rotation_and_maintenance(it: &mut NodesEnv<'_>) {
+    // The state is set back as if the apply had been killed after the last host was maintained.
+    let at = &it.on.control_plane.on.at;
+    let mut state = at.state();
+    let resources = state["resources"].as_array_mut().unwrap();
+    let maintenance = resources.iter_mut().find(|it| it["type"] == "ha_maintenance").unwrap();
+    maintenance["instances"][0]["attributes"]["triggers"]["round"] = "1".into();
+    fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
+
+    it.example.variables.insert("trust_previous_ca", "false".to_owned());
+    it.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
+    for (name, host) in HOSTS {
+        assert_eq!(it.on.lab().ssh(host, "cat /root/maintenance"), "maintained\n", "{name}");
+    }
+    assert_eq!(it.kubectl("get secret early -o go-template={{.data.text|base64decode}}"), "kept");
+}
+
+/// Returns the process id and the start time of each of [`SERVICES`], which must be running.
+fn processes(it: &NodesEnv<'_>) -> BTreeMap<(usize, &'static str), String> {
+    let show = |(host, unit)| {
+        let properties = "MainPID,ExecMainStartTimestampMonotonic";
+        let command =
+            format!("systemctl is-active {unit} && systemctl show -p {properties} {unit}");
+        ((host, unit), it.on.lab().ssh(host, &command))
+    };
+    SERVICES.map(show).into()
+}
+
+/// Returns the uid and the container id of each pod of the sample application.
+fn pods(it: &NodesEnv<'_>) -> String {
+    let columns = "UID:.metadata.uid,CONTAINER:.status.containerStatuses[0].containerID";
+    it.kubectl(&format!("get pods -l app=sample -o custom-columns={columns}"))
+}
+
+fn node_list_version(it: &NodesEnv<'_>) -> String {
+    let nodes: Value = it.kubectl("get --raw /api/v1/nodes").parse().unwrap();
+    nodes["metadata"]["resourceVersion"].as_str().unwrap().to_owned()
+}
+
+/// Replays every change of a Node object since a resource version, and looks for a cordon.
+fn was_cordoned_since(it: &NodesEnv<'_>, version: &str) -> bool {
+    let path = format!("/api/v1/nodes?watch=true&resourceVersion={version}&timeoutSeconds=5");
+    it.kubectl(&format!("get --raw {path}")).lines().any(|line| {
+        let event: Value = line.parse().unwrap();
+        assert_eq!(event["type"], "MODIFIED", "{event}");
+        event["object"]["spec"]["unschedulable"] == true
+    })
+}
