@@ -1,6 +1,8 @@
 //! What the first release has stored, read by this version: the state of a control plane and two of its hosts, as
 //! `tests/fixtures/released` has them. Hosts run no binary here, so only what they keep is judged.
 
+mod second;
+
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,6 +37,9 @@ use crate::engine::record::Record;
 /// Records of a host, in files that begin with the number of their format.
 const RECORDS: &str = "/var/lib/ha-agent/records/";
 const UNITS: &str = "/etc/systemd/system/";
+/// The key that opens the captured recovery bundles.
+const AGE_IDENTITY: &str =
+    "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 
 fn fixture(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/released").join(path)
@@ -42,7 +47,11 @@ fn fixture(path: &str) -> PathBuf {
 
 /// An object of the state, as Terraform has stored it.
 fn stored(kind: &str) -> Json {
-    let text = fs::read_to_string(fixture("state.json")).unwrap();
+    stored_in(&fixture("state.json"), kind)
+}
+
+fn stored_in(state: &Path, kind: &str) -> Json {
+    let text = fs::read_to_string(state).unwrap();
     let state: Json = serde_json::from_str(&text).unwrap();
     let mut all = state["resources"].as_array().unwrap().iter();
     all.find(|it| it["type"] == kind).unwrap()["instances"][0].clone()
@@ -80,10 +89,13 @@ impl SimulatedHosts for Captured {
 }
 
 fn host(root: &str) -> FakeHost {
-    let host = FakeHost::new(root);
-    let dir = fixture("hosts").join(root.rsplit('/').next().unwrap());
+    host_with_files(root, &fixture("hosts").join(root.rsplit('/').next().unwrap()))
+}
+
+fn host_with_files(machine: &str, dir: &Path) -> FakeHost {
+    let host = FakeHost::new(machine);
     host.set_unreachable(!dir.exists());
-    for (path, content) in files(&dir) {
+    for (path, content) in files(dir) {
         if let Some(name) = path.strip_prefix(RECORDS) {
             let text = String::from_utf8(content).unwrap();
             let (format, text) = text.split_once('\n').unwrap();
@@ -120,8 +132,11 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 
 /// An engine with an object of the state, and the configuration that the object came from.
 fn terraform(kind: &str) -> (Terraform, Json) {
+    terraform_with(kind, &stored(kind))
+}
+
+fn terraform_with(kind: &str, object: &Json) -> (Terraform, Json) {
     let resource = Arc::clone(&registry().resources[kind]);
-    let object = stored(kind);
     let version = object["schema_version"].as_i64().unwrap();
     let mut state = object["attributes"].clone();
     if version != resource.schema().version {
@@ -134,7 +149,7 @@ fn terraform(kind: &str) -> (Terraform, Json) {
     let identity = resource.identity().unwrap();
     let saved = Saved {
         state: decode_state(&state, resource.schema().ty()).unwrap(),
-        private: private(&object).into(),
+        private: private(object).into(),
         identity: decode_state(&object["identity"], identity.ty()).unwrap(),
     };
     let mut terraform = Terraform::new(resource, json!({}));
@@ -221,11 +236,14 @@ async fn lists_only_agent_of_backup() {
 
 /// State and private data through the types of today and back, which would drop or refuse what has another name now.
 fn keeps<R: Resource>() {
-    let object = stored(R::NAME);
+    keeps_object::<R>(&stored(R::NAME));
+}
+
+fn keeps_object<R: Resource>(object: &Json) {
     let state = decode_state(&object["attributes"], R::Model::schema(0).ty()).unwrap();
     let model: R::Model = decode(&state).unwrap();
     assert_eq!(encode_over(&model, &state), state, "{}", R::NAME);
-    let text = private(&object);
+    let text = private(object);
     let data: R::Private = serde_json::from_slice(&text).unwrap();
     let before: Json = serde_json::from_slice(&text).unwrap();
     let after = serde_json::to_value(&data).unwrap();
@@ -248,8 +266,7 @@ fn keeps_state_and_private_data() {
 
 #[test]
 fn opens_recovery_bundle() {
-    let identity = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
-    let identity: Identity = identity.parse().unwrap();
+    let identity: Identity = AGE_IDENTITY.parse().unwrap();
     let object = stored("ha_control_plane");
     let text = object["attributes"]["recovery_bundle"].as_str().unwrap();
     let bundle = open(text, &identity).unwrap();
@@ -264,15 +281,20 @@ fn opens_recovery_bundle() {
 /// Each is read and written again as the same text.
 #[test]
 fn keeps_text_of_host_files() {
+    keeps_text(&fixture("hosts"), |name, text| {
+        service::render_released(&service::parse(name, text, "").unwrap())
+    });
+}
+
+/// Parses and prints each file below `hosts` whose format is known. `unit_again` does that for a unit, given its name and text.
+fn keeps_text(hosts: &Path, unit_again: impl Fn(&str, &str) -> String) {
     let mut read = BTreeMap::<&str, usize>::new();
-    for (path, content) in files(&fixture("hosts")) {
+    for (path, content) in files(hosts) {
         let Ok(text) = String::from_utf8(content) else { continue };
         let (dir, name) = path.rsplit_once('/').unwrap();
         let (stem, end) = name.rsplit_once('.').unwrap_or((name, ""));
         let (kind, again) = match (dir.rsplit('/').next().unwrap(), end) {
-            ("system", "service") => {
-                ("unit", service::render_released(&service::parse(stem, &text, "").unwrap()))
-            }
+            ("system", "service") => ("unit", unit_again(stem, &text)),
             ("etcd-backup", "json") => {
                 ("settings", Settings::parse(text.as_bytes()).unwrap().0.print().unwrap())
             }

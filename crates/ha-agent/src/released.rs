@@ -1,4 +1,4 @@
-//! What the agent of the first release has written on a host, read by this one.
+//! Tests that read the files which the agents of earlier releases have written on a host.
 
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -15,6 +15,8 @@ use super::supervise;
 
 const CAPTURED: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/hosts/a");
+const CAPTURED_SECOND: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/4156378d/hosts/w1");
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -45,16 +47,7 @@ fn read_own_files() {
         assert!(records.iter().any(|it| it.name == name), "{name}");
     }
 
-    let (entries, unreadable) = journal::read(&root, 0, "etcd_cluster-store").unwrap();
-    assert_eq!(unreadable, 0);
-    let last = entries.last().unwrap();
-    // A run that comes now is later than all that were.
-    let asker = Asker { caller: "anna".to_owned(), process: 7, now: 0 };
-    let claim = Claim { lock: "etcd_cluster-store".to_owned(), generation: 0 };
-    let Outcome::Held(held) = Locks::default().take(&root, &claim, &asker).unwrap() else {
-        panic!("the lock is not free");
-    };
-    assert!(last.generation < held.generation && 0 < last.generation);
+    continues_journal_and_lock(&root, "etcd_cluster-store");
 
     // Binaries are not kept: one stands for those of the note.
     let program = dir.path().join("usr/local/lib/ha/etcd/3.6.16/etcd");
@@ -67,4 +60,43 @@ fn read_own_files() {
     // The machine has started again since.
     let unit = supervise::observe(&root, "etcd-store.service").unwrap();
     assert_eq!((unit.load.as_str(), unit.active.as_str()), ("loaded", "inactive"));
+}
+
+#[tokio::test]
+async fn reads_own_files_of_node() {
+    tokio::task::spawn_blocking(read_own_files_of_node).await.unwrap();
+}
+
+fn read_own_files_of_node() {
+    let dir = tempfile::tempdir().unwrap();
+    copy(Path::new(CAPTURED_SECOND), dir.path());
+    let root = Root::open(Some(dir.path())).unwrap();
+
+    let records = get_records(&root, &[]).unwrap();
+    for name in ["load_balancer-front", "maintenance-host.notes", "node_pool-workers"] {
+        assert!(records.iter().any(|it| it.name == name && it.format == 1), "{name}");
+    }
+    continues_journal_and_lock(&root, "maintenance");
+
+    // An empty file cannot print a version, so the version must come from the captured `.versions` file.
+    let program = dir.path().join("usr/local/lib/ha/kubernetes/1.34.4/kubelet");
+    fs::OpenOptions::new().write(true).create_new(true).mode(0o755).open(program).unwrap();
+    let seen = artifacts::observe(&root, "kubernetes");
+    let [version] = &seen.versions[..] else { panic!("{seen:?}") };
+    let [file] = &version.files[..] else { panic!("{seen:?}") };
+    assert_eq!((file.name.as_str(), file.version.as_str()), ("kubelet", "1.34.4"));
+}
+
+/// Checks that the journal of a lock is readable, and that the lock is taken with a higher generation than the journal has.
+fn continues_journal_and_lock(root: &Root, lock: &str) {
+    let (entries, unreadable) = journal::read(root, 0, lock).unwrap();
+    assert_eq!(unreadable, 0);
+    let last = entries.last().unwrap();
+    // A run that comes now is later than all that were.
+    let asker = Asker { caller: "anna".to_owned(), process: 7, now: 0 };
+    let claim = Claim { lock: lock.to_owned(), generation: 0 };
+    let Outcome::Held(held) = Locks::default().take(root, &claim, &asker).unwrap() else {
+        panic!("the lock is not free");
+    };
+    assert!(last.generation < held.generation && 0 < last.generation);
 }
