@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use terraform_provider_ha::resources::{registry, support};
+use terraform_provider_ha::resources::{registry, status, support};
 use tfplugin::serve::{About, Command, run_with_commands};
 use tfplugin::service::Service;
 
@@ -13,6 +13,12 @@ const ABOUT: About = About {
     crates: &["terraform_provider_ha", "clients", "host"],
 };
 
+const STATUS: Command = Command {
+    name: "status",
+    help: "check all hosts and layers; exits with 1 if a layer is degraded; takes --json and names",
+    run: status::run,
+};
+
 const SUPPORT: Command = Command {
     name: "support",
     help: "write versions, units, logs and status of all hosts into an archive, without secrets",
@@ -20,5 +26,5 @@ const SUPPORT: Command = Command {
 };
 
 fn main() -> ExitCode {
-    run_with_commands(&ABOUT, &[SUPPORT], |lifecycle| Service::new(registry(), lifecycle))
+    run_with_commands(&ABOUT, &[STATUS, SUPPORT], |lifecycle| Service::new(registry(), lifecycle))
 }

@@ -6,6 +6,7 @@ mod binaries;
 pub mod ca_rotation;
 pub mod dns;
 pub mod etcd;
+pub mod health;
 mod host_state;
 mod hosts;
 mod identity;

@@ -106,7 +106,7 @@ pub fn record_name(claim: &Claim) -> String {
     called(&claim.kind, &claim.name)
 }
 
-fn called(kind: &str, name: &str) -> String {
+pub(super) fn called(kind: &str, name: &str) -> String {
     format!("{kind}-{name}")
 }
 

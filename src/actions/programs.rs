@@ -172,8 +172,10 @@ impl Programs {
             return fetch::text(url, &self.route).await.map_err(|it| chain(&it));
         };
         let file = directory.join(url.rsplit('/').next().unwrap_or_default());
-        let read = tokio::fs::read_to_string(&file).await;
-        read.map_err(|err| format!("{} cannot be read here: {err}", file.display()))
+        let read = tokio::fs::read(&file).await;
+        let bytes = read.map_err(|err| format!("{} cannot be read here: {err}", file.display()))?;
+        formats::text::decode_lossy(&bytes)
+            .ok_or_else(|| format!("{} is no text file", file.display()))
     }
 }
 

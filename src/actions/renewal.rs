@@ -28,22 +28,27 @@ pub(super) struct Renewal<'a> {
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     None,
-    Install { unit: String, file: File, program: String, stamp: [u8; 32] },
+    Install { unit: String, file: File, program: String, stamp: [u8; 32], is_outdated: bool },
     Remove { unit: String },
 }
 
-impl Renewal<'_> {
-    fn name(&self) -> String {
-        format!("renew-certificates-{}", self.of)
-    }
+/// Returns the unit that renews the certificates of a resource such as `etcd-prod`.
+pub(super) fn unit(of: &str) -> String {
+    format!("{}.service", name(of))
+}
 
+fn name(of: &str) -> String {
+    format!("renew-certificates-{of}")
+}
+
+impl Renewal<'_> {
     pub(super) fn unit(&self) -> String {
-        format!("{}.service", self.name())
+        unit(&self.of)
     }
 
     fn render(&self, program: &str, settings: &Settings) -> Result<String, String> {
         let about = format!("Renewal of the certificates of {}", self.of);
-        let mut it = Service::new(&self.name(), &about, &format!("{}{program}", self.root));
+        let mut it = Service::new(&name(&self.of), &about, &format!("{}{program}", self.root));
         let settings = serde_json::to_string(settings).map_err(|it| it.to_string())?;
         it.arguments = vec!["renew-certificates".to_owned(), settings];
         it.stop_timeout = Duration::from_secs(2);
@@ -82,10 +87,11 @@ impl Renewal<'_> {
         let agent = hosts.agent_digest(&facts.architecture).map_err(failed)?;
         let stamp = stamp(&[file.clone(), File { content: agent.to_vec(), ..File::default() }]);
         let running = Running::of(&facts, &unit, &stamp);
-        if is_written && running.runs && running.is_current {
+        let is_outdated = !is_written || !running.is_current;
+        if running.runs && !is_outdated {
             return Ok(Change::None);
         }
-        Ok(Change::Install { unit, file, program, stamp })
+        Ok(Change::Install { unit, file, program, stamp, is_outdated })
     }
 }
 
@@ -101,8 +107,9 @@ impl Change {
     /// As the end of a sentence of `drift`.
     pub(super) fn drift(&self) -> Option<String> {
         match self {
-            Self::None => None,
-            Self::Install { unit, .. } => Some(format!("{unit} does not run, or is outdated")),
+            // The health check reports a service that only needs a start.
+            Self::None | Self::Install { is_outdated: false, .. } => None,
+            Self::Install { unit, .. } => Some(format!("{unit} is missing or outdated")),
             Self::Remove { unit } => Some(format!("{unit} is not wanted")),
         }
     }
@@ -111,7 +118,7 @@ impl Change {
         match self {
             Self::None => Ok(()),
             Self::Remove { unit } => remove_service(host, unit).await,
-            Self::Install { unit, file, program, stamp } => {
+            Self::Install { unit, file, program, stamp, .. } => {
                 host.install_agent(program).await?;
                 host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
                 host.put(file.clone()).await?;

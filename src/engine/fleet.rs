@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use host::{Host, HostError, Hosts, Lease, Locked, Target, WaitPolicy};
+use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -38,6 +38,8 @@ struct Member {
     is_expected: bool,
     /// Since when it has not answered, and how that was put.
     unreachable: Mutex<Option<(Instant, String)>>,
+    /// The key that the host proved to have in a call without a lock.
+    host_key: OnceLock<String>,
 }
 
 /// The answers of all hosts, by their keys.
@@ -48,7 +50,12 @@ impl Fleet {
     pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<String, Target>, lock: &str) -> Self {
         let member = |target| {
             let lease = Lease::new(Arc::clone(&hosts), target, lock.to_owned());
-            Member { lease, is_expected: false, unreachable: Mutex::default() }
+            Member {
+                lease,
+                is_expected: false,
+                unreachable: Mutex::default(),
+                host_key: OnceLock::new(),
+            }
         };
         let members = targets.into_iter().map(|(key, target)| (key, member(target))).collect();
         Self { hosts, members }
@@ -57,6 +64,12 @@ impl Fleet {
     /// The keys of the hosts, in order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
+    }
+
+    /// Returns true if the host is a directory of this machine.
+    pub fn is_local(&self, key: &str) -> bool {
+        let transport = self.members.get(key).map(|it| &it.lease.target().transport);
+        matches!(transport, Some(Transport::Local { .. }))
     }
 
     /// Locks all hosts that answer. Those that are `awaited` are waited for, at most until `by`: they may be starting. The
@@ -139,9 +152,17 @@ impl Fleet {
         F: Fn(String, Host) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
-        let asked = self
-            .members
-            .iter()
+        self.observe_some(&self.members.keys().cloned().collect(), ask).await
+    }
+
+    /// Asks some of the hosts at the same time without any lock, for an observation that changes nothing.
+    pub async fn observe_some<T, F, A>(&self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
+    where
+        F: Fn(String, Host) -> A,
+        A: Future<Output = Result<T, HostError>>,
+    {
+        let chosen = self.members.iter().filter(|(key, _)| keys.contains(*key));
+        let asked = chosen
             .map(async |(key, member)| (key.clone(), self.ask_unlocked(key, member, &ask).await));
         join_all(asked).await.into_iter().collect()
     }
@@ -178,12 +199,18 @@ impl Fleet {
         of.let_be()?;
         let host = self.hosts.connect(of.lease.target(), WaitPolicy::Once).await;
         of.remember(&host);
-        ask(key.to_owned(), host?).await
+        let host = host?;
+        if let Some(shown) = host.key() {
+            of.host_key.get_or_init(|| shown.to_owned());
+        }
+        ask(key.to_owned(), host).await
     }
 
     /// The keys that hosts have proven to have, for pinning: "ssh-ed25519 AAAA…".
     pub fn host_keys(&self) -> BTreeMap<String, String> {
-        let key = |(key, member): (&String, &Member)| Some((key.clone(), member.lease.host_key()?));
+        let key = |(key, member): (&String, &Member)| {
+            Some((key.clone(), member.lease.host_key().or_else(|| member.host_key.get().cloned())?))
+        };
         self.members.iter().filter_map(key).collect()
     }
 
@@ -284,7 +311,7 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 mod tests {
     use std::time::Duration;
 
-    use host::{Cause, Transport};
+    use host::Cause;
     use testkit::hosts::FakeHost;
 
     use super::*;

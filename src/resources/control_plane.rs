@@ -11,6 +11,7 @@ mod options;
 mod placeholders;
 mod ranges;
 mod recovery;
+mod refresh;
 #[cfg(test)]
 mod removal;
 mod rotations;

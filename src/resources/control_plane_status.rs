@@ -7,11 +7,12 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
-use tokio::time::Instant;
 
 use super::control_plane_access::{ControlPlaneAccessModel, open};
+use super::health::{attributes, deadline};
 use super::provider::{Client, Ha, Unresolved};
 use super::timestamp::timestamp;
+use crate::actions::health::Layer;
 use crate::actions::kubernetes::{NodeReport, Report, status};
 
 model! {
@@ -22,6 +23,11 @@ model! {
     pub(crate) struct ControlPlaneStatusModel {
         /// The control plane: `access` of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
+        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        tolerated_failures: Value<u64> = computed(),
+        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
+        /// if all is healthy.
+        problems: Value<Vec<String>> = computed(),
         /// Whether every API server is ready, and both leases are held.
         ready: Value<bool> = computed(),
         /// The nodes of `control_plane.hosts`, by name.
@@ -64,14 +70,21 @@ impl DataSource for ControlPlaneStatus {
         mut model: ControlPlaneStatusModel,
         context: &Context,
     ) -> Result<api::Answer<ControlPlaneStatusModel>, Diagnostics> {
-        // An observation that takes its whole time is an error, and this one never fails.
-        let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
+        let by = deadline(context);
         let report = match open(&model.control_plane, &Path::root("control_plane"), client) {
-            Ok((access, fleet)) => status(&fleet, &access, by).await,
+            Ok((access, fleet)) => {
+                let layer = Layer::ControlPlane(access.clone());
+                let (report, health) =
+                    tokio::join!(status(&fleet, &access, by), layer.check(&fleet, by));
+                (model.tolerated_failures, model.problems) = attributes(&health);
+                report
+            }
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.control_plane);
                 update_state(&mut model, report);
                 let detail = format!("{unknown} is known only after apply.");
+                (model.tolerated_failures, model.problems) =
+                    (0.into(), vec![detail.clone()].into());
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }

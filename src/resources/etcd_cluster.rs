@@ -10,13 +10,14 @@ mod listed;
 mod model;
 mod outcome;
 mod placeholders;
+pub(super) mod refresh;
 mod restore;
 mod spec;
 mod step_plan;
 #[cfg(test)]
 pub(super) mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use planner::etcd::{Cluster, Refusal, Settings};
@@ -91,12 +92,12 @@ fn access(
     }
 }
 
-/// What was seen of the cluster and its hosts, for the next plan.
+/// Stores the observations for the next plan. `damaged` has the keys of the members that an apply can rebuild.
 pub(super) fn remember(
     private: &mut PrivateState,
     state: &EtcdClusterModel,
     (observations, locations): (&BTreeMap<String, HostObservation>, &Locations),
-    cluster: Option<&Cluster>,
+    (cluster, damaged): (Option<&Cluster>, &BTreeSet<String>),
 ) {
     if let Some(cluster) = cluster {
         private.listed = Listed::found(cluster, observations, &keys(state));
@@ -104,8 +105,12 @@ pub(super) fn remember(
     // What never was a member has lost no data.
     let listed = &private.listed;
     let is_member = |key: &str| members(state).any(|(it, _)| it == key) && listed.has_vote(key);
-    private.degraded =
-        degraded::found(&private.degraded, observations, &degraded::corrupt(cluster), is_member);
+    private.degraded = degraded::found(
+        &private.degraded,
+        observations,
+        (&degraded::corrupt(cluster), damaged),
+        is_member,
+    );
     for (key, observation) in observations {
         private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {

@@ -7,12 +7,13 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
-use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccessModel, open};
+use super::health::{attributes, deadline};
 use super::provider::{Client, Ha, Unresolved};
 use super::timestamp::timestamp;
 use crate::actions::etcd::{MemberReport, Report, status};
+use crate::actions::health::Layer;
 
 model! {
     /// Current state of an etcd cluster, as reported by its members.
@@ -22,6 +23,11 @@ model! {
     pub(crate) struct EtcdStatusModel {
         /// The cluster: `access` of an `ha_etcd_cluster`.
         cluster: Value<EtcdAccessModel> = required().from_resource(),
+        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        tolerated_failures: Value<u64> = computed(),
+        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
+        /// if all is healthy.
+        problems: Value<Vec<String>> = computed(),
         /// Whether every member is a voter and serves, one of them is the leader, and there is no alarm.
         healthy: Value<bool> = computed(),
         /// Whether the cluster has quorum and accepts writes: a linearizable read succeeded.
@@ -69,14 +75,21 @@ impl DataSource for EtcdStatus {
         mut model: EtcdStatusModel,
         context: &Context,
     ) -> Result<api::Answer<EtcdStatusModel>, Diagnostics> {
-        // An observation that takes its whole time is an error, and this one never fails.
-        let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
+        let by = deadline(context);
         let report = match open(&model.cluster, &Path::root("cluster"), client) {
-            Ok((access, fleet)) => status(&fleet, &access, by).await,
+            Ok((access, fleet)) => {
+                let layer = Layer::Etcd(access.clone());
+                let (report, health) =
+                    tokio::join!(status(&fleet, &access, by), layer.check(&fleet, by));
+                (model.tolerated_failures, model.problems) = attributes(&health);
+                report
+            }
             Err(Unresolved::Unknown(unknown)) => {
                 let report = unobserved(&model.cluster);
                 update_state(&mut model, report);
                 let detail = format!("{unknown} is known only after apply.");
+                (model.tolerated_failures, model.problems) =
+                    (0.into(), vec![detail.clone()].into());
                 let warning = Diagnostic::warning("The members cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }

@@ -182,13 +182,6 @@ impl Terraform {
         done
     }
 
-    /// Refreshes without storing the result, and returns each diagnostic as `summary: detail`.
-    pub(super) async fn refresh_diagnostics(&self, machines: &impl SimulatedHosts) -> Vec<String> {
-        let stored = self.stored.as_ref().unwrap();
-        let seen = self.resource.read(&self.client(machines), stored, &context()).await;
-        seen.diags.iter().map(|it| format!("{}: {}", it.summary(), it.detail())).collect()
-    }
-
     /// `terraform import`.
     pub(super) async fn import(&mut self, machines: &impl SimulatedHosts, id: &str) -> Outcome {
         let client = self.client(machines);
@@ -217,6 +210,18 @@ impl Terraform {
 }
 
 impl Terraform {
+    /// Refreshes, and returns the lines of `drift` and then each diagnostic, as `Warning: title: detail`.
+    pub(super) async fn findings(&self, client: &Client) -> Vec<String> {
+        let seen = self.resource.read(client, self.stored.as_ref().unwrap(), &context()).await;
+        let state = &seen.saved.as_ref().unwrap().state;
+        let drift = state.entries().into_iter().flatten().find(|(name, _)| *name == "drift");
+        let Some((_, Datum::List(drift))) = drift else { panic!("there is no `drift`") };
+        let diags = seen.diags.iter();
+        let diags =
+            diags.map(|it| format!("{:?}: {}: {}", it.severity(), it.summary(), it.detail()));
+        drift.iter().map(|it| format!("{it:?}")).chain(diags).collect()
+    }
+
     /// An apply, and an import where it asks for one: it was complete, and only the state did not know it.
     pub(super) async fn resume(
         &mut self,

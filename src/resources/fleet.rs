@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Target;
-use planner::name::{Name, TextError};
+use planner::name::{List, Name, TextError};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -192,13 +192,17 @@ pub(super) async fn record_only(
     fleet.release().await;
 }
 
-/// What a read reports hosts that did not answer.
+/// Returns a warning for the hosts that could not be checked, one for each reason.
 pub(super) fn unobserved(
     unreachable: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = Diagnostic> {
-    unreachable.iter().map(|(key, why)| {
-        let detail = format!("{why}. What is stored of it is kept. Plan again once it answers.");
-        Diagnostic::warning(format!("{key} cannot be checked"), detail)
+    let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (key, reason) in unreachable {
+        by_reason.entry(reason).or_default().push(key);
+    }
+    by_reason.into_iter().map(|(reason, keys)| {
+        let detail = format!("{reason}. The state keeps what is known. Plan again when this is resolved, or replace a host that is lost.");
+        Diagnostic::warning(format!("{} cannot be checked", List(&keys)), detail)
     })
 }
 

@@ -10,10 +10,12 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+use super::health::{attributes, deadline};
 use super::host::{known, target};
 use super::load_balancer::BalancerAccessModel;
 use super::provider::{Client, Ha, Unresolved};
 use crate::actions::balancer::{KIND, Report, status};
+use crate::actions::health::Layer;
 use crate::engine::Fleet;
 
 model! {
@@ -24,6 +26,11 @@ model! {
     pub(crate) struct LoadBalancerStatusModel {
         /// The load balancer: `access` of an `ha_load_balancer`.
         load_balancer: Value<BalancerAccessModel> = required().from_resource(),
+        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        tolerated_failures: Value<u64> = computed(),
+        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
+        /// if all is healthy.
+        problems: Value<Vec<String>> = computed(),
         /// Name of the node that holds the virtual IP; null if none is known, or there is no virtual IP.
         virtual_ip_holder: Value<String> = computed(),
         /// The nodes of `load_balancer.hosts`, by name.
@@ -72,6 +79,8 @@ impl DataSource for LoadBalancerStatus {
             Err(Unresolved::Unknown(unknown)) => {
                 update_state(&mut model, Report::default());
                 let detail = format!("{unknown} is known only after apply.");
+                (model.tolerated_failures, model.problems) =
+                    (0.into(), vec![detail.clone()].into());
                 let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
@@ -79,7 +88,10 @@ impl DataSource for LoadBalancerStatus {
         };
         // An observation that takes its whole time is an error, and this one never fails.
         let limit = context.remaining() * 9 / 10;
-        let report = status(&fleet, &name, &id, limit).await;
+        let layer = Layer::LoadBalancer(name.clone());
+        let (report, health) =
+            tokio::join!(status(&fleet, &name, &id, limit), layer.check(&fleet, deadline(context)));
+        (model.tolerated_failures, model.problems) = attributes(&health);
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
             let summary = format!("{key} does not answer");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))

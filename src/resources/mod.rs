@@ -22,11 +22,13 @@ mod explain;
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
 mod fake_engine;
 mod fleet;
+mod health;
 pub mod host;
 mod host_key_pins;
 mod host_resource;
 pub mod hosts;
 pub mod import;
+mod inventory;
 mod kubeconfig;
 mod kubeconfig_ephemeral;
 mod kubeconfig_file;
@@ -54,6 +56,7 @@ mod recorded;
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;
 mod secrets;
+pub mod status;
 pub mod support;
 mod timestamp;
 

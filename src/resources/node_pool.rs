@@ -28,9 +28,11 @@ use super::hosts::{HostConfig, check_connections, cluster_address};
 use super::provider::{Client, Unresolved};
 use super::recorded::applied;
 use crate::actions::OwnedResource;
+use crate::actions::health::Layer;
 use crate::actions::pool::{HostObservation, KIND, Pool, RunConfig, read};
 use crate::engine::preflight::Needs;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge};
+use crate::resources::health::Refreshed;
 
 /// For a kubelet and a release of containerd.
 const SPACE: u64 = 300 << 20;
@@ -78,8 +80,8 @@ impl HostResource for NodePool {
         &mut model.id
     }
 
-    fn drift(model: &NodePoolModel) -> &Value<Vec<String>> {
-        &model.drift
+    fn drift(model: &mut NodePoolModel) -> &mut Value<Vec<String>> {
+        &mut model.drift
     }
 
     /// How hosts of the control plane are reached changes nothing on a node.
@@ -117,16 +119,25 @@ impl HostResource for NodePool {
         errors
     }
 
+    fn layer(_: &Client, state: &NodePoolModel) -> Option<Layer> {
+        state.name.known().cloned().map(Layer::NodePool)
+    }
+
     async fn observe(
         fleet: &Fleet,
         ready: Work<Self>,
         state: &mut NodePoolModel,
         private: &mut PrivateState,
-    ) -> Diagnostics {
+    ) -> Refreshed {
         let report = match read(fleet, &ready.layouts, &ready.run_config).await {
             Ok(report) => report,
             Err(error) => {
-                return unobserved(&[("The node pool".to_owned(), chain(&error))].into()).collect();
+                // An apply could repair no node without the API, so the nodes get no drift either.
+                state.drift = Value::Known(Vec::new());
+                let reason = chain(&error);
+                let unchecked =
+                    ready.layouts.into_keys().map(|key| (key, reason.clone())).collect();
+                return Refreshed { unchecked, ..Refreshed::default() };
             }
         };
         state.drift = Value::Known(report.drift);
@@ -139,7 +150,11 @@ impl HostResource for NodePool {
                 private.needs.insert(key, Need::Start);
             }
         }
-        unobserved(&report.unreachable).collect()
+        Refreshed {
+            unchecked: report.unreachable,
+            symptoms: report.troubles,
+            ..Refreshed::default()
+        }
     }
 
     fn ready(

@@ -163,6 +163,11 @@ fn drift(terraform: &Terraform) -> Vec<String> {
     found.iter().map(|it| it.as_str().unwrap().to_owned()).collect()
 }
 
+/// Returns `drift` without the services that do not answer: captured hosts have files, and no processes.
+fn drift_of_files(terraform: &Terraform) -> Vec<String> {
+    drift(terraform).into_iter().filter(|it| !it.ends_with("does not answer")).collect()
+}
+
 /// What a host keeps is as the state records: nothing would be restarted, and only units are written again. That a stopped service is
 /// noticed proves that the host was read.
 async fn plans_only_units(kind: &str, units: &[&str]) {
@@ -171,11 +176,11 @@ async fn plans_only_units(kind: &str, units: &[&str]) {
     terraform.is_content(&hosts, Some(&config)).await;
     let rewritten = |it: &&str| format!("a: {it} is as an earlier provider version wrote it");
     let mut expected: Vec<_> = units.iter().map(rewritten).collect();
-    assert_eq!(drift(&terraform), expected, "{kind}");
+    assert_eq!(drift_of_files(&terraform), expected, "{kind}");
     hosts.host("a").crash(units[0]);
     terraform.is_content(&hosts, Some(&config)).await;
-    expected[0] = format!("a: {} does not run", units[0]);
-    assert_eq!(drift(&terraform), expected, "{kind}");
+    expected.push(format!("a: {} does not run", units[0]));
+    assert_eq!(drift_of_files(&terraform), expected, "{kind}");
 }
 
 #[tokio::test(start_paused = true)]

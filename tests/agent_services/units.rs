@@ -102,6 +102,7 @@ async fn maps_all_users_to_one() {
         user: "etcd".to_owned(),
         group: "etcd".to_owned(),
         parents: true,
+        tree: false,
     };
     assert!(client.make_directory(request).await.unwrap().into_inner().changed);
 }

@@ -116,7 +116,7 @@ fn reports_lost_quorum(on: &Local) {
     on.apply_until_clean();
     signal(on, &["b", "c"], Signal::STOP);
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
-    let is_reported = || on.plan().has("a cannot serve, for there is no quorum");
+    let is_reported = || on.plan().has("service on a has no quorum");
     assert!((0..10).any(|_| is_reported()), "that there is no quorum is not reported");
     on.apply();
     let record =
@@ -124,7 +124,7 @@ fn reports_lost_quorum(on: &Local) {
             .unwrap();
     assert!(record.contains("\"lost_hosts\": [\n      \"c\""), "{record}");
     signal(on, &["b", "c"], Signal::CONT);
-    let is_well = || !on.plan().has("needs attention");
+    let is_well = || !on.plan().has("Warning: etcd cluster");
     assert!((0..30).any(|_| is_well()), "the quorum does not come back");
     on.plan_is_empty();
     on.destroy();

@@ -11,4 +11,5 @@ pub mod haproxy;
 pub mod http;
 pub mod kubernetes;
 pub mod oidc;
+mod plain;
 mod tls;

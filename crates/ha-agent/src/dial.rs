@@ -23,14 +23,15 @@ const MOST: usize = 64;
 
 /// Dials all of them at the same time.
 pub(super) async fn dial(host: &Arc<Host>, request: DialRequest) -> Result<DialReply, AgentError> {
-    let DialRequest { targets, ca, certificate, key } = request;
+    let DialRequest { targets, ca, certificate, key, limit } = request;
     let known = if ca.is_empty() {
         None
     } else {
         let read = move |it: &Host| credentials(&it.root, [&ca, &certificate, &key]);
         Some(host.blocking(read).await?)
     };
-    reach_all(targets, known, LIMIT).await
+    let limit = if limit == 0 { LIMIT } else { LIMIT.min(Duration::from_millis(limit.into())) };
+    reach_all(targets, known, limit).await
 }
 
 /// Each of them has so much time.
@@ -82,9 +83,10 @@ async fn reach(
     let connected = timeout(limit, TcpStream::connect(address)).await;
     match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(stream) => match known {
-            Some(known) => match handshake(stream, address, known).await {
-                Ok(()) => (Outcome::Open, String::new()),
-                Err(error) => (Outcome::Unproven, chain(&error)),
+            Some(known) => match timeout(limit, handshake(stream, address, known)).await {
+                Ok(Ok(())) => (Outcome::Open, String::new()),
+                Ok(Err(error)) => (Outcome::Unproven, chain(&error)),
+                Err(_) => (Outcome::Unproven, "the TLS handshake timed out".to_owned()),
             },
             None => (Outcome::Open, String::new()),
         },

@@ -38,6 +38,7 @@ mod part;
 mod path_handle;
 mod pki;
 mod probe;
+mod process;
 mod program;
 mod record;
 mod recovery;

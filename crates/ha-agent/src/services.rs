@@ -9,6 +9,7 @@ use agent_api::service_request::Action;
 use agent_api::{ServiceReply, ServiceRequest, Unit};
 use bytes::Bytes;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::change::{Host, JournaledChange};
@@ -16,6 +17,7 @@ use super::error::AgentError;
 use super::mutex;
 use super::name;
 use super::path_handle::Root;
+use super::process::{self, Stopped};
 use super::program::{self, Call};
 use super::{selinux, supervise};
 
@@ -33,8 +35,7 @@ const LINES: u32 = 100;
 /// More would not fit into the text.
 const MOST_LINES: u32 = 1000;
 const MOST_TEXT: usize = 64 << 10;
-const PROPERTIES: &str =
-    "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,NRestarts,NeedDaemonReload";
+const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,NRestarts,NeedDaemonReload,FreezerState";
 
 /// Whether systemd runs the services of this host.
 pub(super) fn are_systemd(root: &Root) -> bool {
@@ -80,6 +81,14 @@ async fn act(
     } else {
         name::unit(unit)?;
         arguments.extend(["--", unit]);
+    }
+    if action == Action::Resume {
+        let Some(state) = states(root, &[unit.to_owned()]).await?.pop() else { return Ok(()) };
+        process::resume(state.process);
+        // `systemctl thaw` fails on hosts without a freezer.
+        if !state.frozen {
+            return Ok(());
+        }
     }
     if !are_systemd(root) {
         return supervise::act(root, action, unit, limit, ending).await;
@@ -145,6 +154,7 @@ fn verb(action: Action) -> &'static str {
         Action::Stop | Action::End => "stop",
         Action::Restart => "restart",
         Action::Reload => "reload",
+        Action::Resume => "thaw",
         Action::Mask => "mask",
         Action::Unmask => "unmask",
         Action::ReadUnits => "daemon-reload",
@@ -152,8 +162,25 @@ fn verb(action: Action) -> &'static str {
     }
 }
 
-/// The states of units in the order of their names, with one binary for all.
+/// Returns the states of units and of their processes, in the order of the names.
 pub(super) async fn observe(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> {
+    let mut states = states(root, units).await?;
+    if states.iter().all(|it| it.process == 0) {
+        return Ok(states);
+    }
+    let inspected = spawn_blocking(move || {
+        let stopped = Stopped::find();
+        for unit in &mut states {
+            unit.age = process::age(unit.process).unwrap_or_default();
+            unit.frozen |= stopped.of(unit.process).next().is_some();
+        }
+        states
+    });
+    inspected.await.map_err(AgentError::failed("inspect the processes"))
+}
+
+/// Asks the service manager for the states of all units at once.
+async fn states(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> {
     for unit in units {
         name::unit(unit)?;
     }
@@ -185,8 +212,11 @@ pub(super) async fn logs(root: &Root, unit: &str, lines: u32) -> Result<Vec<u8>,
     if !are_systemd(root) {
         return supervise::logs(root, unit, lines as usize, MOST_TEXT);
     }
-    let (number, unit) = (format!("--lines={lines}"), format!("--unit={unit}"));
-    let arguments = ["--no-pager", "--quiet", "--output=short-iso", &number, &unit];
+    // `--unit` misses why a program could not be executed: the process that logs this ends before journald looks up its unit.
+    let (number, of_unit, about_unit) =
+        (format!("--lines={lines}"), format!("_SYSTEMD_UNIT={unit}"), format!("UNIT={unit}"));
+    let options = ["--no-pager", "--quiet", "--output=short-iso", &number];
+    let arguments = [options, [&of_unit, "+", &about_unit, "_UID=0"]].concat();
     let reported = run("journalctl", &arguments, LIMIT, None).await?.success("read the journal")?;
     Ok(supervise::tail(&reported.stdout, lines as usize, MOST_TEXT).to_vec())
 }
@@ -228,6 +258,7 @@ fn unit(name: &str, block: &str) -> Unit {
             "MainPID" => unit.process = value.parse().unwrap_or_default(),
             "NRestarts" => unit.restarts = value.parse().unwrap_or_default(),
             "NeedDaemonReload" => unit.stale = value == "yes",
+            "FreezerState" => unit.frozen = value == "frozen",
             _ => {}
         }
     }

@@ -234,7 +234,7 @@ impl Host {
     }
 
     /// Whether members of etcd are at these addresses that the host knows and that know it, in their order. The files are
-    /// paths on the host: CA, certificate and key.
+    /// paths on the host: CA, certificate and key. Each address gets `limit` to connect, and again for the handshake.
     ///
     /// # Errors
     /// As every call; also where there are no such files.
@@ -242,10 +242,12 @@ impl Host {
         &self,
         targets: &[SocketAddr],
         files: [String; 3],
+        limit: Duration,
     ) -> Result<Vec<Dialled>, HostError> {
         let targets = targets.iter().map(ToString::to_string).collect();
         let [ca, certificate, key] = files.map(Into::into);
-        self.dials(DialRequest { targets, ca, certificate, key }).await
+        let limit = limit.as_millis().try_into().unwrap_or(u32::MAX);
+        self.dials(DialRequest { targets, ca, certificate, key, limit }).await
     }
 
     async fn dials(&self, request: DialRequest) -> Result<Vec<Dialled>, HostError> {

@@ -145,19 +145,43 @@ impl Locked {
         &self,
         path: &str,
         mode: u32,
-        (user, group): (&str, &str),
+        owner: (&str, &str),
         parents: bool,
     ) -> Result<bool, HostError> {
-        let request = MakeDirectoryRequest {
+        let request = MakeDirectoryRequest { parents, ..self.directory(path, mode, owner) };
+        let call = format!("make the directory {path}");
+        Ok(self.call(call, async |mut it| it.make_directory(request).await).await?.changed)
+    }
+
+    /// Gives a directory and everything in it to a user and a group. The directory itself gets `mode`.
+    ///
+    /// # Errors
+    /// The user does not exist, or a file cannot be changed.
+    pub async fn own_tree(
+        &self,
+        path: &str,
+        mode: u32,
+        owner: (&str, &str),
+    ) -> Result<(), HostError> {
+        let request = MakeDirectoryRequest { tree: true, ..self.directory(path, mode, owner) };
+        let call = format!("correct the owner of the files in {path}");
+        self.call(call, async |mut it| it.make_directory(request).await).await.map(drop)
+    }
+
+    fn directory(
+        &self,
+        path: &str,
+        mode: u32,
+        (user, group): (&str, &str),
+    ) -> MakeDirectoryRequest {
+        MakeDirectoryRequest {
             claim: self.claim(),
             path: path.to_owned().into(),
             mode,
             user: user.to_owned(),
             group: group.to_owned(),
-            parents,
-        };
-        let call = format!("make the directory {path}");
-        Ok(self.call(call, async |mut it| it.make_directory(request).await).await?.changed)
+            ..MakeDirectoryRequest::default()
+        }
     }
 
     /// Makes sure that a system user and its group exist.

@@ -10,6 +10,7 @@ pub mod balancer;
 mod cases;
 pub mod dns;
 pub mod etcd;
+pub mod health;
 pub mod host;
 pub mod kubernetes;
 mod likely;

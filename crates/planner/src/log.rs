@@ -80,9 +80,9 @@ impl<'a> Run<'a> {
         self.exit().is_some()
     }
 
-    /// Returns true if any message of the run contains this text.
-    pub fn mentions(&self, text: &str) -> bool {
-        self.0.iter().any(|it| it.contains(text))
+    /// Returns the messages of the run, oldest first.
+    pub fn messages(&self) -> &[&'a str] {
+        &self.0
     }
 
     /// Returns the unfiltered line that [`decisive_line`] quotes.

@@ -59,6 +59,19 @@ pub struct RunConfig {
     pub hosts: Arc<Hosts>,
 }
 
+fn service(title: &str) -> String {
+    format!("etcd-backup-{title}")
+}
+
+/// Returns the unit of the backup that has this name from [`RunConfig::called`].
+pub(in crate::actions) fn unit(title: &str) -> String {
+    format!("{}.service", service(title))
+}
+
+pub(super) fn settings_path(title: &str) -> String {
+    format!("{DIRECTORY}/{title}.json")
+}
+
 impl RunConfig {
     /// What distinguishes this backup from all others on a host. No name has a `_`.
     pub fn called(cluster: &str, name: &str) -> String {
@@ -101,11 +114,11 @@ impl RunConfig {
     }
 
     fn service(&self) -> String {
-        format!("etcd-backup-{}", self.title())
+        service(&self.title())
     }
 
     pub(super) fn unit(&self) -> String {
-        format!("{}.service", self.service())
+        unit(&self.title())
     }
 
     pub(super) fn unit_path(&self) -> String {
@@ -117,7 +130,7 @@ impl RunConfig {
     }
 
     pub(super) fn settings_path(&self) -> String {
-        format!("{DIRECTORY}/{}.json", self.title())
+        settings_path(&self.title())
     }
 }
 

@@ -3,6 +3,7 @@
 //! [`Backups`] is the world of one run. The snapshots themselves are taken by a service on the hosts; [`stored`] reports
 //! what there is.
 
+mod check;
 mod layout;
 mod observation;
 mod perform;
@@ -15,6 +16,8 @@ use planner::Next;
 use planner::backup::{Leave, Observed, Refusal, Step, leave, next};
 use planner::name::Name;
 
+pub(super) use self::check::check;
+pub(super) use self::layout::unit;
 pub use self::layout::{HostLayout, RunConfig, Where};
 pub use self::observation::{HostObservation, OTHER_AGENT};
 pub(in crate::actions) use self::stored::message;

@@ -96,9 +96,7 @@ impl HostObservation {
         if let Some(missing) = &self.facts.missing_disk {
             found.push(format!("{key}: {missing}"));
         }
-        if !self.is_up {
-            found.push(format!("{key}: {unit} does not run"));
-        } else if found.is_empty() && !self.facts.runs {
+        if self.is_up && found.is_empty() && !self.facts.runs {
             found.push(format!("{key}: {unit} runs with other settings"));
         }
         found

@@ -68,6 +68,20 @@ impl Wanted {
     }
 }
 
+/// Returns the units of an engine, the proxy first.
+pub(super) fn engine_units(engine: Engine, name: &ClusterName) -> Vec<String> {
+    proxy_units(engine, name).iter().map(|it| format!("{it}.service")).collect()
+}
+
+pub(super) fn keepalived_unit(name: &ClusterName) -> String {
+    format!("keepalived-{name}.service")
+}
+
+/// Returns the unit that runs `on_change`.
+pub(super) fn hook_unit(name: &ClusterName) -> String {
+    format!("{}.service", change_unit(name))
+}
+
 impl HostLayout {
     /// The host of the node `key`.
     ///
@@ -118,16 +132,16 @@ impl HostLayout {
 
     /// The units of an engine, the proxy first.
     pub(super) fn units(&self, engine: Engine) -> Vec<String> {
-        proxy_units(engine, &self.name).iter().map(|it| format!("{it}.service")).collect()
+        engine_units(engine, &self.name)
     }
 
     pub(super) fn keepalived_unit(&self) -> String {
-        format!("keepalived-{}.service", self.name)
+        keepalived_unit(&self.name)
     }
 
     /// What runs the command for a node that has taken over.
     pub(super) fn hook_unit(&self) -> String {
-        format!("{}.service", change_unit(&self.name))
+        hook_unit(&self.name)
     }
 
     /// Where the units lie that are specified, and those of the virtual IP.

@@ -5,6 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
 mod answer;
+mod check;
 #[cfg(test)]
 pub(crate) mod fake;
 #[cfg(test)]
@@ -29,6 +30,7 @@ use planner::balancer::{
 use planner::name::Name;
 use tokio::time::Instant;
 
+pub(super) use self::check::{check, units};
 pub use self::layout::HostLayout;
 pub use self::listen::{needs, network_needs};
 pub use self::observation::HostObservation;

@@ -19,6 +19,7 @@ use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name
 
 /// A node that answered completely.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostObservation {
     pub(super) facts: Facts,
     /// What its record states of an object of this kind and name.
@@ -37,6 +38,8 @@ pub struct HostObservation {
     /// The link addresses of the host.
     pub(super) links: Vec<String>,
     edited: Vec<String>,
+    /// The service that checks the backends of Nginx does not run.
+    has_idle_checks: bool,
     host_key: Option<String>,
 }
 
@@ -81,12 +84,9 @@ impl HostObservation {
         let mut found: Vec<_> = self.edited.iter().map(|it| format!("{key}: {it}")).collect();
         let units = (layout.proxy_unit(), layout.keepalived_unit());
         match &facts.proxy {
-            Process::Absent | Process::Stopped => {
-                found.push(format!("{key}: {} does not run", units.0));
-            }
-            Process::Starting | Process::Stuck => {
-                found.push(format!("{key}: {} does not answer", units.0));
-            }
+            // The health check reports these.
+            Process::Absent | Process::Stopped | Process::Starting | Process::Stuck => {}
+            Process::Running(_) if self.has_idle_checks => {}
             Process::Running(running) if found.is_empty() && !running.matches_spec => {
                 found.push(format!("{key}: {} runs with another configuration", units.0));
             }
@@ -96,7 +96,6 @@ impl HostObservation {
             }
         }
         let keepalived = match (facts.keepalived, &self.wanted.vrrp) {
-            (Keepalived::Stopped, Some(_)) => Some("does not run"),
             (Keepalived::Running { is_current: false }, Some(_)) if found.is_empty() => {
                 Some("runs with another configuration")
             }
@@ -157,12 +156,10 @@ pub(super) async fn observe(
         State::Down => (Process::Stopped, None),
         State::Absent => (Process::Absent, None),
     };
-    let mut edited = edited(&wanted, &host_facts.files);
+    let has_idle_checks = host_facts.idle().is_some();
     if let Process::Running(running) = &mut proxy {
         running.is_cramped |= recorded_open_files(host, layout).await? < desired.open_files();
-        let idle = host_facts.idle();
-        running.matches_spec &= idle.is_none();
-        edited.extend(idle.map(|it| format!("{it} does not run")));
+        running.matches_spec &= !has_idle_checks;
     }
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let (predecessor, stamp) =
@@ -199,7 +196,8 @@ pub(super) async fn observe(
         },
         holds,
         marker: Marker::of(&records, &run_config.own.claim),
-        edited,
+        edited: edited(&wanted, &host_facts.files),
+        has_idle_checks,
         wanted,
         packages: host_facts.packages(desired),
         has_nginx: host_facts.has_nginx(),

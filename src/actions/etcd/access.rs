@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use clients::etcd::Credentials;
 use planner::etcd::ClusterName;
 
 use super::layout::ca;
@@ -35,4 +36,10 @@ pub async fn issue(
     let directory = ca(access.name.as_str());
     let issuer = Issuer { of: "the cluster", certificate: &access.ca, directory: &directory };
     issuer.issue(fleet, (user, ""), lifetime).await
+}
+
+/// Returns credentials for the questions of one read, or `None` if no host signs a certificate.
+pub(super) async fn credentials(fleet: &Fleet, access: &Access) -> Option<Credentials> {
+    let issued = issue(fleet, access, "provider", Duration::from_mins(10)).await.ok()?;
+    Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()
 }

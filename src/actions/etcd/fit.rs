@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use host::{HostError, Locked};
-use planner::etcd::Desired;
+use planner::etcd::{DATA_SPACE, Desired};
 
 use super::layout::HostLayout;
 use super::run_config::RunConfig;
@@ -13,8 +13,6 @@ use crate::engine::{Fleet, Stopped};
 
 /// Archive and binaries of one version, with room for growth: 3.6 has 24 MB and 61 MB.
 const PROGRAM: u64 = 160 << 20;
-/// The log takes two files of 64 MiB at once (`SegmentSizeBytes` in server/storage/wal/wal.go), the data as much as it has.
-const DATA: u64 = 256 << 20;
 
 /// Refuses hosts on which a member could not run. One that has a part of it has the room and the ports already.
 ///
@@ -51,7 +49,7 @@ pub(super) fn needs(layout: &HostLayout, run_config: &RunConfig, is_new: bool) -
     if is_new {
         let programs = layout.programs();
         needs.space.push((programs.clone(), PROGRAM));
-        needs.space.extend(layout.data_dirs().map(|it| (it.to_owned(), DATA)));
+        needs.space.extend(layout.data_dirs().map(|it| (it.to_owned(), DATA_SPACE)));
         let (address, ports) = (layout.placement.address.to_string(), run_config.desired.ports);
         needs.ports.extend([ports.client, ports.peer].map(|it| (address.clone(), it)));
         needs.ports.push((layout.metrics_address().to_string(), ports.metrics));

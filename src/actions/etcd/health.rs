@@ -3,22 +3,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clients::etcd::{Api, CallError, Credentials, Health, health};
+use clients::etcd::{Api, CallError, Health, health};
 use host::HostError;
-use planner::etcd::{self, Cluster, HealthIssue, MemberHealth};
+use planner::etcd::{
+    self, Cluster, HealthIssue, MemberHealth, Refusal, is_damaged, refuse_rebuild,
+};
 use tokio::time::timeout;
 
-use super::access::{Access, issue};
+use super::access::{Access, credentials};
 use super::layout::HostLayout;
-use super::members::cluster;
+use super::members::{Round, ask_through, cluster};
 use super::observation::HostObservation;
 use super::run_config::RunConfig;
 use crate::engine::Fleet;
 
 /// As for its health: a member without a quorum gives up automatically after 7 s only.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Longer than that.
-const LIFETIME: Duration = Duration::from_mins(10);
+/// A plan waits this long for the hashes of a large database. The apply compares them again in any case.
+const HASH_LIMIT: Duration = Duration::from_secs(5);
 
 /// What each member answers, by the keys of the fleet. None: its host or itself does not.
 pub async fn ask_health(
@@ -43,8 +45,7 @@ pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
 /// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. The member that is asked for
 /// its health reports none of that: it is asked to those alone who have a certificate. None when no voter reports in time.
 pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
-    let issued = issue(fleet, access, "provider", LIFETIME).await.ok()?;
-    let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()?;
+    let credentials = credentials(fleet, access).await?;
     let asked = fleet.first(async |key, host| {
         let client = access.members[&key];
         let stream = host.forward(&client.to_string()).await?;
@@ -62,6 +63,34 @@ pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     });
     let (list, alarms) = asked.await.ok()?;
     Some(cluster(&list, &alarms))
+}
+
+/// Finds the members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
+pub async fn ask_damage(
+    fleet: &Fleet,
+    access: &Access,
+    layouts: &BTreeMap<String, HostLayout>,
+    observations: &BTreeMap<String, HostObservation>,
+) -> BTreeMap<String, Option<Refusal>> {
+    if !observations.values().any(HostObservation::shows_damage) {
+        return BTreeMap::new();
+    }
+    let credentials = credentials(fleet, access).await;
+    let credentials = credentials.as_ref();
+    let asked = fleet.observe(async |key, host| {
+        Ok(async { ask_through(&host, *access.members.get(&key)?, credentials?).await }.await)
+    });
+    let answers = asked.await.into_iter().filter_map(|(key, it)| Some((key, it.ok()??)));
+    let mut round = Round::of(answers.collect());
+    let _ = timeout(HASH_LIMIT, round.compare_hashes()).await;
+    let cluster = round.cluster();
+    let damaged = observations
+        .iter()
+        .filter(|(key, it)| !round.has(key) && is_damaged(&it.facts, cluster.as_ref()));
+    let judge = |(key, it): (&String, &HostObservation)| {
+        Some((key.clone(), refuse_rebuild(&layouts.get(key)?.name, &it.facts, cluster.as_ref())))
+    };
+    damaged.filter_map(judge).collect()
 }
 
 /// What no apply repairs automatically.

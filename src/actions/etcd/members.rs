@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clients::etcd::{AlarmMember, AlarmType, Api, CallError, Credentials, Members};
-use host::{HostError, HostName};
-use planner::etcd::{Alarm, Cluster, ClusterId, Member, MemberId, PeerUrl, Status, Unit};
+use futures_util::future::join_all;
+use host::{Host, HostError, HostName};
+use planner::etcd::{Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Unit};
 use tokio::time::{Instant, timeout};
 
 use super::{EtcdCluster, is_alive};
@@ -38,6 +39,9 @@ pub(super) struct Round {
     settled: Option<(String, Instant)>,
     /// Members that the next observation does not give time to find a leader, with their processes.
     leaderless: BTreeMap<String, u32>,
+    /// The members that this run has started.
+    started: BTreeSet<String>,
+    hashes: Hashes,
 }
 
 /// A member that answers.
@@ -64,6 +68,7 @@ impl EtcdCluster<'_> {
         let leaderless = std::mem::take(&mut self.round.leaderless);
         self.round.answers.clear();
         (self.round.list, self.round.alarms) = (None, Vec::new());
+        self.round.hashes = Hashes::Unknown;
         if !alive.is_empty() && self.credentials.is_none() {
             self.credentials = self.sign_for_us().await?;
         }
@@ -157,6 +162,16 @@ impl EtcdCluster<'_> {
     }
 }
 
+/// Asks the member that listens on this address of its host. Returns `None` if it does not answer.
+pub(super) async fn ask_through(
+    host: &Host,
+    address: SocketAddr,
+    credentials: &Credentials,
+) -> Option<Answer> {
+    let stream = host.forward(&address.to_string()).await.ok()?;
+    ask(Api::open(stream, address.ip(), credentials).await.ok()?, 0, false).await
+}
+
 /// `was_leaderless`: it has waited for a leader before, in vain, and is not to do so again.
 pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<Answer> {
     let reported = timeout(OBSERVATION_LIMIT, api.status()).await.ok()?.ok()?;
@@ -190,6 +205,29 @@ pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
 }
 
 impl Round {
+    /// Creates a round of these answers alone, for a read.
+    pub(super) fn of(answers: BTreeMap<String, Answer>) -> Self {
+        let mut round = Self { answers, ..Self::default() };
+        round.conclude(&BTreeMap::new());
+        round
+    }
+
+    /// Compares the data of the voters that serve, at the newest revision that all of them have.
+    pub(super) async fn compare_hashes(&mut self) {
+        let voters = || self.answers.values().filter(|it| it.members.is_some());
+        let Some(revision) = voters().map(|it| it.status.revision).min() else { return };
+        let hashes = join_all(voters().map(|it| it.api.hash(revision))).await;
+        let hashes: Result<BTreeSet<_>, _> = hashes.into_iter().collect();
+        let hashes = hashes.unwrap_or_default();
+        // A compaction that has reached only some members changes their hashes.
+        let compactions: BTreeSet<_> = hashes.iter().map(|(_, compacted)| compacted).collect();
+        self.hashes = match (compactions.len(), hashes.len()) {
+            (1, 1) => Hashes::Equal,
+            (1, _) => Hashes::Differ,
+            _ => Hashes::Unknown,
+        };
+    }
+
     fn conclude(&mut self, alive: &BTreeMap<String, u32>) {
         let listed = self.answers.values().find(|it| it.members.is_some());
         self.list = listed.and_then(|it| it.members.clone());
@@ -222,6 +260,7 @@ impl Round {
     /// The units of these hosts were started just now.
     pub(super) fn started(&mut self, keys: &BTreeSet<String>) {
         self.since.retain(|key, _| !keys.contains(key));
+        self.started.extend(keys.iter().cloned());
     }
 
     /// Whether the member of this host has answered.
@@ -229,12 +268,13 @@ impl Round {
         self.answers.contains_key(key)
     }
 
-    /// Of a host on which a process is.
-    pub(super) fn unit(&self, key: &str) -> Unit {
+    /// Judges a unit that is not stopped. A member that was in a restart loop before this run needs no time to become ready.
+    pub(super) fn unit(&self, key: &str, is_looping: bool) -> Unit {
         if self.answers.get(key).is_some_and(|it| it.serves) {
             return Unit::Running;
         }
-        if self.stuck.contains(key) { Unit::Stuck } else { Unit::Starting }
+        let is_hopeless = is_looping && !self.has(key) && !self.started.contains(key);
+        if is_hopeless || self.stuck.contains(key) { Unit::Stuck } else { Unit::Starting }
     }
 
     pub(super) fn cluster(&self) -> Option<Cluster> {
@@ -244,6 +284,7 @@ impl Round {
             member.status = answer.map(|it| it.status);
         }
         cluster.is_settled = self.settled.as_ref().is_some_and(|it| SETTLES <= it.1.elapsed());
+        cluster.hashes = self.hashes;
         Some(cluster)
     }
 }
@@ -267,6 +308,7 @@ pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
         members: members.collect(),
         alarms: alarms.iter().filter_map(alarm).collect(),
         is_settled: false,
+        hashes: Hashes::Unknown,
     }
 }
 
@@ -290,7 +332,7 @@ mod tests {
         let mut round = Round::default();
         let observe = |round: &mut Round, process: u32| {
             round.conclude(&BTreeMap::from([("a".to_owned(), process)]));
-            round.unit("a")
+            round.unit("a", false)
         };
         for process in [10, 0, 11, 12, 0, 13] {
             assert_eq!(observe(&mut round, process), Unit::Starting);

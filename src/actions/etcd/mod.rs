@@ -5,7 +5,10 @@
 
 mod access;
 mod certificates;
+mod check;
 mod consumers;
+mod drift;
+mod failure;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a member knows since when it runs")]
 pub(crate) mod fake;
@@ -38,13 +41,14 @@ use planner::etcd::restore::half_done;
 use planner::etcd::{
     ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave, next,
 };
-use planner::pki;
 
 pub use self::access::{Access, issue};
+pub(super) use self::check::{check, units};
 pub use self::consumers::Consumer;
 pub(super) use self::consumers::Consumers;
+pub use self::drift::drift;
 pub use self::fit::{network_needs, preflight};
-pub use self::health::{ask_cluster, ask_health, health_issues, is_full};
+pub use self::health::{ask_cluster, ask_damage, ask_health, health_issues, is_full};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
@@ -135,8 +139,10 @@ impl<'a> EtcdCluster<'a> {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 if !facts.unit.is_down() {
-                    facts.unit = self.round.unit(key);
+                    facts.unit = self.round.unit(key, observation.is_looping);
                 }
+                // A member that answers has got past the reason for its last exit.
+                facts.exit = facts.exit.filter(|_| !self.round.has(key));
                 Host::Seen(Box::new(facts))
             }
             None => Host::Unreachable { last: self.run_config.last.get(key).copied() },
@@ -190,6 +196,9 @@ impl World for EtcdCluster<'_> {
         self.observe_hosts().await;
         if !self.leaves {
             self.ask_members().await?;
+            if self.observations.iter().any(|(key, it)| it.shows_damage() && !self.round.has(key)) {
+                self.round.compare_hashes().await;
+            }
             // The data of a member that started in between was not there yet, and must not be taken for lost.
             if self
                 .observations
@@ -246,23 +255,6 @@ fn take_missing_disks(
 ) -> BTreeMap<String, Disk> {
     let missing = observations.extract_if(.., |_, it| it.missing_disk.is_some());
     missing.filter_map(|(key, it)| Some((key, it.missing_disk?))).collect()
-}
-
-/// What an apply would repair, in sentences.
-pub fn drift(
-    run_config: &RunConfig,
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
-) -> Vec<String> {
-    let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
-    let mut found: Vec<_> =
-        hosts.flat_map(|(layout, observation)| observation.drift(layout)).collect();
-    if !observations.is_empty()
-        && let Ok(desired) = certificates::desired(run_config, layouts, observations)
-    {
-        found.extend(pki::drift(&desired, &certificates::observed(layouts, observations)));
-    }
-    found
 }
 
 /// Whether a process is there that may answer.

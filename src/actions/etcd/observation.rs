@@ -5,23 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use host::messages::{self, FactsReply, FactsRequest, file};
+use host::messages::{self, FactsReply, FactsRequest, OwnedTree, file};
 use host::{Host, HostError};
 use planner::artifacts::Architecture;
 use planner::etcd::restore::{Progress, mark};
 use planner::etcd::{
     Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, Unit, Version,
 };
-use planner::pki::{self, Found, Pair, Seen};
+use planner::pki::{self, Certificate, Found, Pair, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
 use super::certificates::judge;
 use super::consumers::Consumers;
+use super::failure::{last_exit, runs_with_data};
 use super::host_state::{HostState, Restoring};
-use super::layout::{HostLayout, Initial, UnitOnDisk};
+use super::layout::{HostLayout, Initial, USER, UnitOnDisk};
 use super::run_config::{PEER, RunConfig, SERVER};
-use crate::actions::ca_rotation::{Rotation, UNFINISHED};
+use crate::actions::ca_rotation::Rotation;
+use crate::actions::health::service;
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed::actual;
 use crate::actions::renewal::Change;
@@ -31,6 +33,7 @@ use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// A host that answered completely.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostObservation {
     pub(super) facts: Facts,
     pub(super) pki: Seen,
@@ -46,16 +49,18 @@ pub struct HostObservation {
     pub(super) known: Consumers,
     /// Of the unit; 0: none.
     pub(super) process: u32,
+    /// The member has exited several times, the last time within a minute.
+    pub(super) is_looping: bool,
     /// Not as rendered, or gone.
-    is_unit_edited: bool,
+    pub(super) is_unit_edited: bool,
     /// As an earlier provider rendered it.
-    is_unit_released: bool,
+    pub(super) is_unit_released: bool,
     /// It starts a later version than is specified.
-    is_newer: bool,
+    pub(super) is_newer: bool,
     /// What runs, and the other version that it was started as.
-    mislabeled: Option<(Version, Version)>,
+    pub(super) mislabeled: Option<(Version, Version)>,
     /// The installed binaries that contradict a pinned checksum.
-    pin_drift: Option<String>,
+    pub(super) pin_drift: Option<String>,
     /// What its record states of an object of this kind and name.
     pub(super) marker: Option<Marker>,
     /// SHA-256 of what the data there, and what may take its place, are marked with.
@@ -172,33 +177,9 @@ impl HostObservation {
         (!self.facts.unit.is_down()).then_some(started.address)
     }
 
-    /// What an apply would repair here, but for data and certificates.
-    pub fn drift(&self, layout: &HostLayout) -> Vec<String> {
-        let (name, unit) = (&layout.name, layout.unit());
-        if !self.facts.is_ours() {
-            return vec![format!("{name}: the host has no record of the cluster")];
-        }
-        let mut found = Vec::new();
-        if let Some((runs, called)) = self.mislabeled {
-            found.push(format!("{name}: {unit} runs {runs}, not {called}"));
-        } else if self.is_newer {
-            // No apply takes it back.
-        } else if self.is_unit_edited {
-            found.push(format!("{name}: {unit} was edited"));
-        } else if self.facts.unit.is_down() {
-            found.push(format!("{name}: {unit} does not run"));
-        } else if self.facts.running.is_some_and(|it| !it.is_current) {
-            found.push(format!("{name}: {unit} runs with earlier settings"));
-        } else if self.is_unit_released {
-            found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
-        }
-        found.extend(self.pin_drift.iter().map(|it| format!("{name}: {it}")));
-        found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
-        found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
-        if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
-            found.push(format!("{name}: its record is not up to date"));
-        }
-        found
+    /// Returns true if the last exit of the member was caused by damaged data.
+    pub(super) fn shows_damage(&self) -> bool {
+        self.facts.exit.as_ref().is_some_and(|it| it.is_damage)
     }
 }
 
@@ -218,11 +199,7 @@ pub(super) async fn observe(
 ) -> Result<HostObservation, HostError> {
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Consumers::name(claim)];
-    let certificate = async |path: String| {
-        let read = host.read(&path, 1 << 16).await?;
-        let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
-        Ok::<_, HostError>(Found::parse(is_there.then_some(&read.content[..])))
-    };
+    let certificate = |path| read_certificate(host, path);
     let (facts, ca_rotation, renewal, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
         host.facts(request(layout)),
         async { run_config.cas().observe(host).await },
@@ -258,9 +235,12 @@ pub(super) async fn observe(
     let initial = read.map(|it| it.initial).unwrap_or_default();
     let disks = disks(&facts);
     let seen = facts.units.first();
-    // Where it serves, its data was moved.
-    let is_in_need = seen.is_none_or(|it| it.active != "active");
-    let missing_disk = host_state.missing_disk(&disks).filter(|_| is_in_need);
+    let service = service(seen.unwrap_or(&messages::Unit::default()));
+    let missing_disk = match host_state.missing_disk(&disks) {
+        // An administrator has moved the data.
+        Some(_) if runs_with_data(host, layout, &run_config.desired, &service).await => None,
+        missing => missing,
+    };
     let runs_version = seen.and_then(|it| it.version.parse::<Version>().ok());
     let started = host_state.started.as_ref().and_then(|it| it.version.parse::<Version>().ok());
     let unit = seen.map_or(Unit::Absent, state);
@@ -290,8 +270,12 @@ pub(super) async fn observe(
         } else {
             Certificates::Missing
         },
+        exit: last_exit(host, layout, &service).await,
+        misowned: facts.misowned.first().map(|it| String::from_utf8_lossy(it).into_owned()),
+        free_space: facts.disks.iter().map(|it| it.available).min(),
     };
     Ok(HostObservation {
+        is_looping: service.keeps_exiting(&service),
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_released,
         is_newer: on_disk.is_some_and(|it| run_config.desired.version < it.version),
@@ -316,18 +300,26 @@ pub(super) async fn observe(
     })
 }
 
+async fn read_certificate(host: &Host, path: String) -> Result<Found<Certificate>, HostError> {
+    let read = host.read(&path, 1 << 16).await?;
+    let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
+    Ok(Found::parse(is_there.then_some(&read.content[..])))
+}
+
 fn request(layout: &HostLayout) -> FactsRequest {
     let [in_place, next_to, inside] = layout.marks();
     let files =
         [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
     let keys =
         [format!("{}/ca.key", layout.ca()), layout.key(SERVER), layout.key(PEER)].map(Into::into);
+    let tree = |path: &str| OwnedTree { path: path.to_owned().into(), user: USER.to_owned() };
     FactsRequest {
         disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
         units: vec![layout.unit()],
         files: files.to_vec(),
         keys: keys.to_vec(),
         projects: vec!["etcd".to_owned()],
+        owned_trees: layout.data_dirs().map(tree).collect(),
         ..FactsRequest::default()
     }
 }

@@ -38,6 +38,7 @@ impl EtcdCluster<'_> {
                 let keys = self.present_keys(hosts);
                 self.run(&keys, Action::Start).await
             }
+            Step::CorrectOwner { hosts } => self.correct_owner(&self.present_keys(hosts)).await,
             Step::Restart { host } => {
                 self.run(&BTreeSet::from([host.to_string()]), Action::Restart).await
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use host::messages::Dialled;
 use host::messages::dialled::Outcome;
@@ -24,6 +25,9 @@ pub(super) struct PeerRoute {
     /// A member serves there. Otherwise that its machine has an answer is proof enough: no process listens there yet.
     pub(super) is_served: bool,
 }
+
+/// Long enough for a few lost packets.
+const DIAL_LIMIT: Duration = Duration::from_secs(10);
 
 const PEERS: &str =
     "Members speak to each other on that port: open it between their hosts, in both directions";
@@ -69,7 +73,8 @@ impl EtcdCluster<'_> {
         let (labels, targets): (Vec<_>, Vec<_>) = there.unzip();
         let layout = &self.layouts[new_member.as_str()];
         let files = [layout.certificate("ca"), layout.certificate(SERVER), layout.key(SERVER)];
-        let ask = async |_, host: Locked| host.dial_with_tls(&targets, files.clone()).await;
+        let ask =
+            async |_, host: Locked| host.dial_with_tls(&targets, files.clone(), DIAL_LIMIT).await;
         let met = self.fleet.one(new_member.as_str(), ask).await?.unwrap_or_default();
         let unmet = met.into_iter().zip(labels).filter(|(it, _)| it.outcome() != Outcome::Open);
         let unmet = unmet.map(|(Dialled { target, error, .. }, to)| {

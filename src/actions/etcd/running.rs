@@ -10,6 +10,7 @@ use planner::etcd::{Name, Version};
 use tokio::time::{sleep, timeout};
 
 use super::EtcdCluster;
+use super::layout::USER;
 use crate::engine::{Answers, most_severe};
 
 /// A member asks each of the others for what their data adds up to, and waits 7 s for one that does not report (`ReqTimeout` of
@@ -67,6 +68,21 @@ impl EtcdCluster<'_> {
             }
         })
         .await
+    }
+
+    /// Gives the data directories back to the user of the member.
+    pub(super) async fn correct_owner(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let done = self.fleet.some(keys, async |key, host| {
+            for path in layouts[&key].data_dirs() {
+                host.own_tree(path, 0o700, (USER, USER)).await?;
+            }
+            Ok(())
+        });
+        most_severe(done.await)?;
+        // The next automatic restart may succeed, so the members get their time to become ready.
+        self.round.started(keys);
+        Ok(())
     }
 
     /// Stops the members of these hosts; nor do they start when their hosts do.

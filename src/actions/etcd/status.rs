@@ -154,6 +154,12 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     first
 }
 
+/// Lists the alarms that these members report, each with the member that it is about: "b: NOSPACE".
+pub(super) fn alarms<'a>(answers: impl Iterator<Item = (&'a String, &'a Answer)>) -> Vec<String> {
+    let seen = |answer| Seen { reported: Some(reported(answer)), ..Seen::default() };
+    conclude(answers.map(|(key, answer)| (key.clone(), seen(answer))).collect()).alarms
+}
+
 fn reported(answer: &Answer) -> Reported {
     let alarm = |it: &clients::etcd::AlarmMember| match it.alarm() {
         AlarmType::Nospace => Some((it.member_id, "NOSPACE")),

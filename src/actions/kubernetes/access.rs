@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use clients::kubernetes::Credentials;
 pub use planner::kubernetes::ADMINISTRATORS;
 use planner::kubernetes::CaKind;
 use planner::name::ClusterName;
@@ -14,6 +15,9 @@ use super::layout::ca;
 use crate::actions::Issued;
 use crate::actions::signing::Issuer;
 use crate::engine::Fleet;
+
+/// The user and the group of the provider in the API.
+pub(super) const PROVIDER: (&str, &str) = ("terraform-provider-ha", ADMINISTRATORS);
 
 /// What is known of a control plane without being asked.
 #[derive(Clone, Debug)]
@@ -48,4 +52,10 @@ pub async fn issue(
     let of = "the control plane";
     let issuer = Issuer { of, certificate: &access.ca, directory: &directory };
     issuer.issue(fleet, client_subject, lifetime).await
+}
+
+/// Returns credentials for the questions of one read, or `None` if no node signs a certificate.
+pub(super) async fn credentials(fleet: &Fleet, access: &Access) -> Option<Credentials> {
+    let issued = issue(fleet, access, PROVIDER, Duration::from_mins(10)).await.ok()?;
+    Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()
 }

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Binding, CallError, Credentials, is_healthy};
+use clients::kubernetes::{Api, Binding, CallError, Credentials};
 use host::{Host, HostError};
 use planner::host::Unit;
 use planner::kubernetes::{CaKind, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::access::{ADMINISTRATORS, Access, issue};
+use super::access::{ADMINISTRATORS, Access, PROVIDER, credentials};
 use super::{ControlPlane, HostLayout, HostObservation};
 use crate::actions::is_former;
 use crate::actions::signing::ClientKey;
-use crate::engine::{Fleet, chain};
+use crate::engine::Fleet;
 
 /// An API server is ready three seconds after its start, and later where all of them start at once on few processors.
 const STUCK: Duration = Duration::from_mins(1);
@@ -25,11 +25,6 @@ const OBSERVATION_LIMIT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longer than any run.
 const LIFETIME: Duration = Duration::from_hours(24);
-/// Longer than any observation.
-const BRIEF: Duration = Duration::from_mins(10);
-
-/// Who the provider is to the API.
-const PROVIDER: (&str, &str) = ("terraform-provider-ha", ADMINISTRATORS);
 
 /// A component of a host, by its key in the fleet.
 type At = (String, Component);
@@ -118,6 +113,9 @@ impl ControlPlane<'_> {
             }
         }
         self.round.conclude(&alive, serves, &reported);
+        // A component that keeps exiting needs no more time.
+        let is_looping = |(key, it): &&At| observations[key].looping.contains(it);
+        self.round.stuck.extend(self.round.since.keys().filter(is_looping).cloned());
         Ok(())
     }
 
@@ -258,7 +256,8 @@ async fn missing_binding(api: &Api) -> Result<Option<&'static str>, CallError> {
 
 async fn ask_other(host: &Host, at: SocketAddr) -> bool {
     let Ok(stream) = host.forward(&at.to_string()).await else { return false };
-    is_healthy(stream, at.ip()).await.unwrap_or_default()
+    let Ok(api) = Api::open_controller(stream, at.ip()).await else { return false };
+    api.failed_checks("/healthz").await.is_ok_and(|it| it.is_none())
 }
 
 impl Round {
@@ -317,79 +316,31 @@ impl Round {
     }
 }
 
-/// How an API server is at this moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Health {
-    /// It reports that it is ready.
-    Ready {
-        /// A binding that is gone.
-        missing: Option<&'static str>,
-    },
-    /// It reports that it is not, or does not answer.
-    NotReady,
-}
-
-/// Asks the API server of each node, for a read. Empty when no node signs a certificate to ask with.
-pub async fn ask_health(
-    fleet: &Fleet,
-    layouts: &BTreeMap<String, HostLayout>,
-    access: &Access,
-) -> BTreeMap<String, Health> {
-    let Ok(issued) = issue(fleet, access, PROVIDER, BRIEF).await else { return BTreeMap::new() };
-    let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
-    let Ok(credentials) = credentials else { return BTreeMap::new() };
-    let credentials = &credentials;
-    let answers = fleet.observe(async |key, host| {
-        let Some(at) = layouts.get(&key).and_then(|it| access.nodes.get(it.name.as_str())) else {
-            return Ok(Health::NotReady);
-        };
-        let ready = async {
-            let stream = host.forward(&at.to_string()).await.ok()?;
-            let api = Api::open(stream, at.ip(), credentials).await.ok()?;
-            let is_ready = api.is_ready().await.ok()?;
-            let missing = async { missing_binding(&api).await.ok().flatten() };
-            Some(if is_ready { Health::Ready { missing: missing.await } } else { Health::NotReady })
-        };
-        Ok(timeout(OBSERVATION_LIMIT, ready).await.ok().flatten().unwrap_or(Health::NotReady))
-    });
-    let mut found = BTreeMap::new();
-    for (key, answer) in answers.await {
-        match answer {
-            Ok(it) => drop(found.insert(key, it)),
-            Err(error) => tracing::debug!(host = key, error = %chain(&error), "is not asked"),
-        }
-    }
-    found
-}
-
 const BINDING: &str = "the ClusterRoleBinding ";
 
-/// A binding that an apply would make again, as drift has it.
-pub fn binding_drift(health: &BTreeMap<String, Health>) -> Option<String> {
-    health.values().find_map(|it| match it {
-        Health::Ready { missing: Some(name) } => Some(format!("{BINDING}{name} is gone")),
-        Health::Ready { missing: None } | Health::NotReady => None,
-    })
+/// Asks the first API server that answers for the bindings of the provider. Returns the drift for one that is gone.
+pub async fn binding_drift(fleet: &Fleet, access: &Access) -> Option<String> {
+    let credentials = &credentials(fleet, access).await?;
+    let asked = fleet.first(async |key, host| {
+        let missing = async {
+            let address = access.nodes.get(&key)?;
+            let server = Server { at: *address, identity: address.ip() };
+            let api = server.open(&host, credentials).await?.ok()?;
+            // An API server that is still starting may refuse an administrator.
+            api.is_ready().await.ok().filter(|it| *it)?;
+            missing_binding(&api).await.ok()
+        };
+        timeout(OBSERVATION_LIMIT, missing).await.ok().flatten().ok_or_else(|| {
+            let source = "its API server is not ready".into();
+            HostError::Unreachable { host: host.name().clone(), source }
+        })
+    });
+    Some(format!("{BINDING}{} is gone", asked.await.ok()??))
 }
 
-/// Whether drift reports that.
+/// Returns true for the drift of [`binding_drift`].
 pub fn is_binding_drift(sentence: &str) -> bool {
     sentence.starts_with(BINDING)
-}
-
-/// What an apply might not repair automatically, in sentences: API servers that run with the spec, and are not ready.
-pub fn health_issues(
-    layouts: &BTreeMap<String, HostLayout>,
-    observations: &BTreeMap<String, HostObservation>,
-    health: &BTreeMap<String, Health>,
-) -> Vec<String> {
-    let is_one = |key: &String| {
-        let part = observations.get(key).map(|it| *it.facts.part(Component::ApiServer));
-        let runs = part.is_some_and(|it| !it.unit.is_down());
-        runs && health.get(key) == Some(&Health::NotReady) && !is_former(key)
-    };
-    let degraded = layouts.iter().filter(|(key, _)| is_one(key));
-    degraded.map(|(_, layout)| format!("the API server on {} is not ready", layout.name)).collect()
 }
 
 #[cfg(test)]

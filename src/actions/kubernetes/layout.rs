@@ -115,6 +115,17 @@ pub(in crate::actions) fn api_server_unit(control_plane: &str) -> String {
     format!("{}-{control_plane}.service", Component::ApiServer.program())
 }
 
+/// The CA, certificate and key with which a node connects to etcd, relative to `pki`.
+pub(super) const ETCD_CREDENTIALS: [&str; 3] =
+    ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
+
+/// Returns the port of a controller manager or a scheduler that has these `extra_args`.
+pub(super) fn controller_port(component: Component, arguments: &[String]) -> u16 {
+    let port = |it: &String| it.replace('_', "-").strip_prefix("--secure-port=")?.parse().ok();
+    let usual = if component == Component::Scheduler { 10259 } else { 10257 };
+    arguments.iter().filter_map(port).next_back().unwrap_or(usual)
+}
+
 impl HostLayout {
     /// The host of the node `name`.
     ///
@@ -202,18 +213,11 @@ impl HostLayout {
 
     /// Where a component reports how it is.
     pub(super) fn socket(&self, desired: &Desired, component: Component) -> SocketAddr {
-        let port = |usual: u16| {
-            let chosen = desired.extras(component).arguments.as_slice().iter();
-            let number = |it: &String| {
-                it.replace('_', "-").strip_prefix("--secure-port=")?.parse::<u16>().ok()
-            };
-            chosen.filter_map(number).next_back().unwrap_or(usual)
-        };
+        let port = || controller_port(component, desired.extras(component).arguments.as_slice());
         let address = desired.metrics.address(self.placement);
         match component {
             Component::ApiServer => desired.socket(self.placement),
-            Component::ControllerManager => SocketAddr::new(address, port(10257)),
-            Component::Scheduler => SocketAddr::new(address, port(10259)),
+            Component::ControllerManager | Component::Scheduler => SocketAddr::new(address, port()),
         }
     }
 

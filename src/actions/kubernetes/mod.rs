@@ -6,6 +6,7 @@
 
 mod access;
 mod certificates;
+mod check;
 mod dry_run;
 mod encryption;
 #[cfg(test)]
@@ -38,9 +39,10 @@ use planner::kubernetes::{Data, FailureCause, Node, Observed, Refusal, Step, lea
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
+pub(super) use self::check::{check, units};
 pub use self::fit::{needs, network_needs};
 use self::health::Round;
-pub use self::health::{Health, ask_health, binding_drift, health_issues, is_binding_drift};
+pub use self::health::{binding_drift, is_binding_drift};
 pub use self::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::api_server_unit;

@@ -56,6 +56,8 @@ pub struct HostObservation {
     /// Whether its authentication configuration lists exactly the desired OIDC issuers.
     pub(super) has_desired_issuers: bool,
     pub(super) copies: Copies,
+    /// The components that have exited several times since they were started, and have no process now.
+    pub(super) looping: BTreeSet<Component>,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
     /// How far the replacement of its CAs is.
@@ -175,8 +177,6 @@ impl HostObservation {
                 ));
             } else if self.edited.contains(&component) {
                 found.push(format!("{name}: {unit} or a file that it reads was edited"));
-            } else if part.unit.is_down() {
-                found.push(format!("{name}: {unit} does not run"));
             } else if part.running.is_some_and(|it| !it.is_current) {
                 found.push(format!("{name}: {unit} runs with earlier settings"));
             } else if self.released.contains(&component) {
@@ -379,6 +379,7 @@ fn assemble(
         encryption: (layout.encryption(), encryption),
         has_desired_issuers: raw.has_desired_issuers()?,
         copies,
+        looping: raw.looping(),
         host_state: raw.host_state.clone(),
         ca_rotation: raw.ca_rotation.clone(),
         renewal,

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
+use planner::health::{Activity, Service};
 use planner::host::{Certificates, Unit};
 use planner::kubernetes::{
     CaKind, Component, Desired, Keyring, Part, Settings, Version, has_version, is_secret_file,
@@ -23,6 +24,7 @@ use super::run_config::RunConfig;
 use super::{keys, rotation};
 use crate::actions::binaries::Binaries;
 use crate::actions::ca_rotation::Rotation;
+use crate::actions::health::service;
 use crate::actions::installed::{actual, installed};
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
@@ -213,6 +215,13 @@ impl Raw<'_> {
         let on_disk =
             on_disk.map(|it| Settings { is_current: it.is_current && !is_released, ..it });
         Ok(PartOnDisk { part: Part { unit, on_disk, running }, started, address, is_released })
+    }
+
+    /// Lists the components that wait for a restart after their third exit or a later one.
+    pub(super) fn looping(&self) -> BTreeSet<Component> {
+        let is_looping = |it: Service| it.activity == Activity::AwaitsRestart && 3 <= it.exits();
+        let all = Component::ALL.iter().copied();
+        all.filter(|it| self.unit(*it).map(service).is_some_and(is_looping)).collect()
     }
 
     fn unit(&self, component: Component) -> Option<&messages::Unit> {

@@ -71,7 +71,6 @@ impl RunConfig {
             CaKind::Etcd => self.etcd_signer_directory(),
             own => layout.ca(own),
         };
-        let credentials = ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
         let settings = lifetime.map(|lifetime| renewal::Settings {
             lock: record_name(&self.own.claim),
@@ -80,7 +79,7 @@ impl RunConfig {
                 .map(|(leaf, of)| (layout.pki(&format!("{leaf}.crt")), ca(of)))
                 .into(),
             endpoints: self.etcd.members.values().copied().collect(),
-            credentials: credentials.map(|it| layout.pki(it)),
+            credentials: super::layout::ETCD_CREDENTIALS.map(|it| layout.pki(it)),
             signs_with: None,
             approver: Some(renewal::Approver {
                 server: self.desired.socket(layout.placement),

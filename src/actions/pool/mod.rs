@@ -1,5 +1,6 @@
 //! Node pools: what is seen of their hosts and in the API, and how each step of the planner is done.
 
+mod check;
 mod clean;
 mod cluster;
 mod drain;
@@ -20,6 +21,7 @@ use planner::pool::{
 };
 use tokio::time::Instant;
 
+pub(super) use self::check::check;
 use self::cluster::ClusterView;
 pub(super) use self::cluster::{nodes, update_node};
 pub use self::drain::DrainPolicy;
@@ -34,7 +36,8 @@ use crate::engine::{Fleet, Run, World};
 /// What this resource is called in records.
 pub const KIND: &str = "node_pool";
 const KUBELET: &str = "kubelet.service";
-const RUNTIME: &str = "containerd.service";
+pub(super) const RUNTIME: &str = "containerd.service";
+pub(super) const UNITS: [&str; 2] = [RUNTIME, KUBELET];
 
 /// For a kubelet to become ready, with the images of a network add-on to pull.
 const START_LIMIT: Duration = Duration::from_mins(5);
@@ -183,6 +186,8 @@ pub struct Report {
     pub unreachable: BTreeMap<String, String>,
     /// What an apply would repair, in sentences.
     pub drift: Vec<String>,
+    /// The reason why a node without other drift does not serve, by its name.
+    pub troubles: BTreeMap<String, String>,
 }
 
 /// Checks the cluster and every host, without a lock.
@@ -207,11 +212,16 @@ pub async fn read(
         });
     }
     let nodes = cluster.facts(config, layouts, &observations).nodes;
-    let hosts = observations.iter().filter_map(|(key, it)| {
-        Some(format!("{key}: {}", it.drift(nodes.get(&layouts[key].name))?))
-    });
+    let (mut drift, mut troubles) = (Vec::new(), BTreeMap::new());
+    for (key, observation) in &observations {
+        match (observation.drift(nodes.get(&layouts[key].name)), &observation.trouble) {
+            (Some(difference), _) => drift.push(format!("{key}: {difference}")),
+            (None, Some(trouble)) => drop(troubles.insert(key.clone(), trouble.clone())),
+            (None, None) => {}
+        }
+    }
     let objects =
         cluster.changes.iter().map(|it| format!("{} is missing or outdated", it.0.title()));
-    let drift = hosts.chain(objects).collect();
-    Ok(Report { observations, unreachable, drift })
+    drift.extend(objects);
+    Ok(Report { observations, unreachable, drift, troubles })
 }

@@ -38,7 +38,7 @@ pub struct HostObservation {
 }
 
 impl HostObservation {
-    /// The first thing that an apply would repair here.
+    /// Returns the first difference between the node and its configuration.
     pub(super) fn drift(&self, node: Option<&NodeFacts>) -> Option<&str> {
         let facts = &self.facts;
         let all = [
@@ -52,7 +52,6 @@ impl HostObservation {
                 "units or configuration files are outdated or were edited",
             ),
             (node.is_none(), "its Node object is missing"),
-            (self.trouble.is_some(), self.trouble.as_deref().unwrap_or_default()),
             (facts.lacks_images, "an archive of images was not imported"),
             (node.is_some_and(|it| !it.matches_spec), "labels or taints differ"),
             (

@@ -267,15 +267,12 @@ pub(super) fn check_expiry(expired: Option<(usize, OffsetDateTime)>) -> Result<(
 }
 
 /// Returns a warning for each issuer whose discovery document names another issuer.
-pub(super) async fn warnings(fleet: &Fleet, run_config: &RunConfig) -> Vec<Diagnostic> {
-    let found = issuer_mismatches(fleet, &run_config.desired.jwt).await;
-    found.iter().map(|it| mismatch(run_config.desired.name.as_str(), it)).collect()
+pub(super) async fn warnings(fleet: &Fleet, run_config: &RunConfig) -> Diagnostics {
+    issuer_mismatches(fleet, &run_config.desired.jwt).await.iter().map(mismatch).collect()
 }
 
-pub(super) fn mismatch(control_plane: &str, found: &IssuerMismatch) -> Diagnostic {
-    let summary = format!(
-        "OIDC issuer {} of the control plane {control_plane} does not match its discovery document",
-        found.configured
-    );
+pub(super) fn mismatch(found: &IssuerMismatch) -> Diagnostic {
+    let summary =
+        format!("the OIDC issuer {} does not match its discovery document", found.configured);
     Diagnostic::warning(summary, format!("{found}."))
 }

@@ -12,30 +12,32 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
+use super::refresh::refresh;
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, PrivateState, authentication, check_change, imported, options, recovery,
-    remember, spec, webhooks,
+    ControlPlane, PrivateState, authentication, check_change, options, recovery, remember, spec,
+    webhooks,
 };
 use crate::actions::ca_rotation::converge_with_rotation;
+use crate::actions::health::Layer;
 use crate::actions::kubernetes::{
-    Access, ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, ask_health,
-    binding_drift, drift, health_issues, needs, network_needs, observe_all,
+    ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
-use crate::actions::{OwnedResource, former_key, is_former};
+use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped};
 use crate::resources::certificates::certificate_spec;
-use crate::resources::etcd_access;
-use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
+use crate::resources::fleet::{HostSet, Ready, as_one};
+use crate::resources::health::Refreshed;
 use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, join, known,
-    lacks_hosts, left_behind, too_short, unknown, with_recorded,
+    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, is_edited, join,
+    known, lacks_hosts, left_behind, too_short, unknown, with_recorded,
 };
 use crate::resources::hosts::{HostConfig, check_connections};
 use crate::resources::network::check_network;
 use crate::resources::programs::{forgeable, programs};
 use crate::resources::provider::{Client, Unresolved};
 use crate::resources::recorded::applied;
+use crate::resources::{control_plane_access, etcd_access};
 
 /// The end of a run.
 type RunResult = End<ControlPlane>;
@@ -68,8 +70,8 @@ impl HostResource for ControlPlane {
         &mut model.id
     }
 
-    fn drift(model: &ControlPlaneModel) -> &Value<Vec<String>> {
-        &model.drift
+    fn drift(model: &mut ControlPlaneModel) -> &mut Value<Vec<String>> {
+        &mut model.drift
     }
 
     fn with_recorded(from: &ControlPlaneModel, mut of: ControlPlaneModel) -> ControlPlaneModel {
@@ -144,13 +146,22 @@ impl HostResource for ControlPlane {
         let is_protected = planned.deletion_protection.known() != Some(&false);
         let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
-        found.extend(as_one(
-            "Reduced fault tolerance of the control plane",
-            warnings(&desired, &step_plan.observed),
-        ));
+        if is_edited(prior, planned) {
+            found.extend(as_one(
+                "Reduced fault tolerance of the control plane",
+                warnings(&desired, &step_plan.observed),
+            ));
+            found.extend(recovery::no_recipients(&desired));
+        }
         change.private.approved = step_plan.approved;
         change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
         found
+    }
+
+    fn layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {
+        let (access, _) =
+            control_plane_access::open(&state.access, &Path::root("access"), client).ok()?;
+        (!access.ca.is_empty()).then_some(Layer::ControlPlane(access))
     }
 
     async fn observe(
@@ -158,36 +169,8 @@ impl HostResource for ControlPlane {
         ready: Work<Self>,
         state: &mut ControlPlaneModel,
         private: &mut PrivateState,
-    ) -> Diagnostics {
-        let Ready { run_config, mut layouts, locations, .. } = ready;
-        let access = Access {
-            name: run_config.desired.name.clone(),
-            ca: state.ca_certificate.or_default(),
-            nodes: layouts
-                .iter()
-                .filter(|(key, _)| !is_former(key))
-                .map(|(key, layout)| (key.clone(), run_config.desired.socket(layout.placement)))
-                .collect(),
-        };
-        let ((mut observations, mut unreachable), health) = tokio::join!(
-            observe_all(fleet, &layouts, &run_config),
-            ask_health(fleet, &layouts, &access)
-        );
-        let left = private.begun.drift(&mut observations);
-        layouts.retain(|key, _| !is_former(key));
-        unreachable.retain(|key, _| !is_former(key));
-        private.unreachable.extend(unreachable.keys().cloned());
-        remember(private, &observations, &locations);
-        let found = left.into_iter().chain(drift(&run_config, &layouts, &observations));
-        state.drift = Value::Known(found.chain(binding_drift(&health)).collect());
-        recovery::read_bundle(state, &observations, unreachable.is_empty());
-        imported::learn(state, &observations);
-        let health_issues = as_one(
-            "The control plane needs attention",
-            health_issues(&layouts, &observations, &health),
-        );
-        let issuers = authentication::warnings(fleet, &run_config).await;
-        unobserved(&unreachable).chain(health_issues).chain(issuers).collect()
+    ) -> Refreshed {
+        refresh(fleet, ready, state, private).await
     }
 
     fn ready(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use formats::recovery::{Identity, OpenError, open};
-use planner::kubernetes::Desired;
+use planner::kubernetes::{Desired, Encryption};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -131,6 +131,17 @@ pub(super) fn keys(
         return Err(error(why.to_owned(), "Use the bundle of this control plane."));
     }
     Ok(Some(recovery))
+}
+
+/// Warns if the keys that encrypt Secrets exist on the nodes alone.
+pub(super) fn no_recipients(desired: &Desired) -> Option<Diagnostic> {
+    (desired.recipients.is_empty() && desired.encryption != Encryption::None).then(|| {
+        let summary = format!("control plane {:?}: its keys have no backup", desired.name.as_str());
+        let detail = "`recovery_recipients` is empty, so the key that encrypts Secrets exists only on the nodes. If all nodes are lost, the Secrets in snapshots of etcd cannot be read.";
+        Diagnostic::warning(summary, detail)
+            .at(Path::root("recovery_recipients"))
+            .hint("Add an age public key to it, and keep a copy of the attribute `recovery_bundle`.")
+    })
 }
 
 #[cfg(test)]

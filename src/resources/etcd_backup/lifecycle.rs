@@ -20,10 +20,12 @@ use crate::actions::OwnedResource;
 use crate::actions::backup::{
     Backups, HostLayout, HostObservation, KIND, RunConfig, Where, observe_all,
 };
+use crate::actions::health::Layer;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::resources::etcd_access;
 use crate::resources::etcd_snapshots::dark;
-use crate::resources::fleet::{HostSet, Ready, unobserved};
+use crate::resources::fleet::{HostSet, Ready};
+use crate::resources::health::Refreshed;
 use crate::resources::host::HostModel;
 use crate::resources::host_key_pins::Locations;
 use crate::resources::host_resource::{
@@ -65,8 +67,8 @@ impl HostResource for EtcdBackup {
         &mut model.id
     }
 
-    fn drift(model: &EtcdBackupModel) -> &Value<Vec<String>> {
-        &model.drift
+    fn drift(model: &mut EtcdBackupModel) -> &mut Value<Vec<String>> {
+        &mut model.drift
     }
 
     fn refusal(prior: &EtcdBackupModel, planned: &EtcdBackupModel) -> Option<Diagnostic> {
@@ -117,12 +119,17 @@ impl HostResource for EtcdBackup {
         found
     }
 
+    fn layer(_: &Client, state: &EtcdBackupModel) -> Option<Layer> {
+        let cluster = state.cluster.known()?.name.known()?;
+        Some(Layer::Backup(RunConfig::called(cluster, state.name.known()?)))
+    }
+
     async fn observe(
         fleet: &Fleet,
         ready: Work<Self>,
         state: &mut EtcdBackupModel,
         private: &mut PrivateState,
-    ) -> Diagnostics {
+    ) -> Refreshed {
         let Ready { run_config, layouts, locations, .. } = ready;
         let ((observations, unreachable), stored) =
             tokio::join!(observe_all(fleet, &layouts, &run_config), there_is(fleet, &run_config));
@@ -133,11 +140,11 @@ impl HostResource for EtcdBackup {
         found.extend(drift::drift(state, &stored, now()));
         state.drift = Value::Known(found);
         remember(private, &observations, &locations);
-        let mut diags: Diagnostics = unobserved(&unreachable).collect();
+        let mut warnings = Diagnostics::new();
         if let Where::Store(store) = &run_config.into {
-            diags.extend(stored.unreachable.get(&store.name).map(|why| dark(&store.name, why)));
+            warnings.extend(stored.unreachable.get(&store.name).map(|why| dark(&store.name, why)));
         }
-        diags
+        Refreshed { warnings, unchecked: unreachable, ..Refreshed::default() }
     }
 
     fn ready(

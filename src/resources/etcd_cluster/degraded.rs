@@ -18,6 +18,8 @@ pub(super) enum DegradedMember {
     Blank,
     /// Its data differs from that of the others.
     Corrupt,
+    /// It exits at every start because its data is damaged.
+    Damaged,
 }
 
 impl DegradedMember {
@@ -28,6 +30,11 @@ impl DegradedMember {
             Self::Corrupt => {
                 format!("{key}: the data of the member differs from that of the others (CORRUPT)")
             }
+            Self::Damaged => {
+                format!(
+                    "{key}: the data of the member is damaged, and is rebuilt from the other members"
+                )
+            }
         }
     }
 }
@@ -36,7 +43,7 @@ impl DegradedMember {
 pub(super) fn found(
     before: &Found,
     observations: &BTreeMap<String, HostObservation>,
-    corrupt: &BTreeSet<MemberId>,
+    (corrupt, damaged): (&BTreeSet<MemberId>, &BTreeSet<String>),
     is_member: impl Fn(&str) -> bool,
 ) -> Found {
     let degraded = |(key, observation): (&String, &HostObservation)| {
@@ -44,6 +51,7 @@ pub(super) fn found(
         let degraded = match () {
             () if observation.is_blank() => DegradedMember::Blank,
             () if is_corrupt => DegradedMember::Corrupt,
+            () if damaged.contains(key) => DegradedMember::Damaged,
             () => return None,
         };
         Some((key.clone(), degraded))

@@ -1,34 +1,35 @@
 //! One run over the hosts of a cluster, and what is kept of it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::etcd::{Alarm, ClusterId, HealthIssue, Observed, Refusal, Settings, warnings};
+use planner::etcd::{Alarm, ClusterId, Observed, Refusal, Settings, warnings};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{
-    EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, keys, members, name,
-};
+use super::model::{EtcdClusterModel, EtcdMemberModel, complete, has_same_settings, members, name};
+use super::refresh::refresh;
 use super::{
-    EtcdCluster, PrivateState, access, degraded, imported, is_about_missing_host, outcome,
-    remember, restore, spec, step_plan,
+    EtcdCluster, PrivateState, is_about_missing_host, outcome, remember, restore, spec, step_plan,
 };
 use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
-    RunConfig, ask_cluster, ask_health, drift, health_issues, is_full, network_needs, observe_all,
-    preflight,
+    RunConfig, network_needs, preflight,
 };
-use crate::actions::{OwnedResource, former_key, is_former};
+use crate::actions::health::Layer;
+use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
 use crate::resources::certificates::certificate_spec;
-use crate::resources::fleet::{HostSet, Ready, as_one, unobserved};
+use crate::resources::etcd_access;
+use crate::resources::fleet::{HostSet, Ready, as_one};
+use crate::resources::health::Refreshed;
 use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, known,
+    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, is_edited, known,
     lacks_hosts, too_short, unknown, with_recorded,
 };
 use crate::resources::hosts::{HostConfig, check_connections};
@@ -69,8 +70,8 @@ impl HostResource for EtcdCluster {
         &mut model.id
     }
 
-    fn drift(model: &EtcdClusterModel) -> &Value<Vec<String>> {
-        &model.drift
+    fn drift(model: &mut EtcdClusterModel) -> &mut Value<Vec<String>> {
+        &mut model.drift
     }
 
     fn with_recorded(from: &EtcdClusterModel, mut of: EtcdClusterModel) -> EtcdClusterModel {
@@ -149,13 +150,20 @@ impl HostResource for EtcdCluster {
         if prior != Some(&*planned) {
             found.extend(step_plan.refusal.iter().map(spec::explain));
         }
-        found.extend(as_one(
-            "Reduced fault tolerance of the etcd cluster",
-            warnings(&desired, &step_plan.observed),
-        ));
+        if is_edited(prior, planned) {
+            found.extend(as_one(
+                "Reduced fault tolerance of the etcd cluster",
+                warnings(&desired, &step_plan.observed),
+            ));
+        }
         change.private.approved = step_plan.approved;
         change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
         found
+    }
+
+    fn layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
+        let (access, _) = etcd_access::open(&state.access, &Path::root("access"), client).ok()?;
+        (!access.ca.is_empty()).then_some(Layer::Etcd(access))
     }
 
     async fn observe(
@@ -163,47 +171,8 @@ impl HostResource for EtcdCluster {
         ready: Work<Self>,
         state: &mut EtcdClusterModel,
         private: &mut PrivateState,
-    ) -> Diagnostics {
-        let Ready { run_config, mut layouts, locations, .. } = ready;
-        let access = access(state, private, &run_config, &layouts);
-        let ((mut observations, mut unreachable), mut health, cluster) = tokio::join!(
-            observe_all(fleet, &layouts, &run_config),
-            ask_health(fleet, &layouts, &run_config),
-            ask_cluster(fleet, &access)
-        );
-        remember(private, state, (&observations, &locations), cluster.as_ref());
-        let left = private.begun.drift(&mut observations);
-        layouts.retain(|key, _| !is_former(key));
-        unreachable.retain(|key, _| !is_former(key));
-        health.retain(|key, _| !is_former(key));
-        private.has_quorum = health.values().flatten().any(|it| it.ailment().is_none());
-        private.is_full = is_full(&health);
-        private.restored =
-            observations.values().map(HostObservation::restored).fold(private.restored, u64::max);
-        let (mut drifts, lost) = degraded::reported(&private.degraded, members(state).count());
-        drifts.extend(
-            private.is_full.then(|| {
-                "the quota is used up, and the cluster refuses writes (NOSPACE)".to_owned()
-            }),
-        );
-        let keys = keys(state);
-        drifts.extend(private.listed.drift(&keys));
-        drifts.extend(left);
-        drifts.extend(drift(&run_config, &layouts, &observations));
-        let conflicts = private.listed.conflicts(&keys);
-        state.drift = Value::Known(drifts);
-        imported::learn(state, &observations);
-        // What is drift needs no warning next to it.
-        let has_corrupt = cluster.is_some_and(|it| it.has_alarm(Alarm::Corrupt));
-        let is_reported =
-            |it: &HealthIssue| *it == HealthIssue::Corrupt && has_corrupt && lost.is_none();
-        let mut health_issues = health_issues(&run_config, &layouts, &observations, &health);
-        health_issues.retain(|it| !is_reported(it));
-        let health_issues = as_one(
-            "The etcd cluster needs attention",
-            lost.iter().chain(&conflicts).chain(&health_issues),
-        );
-        unobserved(&unreachable).chain(health_issues).collect()
+    ) -> Refreshed {
+        refresh(fleet, ready, state, private).await
     }
 
     fn ready(
@@ -347,7 +316,7 @@ impl HostResource for EtcdCluster {
                 &mut private,
                 state,
                 (&run_result.observations, &run_result.locations),
-                cluster,
+                (cluster, &BTreeSet::new()),
             );
         }
         private.is_full &= cluster.is_none_or(|it| it.has_alarm(Alarm::NoSpace));

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
 use planner::etcd::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Desired, Done, Facts, Former, Host, MachineId,
-    Member, MemberId, Name, Observed, Owner, Refusal, Settings, Status, Step, Unit, Version, next,
-    predict,
+    Alarm, Certificates, Cluster, ClusterId, Data, Desired, Done, Exit, Facts, Former, Hashes,
+    Host, MachineId, Member, MemberId, Name, Observed, Owner, Refusal, Settings, Status, Step,
+    Unit, Version, next, predict,
 };
 
 use super::degraded::{self, DegradedMember};
@@ -133,10 +133,14 @@ fn with_degraded(
                 if *degraded == DegradedMember::Blank {
                     (facts.data, facts.running, facts.unit) = (None, None, Unit::Stopped);
                 }
+                if *degraded == DegradedMember::Damaged {
+                    facts.exit = Some(Exit { is_damage: true, ..Exit::default() });
+                    facts.unit = Unit::Stuck;
+                }
             }
         }
         match degraded {
-            DegradedMember::Blank => member.status = None,
+            DegradedMember::Blank | DegradedMember::Damaged => member.status = None,
             DegradedMember::Corrupt => drop(cluster.alarms.insert((id, Alarm::Corrupt))),
         }
     }
@@ -267,5 +271,6 @@ fn cluster(prior: &EtcdClusterModel, desired: &Desired) -> Cluster {
         members: members(prior).zip(1..).filter_map(member).collect(),
         alarms: BTreeSet::new(),
         is_settled: true,
+        hashes: Hashes::Equal,
     }
 }

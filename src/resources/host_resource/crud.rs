@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use planner::health::Health;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
     Wanted,
@@ -9,12 +10,13 @@ use tfplugin::api::{
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 
+use super::refresh::{check_after_apply, has_failed_process, note, object, refresh};
 use super::{End, HostResource, Job, Work, all_may_go, protects};
+use crate::actions::health::{Layer, Repairs};
 use crate::actions::random_id;
-use crate::engine::{Run, Stopped};
-use crate::resources::fleet::{
-    Ready, RunResult, fleet, locked, new_members, record_only, recorded_only,
-};
+use crate::engine::{Run, Stopped, chain, converge};
+use crate::resources::fleet::{Ready, RunResult, locked, new_members, record_only, recorded_only};
+use crate::resources::health::{stays_down, still_down};
 use crate::resources::import::{HostResourceIdentity, import_command};
 use crate::resources::provider::{Client, Ha, Unresolved};
 use crate::resources::{explain, run};
@@ -41,19 +43,8 @@ impl<R: HostResource> Resource for OnHosts<R> {
         protects::<R>(&object.state)
     }
 
-    async fn read(&self, client: &Client, object: Object<Self>, _: &Context) -> Read<Self> {
-        let Object { mut state, mut private, .. } = object;
-        let id = R::id(&mut state).or_default();
-        let diags = match R::ready(client, &state, None, &private, &id) {
-            Ok(mut ready) => {
-                let targets = std::mem::take(&mut ready.targets);
-                let fleet = fleet(client, targets, R::own(&ready.run_config));
-                R::observe(&fleet, ready, &mut state, &mut private).await
-            }
-            Err(Unresolved::Unknown(unknown)) => unknown.warning().into(),
-            Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
-        };
-        Read::Present(Applied { state, private, diags })
+    async fn read(&self, client: &Client, object: Object<Self>, context: &Context) -> Read<Self> {
+        refresh::<R>(client, object.state, object.private, context).await
     }
 
     async fn create(
@@ -85,9 +76,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         *R::id(&mut state) = Value::Known(run_result.id.clone());
         R::update_state(&run_result, &mut state);
         R::complete(&mut state);
-        if let Some(inventory) = &client.inventory {
-            inventory.keep(R::NAME, &run_result.id, &state, &run_result.shown);
-        }
+        note::<R>(client, &run_result.id, &state, &run_result.shown);
         let private = R::private_state(&run_result, wanted.private, &[&state]);
         Created::Made(Applied { state, private, diags: run_result.warnings })
     }
@@ -115,37 +104,51 @@ impl<R: HostResource> Resource for OnHosts<R> {
                 return Applied { state: before, private, diags: unresolved.into_error().into() };
             }
         };
-        let mut diags = run_result.warnings.clone();
+        let had_drift = has_drift::<R>(&before);
         let is_recorded = run_result.stopped.is_some()
             && R::differs_only_in_transport(&wanted.planned, &before)
             && R::lacks_hosts(&run_result, &before);
-        if let Some(stopped) = &run_result.stopped {
-            // Where something had to be repaired as well, that was not done.
-            let is_well = is_recorded && R::drift(&before).known().is_some_and(Vec::is_empty);
-            let summary = format!("The {} is not as planned", R::WHAT);
-            diags.push(if is_well {
-                recorded_only(stopped)
-            } else {
-                explain(&summary, stopped, R::SAVED)
-            });
-            if !is_recorded {
-                let mut state = R::with_recorded(&wanted.planned, before);
-                R::joined(&mut state, &wanted.planned, run_result.observed.as_ref());
-                R::complete(&mut state);
-                let private = R::private_state(&run_result, private, &[&state, &wanted.planned]);
-                return Applied { state, private, diags };
-            }
-        }
-        let mut state = wanted.planned;
-        R::update_state(&run_result, &mut state);
-        R::complete(&mut state);
-        if let Some(inventory) = &client.inventory {
-            inventory.keep(R::NAME, &id, &state, &run_result.shown);
-        }
-        let private = R::private_state(&run_result, wanted.private, &[&state]);
+        let (state, private) = if run_result.stopped.is_some() && !is_recorded {
+            let mut state = R::with_recorded(&wanted.planned, before);
+            R::joined(&mut state, &wanted.planned, run_result.observed.as_ref());
+            R::complete(&mut state);
+            let private = R::private_state(&run_result, private, &[&state, &wanted.planned]);
+            (state, private)
+        } else {
+            let mut state = wanted.planned;
+            R::update_state(&run_result, &mut state);
+            R::complete(&mut state);
+            note::<R>(client, &id, &state, &run_result.shown);
+            let private = R::private_state(&run_result, wanted.private, &[&state]);
+            (state, private)
+        };
         if is_recorded {
             record::<R>(client, &state, &private, &id).await;
         }
+
+        // A planner is done once it has started a service. Only a check shows whether the service stays up.
+        let needs_check = match &run_result.stopped {
+            None | Some(Stopped::Refused(_) | Stopped::Host { .. }) => had_drift,
+            Some(Stopped::NoEffect { .. } | Stopped::TimedOut { .. }) => true,
+            Some(_) => false,
+        };
+        let health = if needs_check {
+            check_after_apply::<R>(client, &state, &private, &id).await
+        } else {
+            Health::default()
+        };
+        let summary = format!("The {} is not as planned", R::WHAT);
+        let mut diags = run_result.warnings;
+        diags.extend(match (&run_result.stopped, still_down(&health)) {
+            // Where something had to be repaired as well, that was not done.
+            (Some(stopped), _) if is_recorded && !had_drift => Some(recorded_only(stopped)),
+            (None | Some(Stopped::NoEffect { .. }), Some(down)) if has_failed_process(&health) => {
+                Some(stays_down(&object::<R>(&state), down))
+            }
+            (Some(stopped), None) => Some(explain(&summary, stopped, R::SAVED)),
+            (Some(stopped), Some(down)) => Some(explain(&summary, stopped, R::SAVED).hint(&down)),
+            (None, _) => None,
+        });
         Applied { state, private, diags }
     }
 
@@ -164,7 +167,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
         };
         let approved = all_may_go::<R>(&[R::LEAVING], Some(&state));
         let run = run(context, approved);
-        let run_result = go::<R>(client, ready, Some(&state), &BTreeSet::new(), &run).await;
+        let run_result = go::<R>(client, ready, Some(&state), None, &BTreeSet::new(), &run).await;
         if let Some(stopped) = &run_result.stopped {
             let summary = format!("The {} was not destroyed", R::WHAT);
             let diag = explain(&summary, stopped, "The state keeps it; destroy again.");
@@ -212,14 +215,20 @@ async fn reach<R: HostResource>(
     let keys = |it| R::hosts(it).map(|it| it.key);
     let awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
     let run = run(context, R::approved(private, prior, planned));
-    Ok(go::<R>(client, ready, None, &awaited, &run).await)
+    let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::layer(client, it));
+    Ok(go::<R>(client, ready, None, repairs, &awaited, &run).await)
 }
 
-/// One run, over hosts that are locked as long as it takes.
+fn has_drift<R: HostResource>(state: &R::Model) -> bool {
+    R::drift(&mut state.clone()).known().is_none_or(|it| !it.is_empty())
+}
+
+/// Locks the hosts and performs one run. The frozen and disabled services of `repairs` are repaired first.
 async fn go<R: HostResource>(
     client: &Client,
     ready: Work<R>,
     leaves: Option<&R::Model>,
+    repairs: Option<Layer>,
     awaited: &BTreeSet<String>,
     run: &Run,
 ) -> End<R> {
@@ -229,6 +238,13 @@ async fn go<R: HostResource>(
         Ok(fleet) => fleet,
         Err(stopped) => return End::<R>::nothing(id, stopped),
     };
+    if let Some(layer) = repairs {
+        let mut repairs = Repairs::new(&mut fleet, &R::own(&run_config).claim, &layer);
+        // The planner of the resource may still repair the service, for example by rewriting its unit.
+        if let Some(stopped) = converge(&mut repairs, run).await.stopped {
+            tracing::warn!(reason = %chain(&stopped), "a service was not resumed or enabled");
+        }
+    }
     let job = Job { client, run_config, layouts, more, leaves, awaited, run };
     let done = R::work(&mut fleet, job).await;
     let shown = fleet.host_keys();

@@ -1,6 +1,7 @@
 //! The life of an object on hosts, which is the same for every type of one. What a type does differently it defines in [`HostResource`].
 
 mod crud;
+mod refresh;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -22,12 +23,14 @@ pub(super) use self::crud::OnHosts;
 #[cfg(test)]
 pub(super) use self::crud::alternative;
 use super::fleet::{Ready, RunResult};
+use super::health::Refreshed;
 use super::host::HostModel;
 use super::hosts::{self, HostConfig, is_one_machine};
 use super::import::{HostResourceIdentity, ImportTarget};
 use super::provider::{Client, Unresolved};
 use super::recorded;
 use crate::actions::OwnedResource;
+use crate::actions::health::Layer;
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Run, Stopped};
 
@@ -71,7 +74,7 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     /// The attribute `id`.
     fn id(model: &mut Self::Model) -> &mut Value<String>;
     /// The attribute `drift`.
-    fn drift(model: &Self::Model) -> &Value<Vec<String>>;
+    fn drift(model: &mut Self::Model) -> &mut Value<Vec<String>>;
     /// The second with what is only recorded of the first, which nothing has to be done for.
     fn with_recorded(from: &Self::Model, of: Self::Model) -> Self::Model {
         with_recorded(from, of)
@@ -102,13 +105,15 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
     fn check(config: &Self::Model) -> Diagnostics;
     /// [`Resource::plan`](tfplugin::api::Resource::plan).
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics;
-    /// Brings the state to what is seen on the hosts, and returns what the user is shown.
+    /// Identifies the services to check. Returns `None` after an import, until a refresh has read the CA from the hosts.
+    fn layer(client: &Client, state: &Self::Model) -> Option<Layer>;
+    /// Updates the state from the files and records on the hosts. The health of the services is checked separately.
     fn observe(
         fleet: &Fleet,
         ready: Work<Self>,
         state: &mut Self::Model,
         private: &mut Self::Private,
-    ) -> impl Future<Output = Diagnostics> + Send;
+    ) -> impl Future<Output = Refreshed> + Send;
 
     /// Everything for a run, from what is wanted and what was, if there was something.
     ///
@@ -191,6 +196,11 @@ pub(super) trait HostResource: Send + Sync + Sized + 'static {
 pub(super) fn with_recorded<M: Model>(from: &M, mut of: M) -> M {
     of.take(from, |rules| rules.change == Change::State);
     of
+}
+
+/// Returns true if the plan creates the object or changes its configuration. A plan that only repairs drift does neither.
+pub(super) fn is_edited<M: Model>(prior: Option<&M>, planned: &M) -> bool {
+    prior.is_none_or(|it| recorded::applied(it) != recorded::applied(planned))
 }
 
 /// Whether two objects differ at most in what is only recorded and in how hosts are reached: their machines and the addresses

@@ -15,10 +15,12 @@ use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
 use crate::actions::balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
+use crate::actions::health::Layer;
 use crate::actions::{OwnedResource, is_former};
 use crate::engine::record::Record;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::fleet::{HostSet, Ready, unobserved};
+use crate::resources::fleet::{HostSet, Ready};
+use crate::resources::health::Refreshed;
 use crate::resources::host_key_pins::Locations;
 use crate::resources::host_resource::{
     End, HostResource, Job, OnHosts, Work, all_may_go, join, known, too_short,
@@ -56,8 +58,8 @@ impl HostResource for LoadBalancer {
         &mut model.id
     }
 
-    fn drift(model: &LoadBalancerModel) -> &Value<Vec<String>> {
-        &model.drift
+    fn drift(model: &mut LoadBalancerModel) -> &mut Value<Vec<String>> {
+        &mut model.drift
     }
 
     fn with_recorded(from: &LoadBalancerModel, of: LoadBalancerModel) -> LoadBalancerModel {
@@ -93,12 +95,16 @@ impl HostResource for LoadBalancer {
         found
     }
 
+    fn layer(_: &Client, state: &LoadBalancerModel) -> Option<Layer> {
+        state.name.known()?.parse().ok().map(Layer::LoadBalancer)
+    }
+
     async fn observe(
         fleet: &Fleet,
         ready: Work<Self>,
         state: &mut LoadBalancerModel,
         private: &mut PrivateState,
-    ) -> Diagnostics {
+    ) -> Refreshed {
         let Ready { run_config, layouts, locations, .. } = ready;
         let (mut observations, mut unreachable) = observe_all(fleet, &layouts, &run_config).await;
         let left = private.begun.drift(&mut observations);
@@ -108,7 +114,7 @@ impl HostResource for LoadBalancer {
         let drift = seen.flat_map(|(layout, observation)| observation.drift(layout));
         state.drift = Value::Known(left.into_iter().chain(drift).collect());
         remember(private, &observations, &locations);
-        unobserved(&unreachable).chain(shared(&observations)).collect()
+        Refreshed { unchecked: unreachable, ..Refreshed::default() }
     }
 
     fn ready(

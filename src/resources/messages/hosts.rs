@@ -200,19 +200,12 @@ pub(super) fn warnings() -> Vec<String> {
         W::Corrupt(etcd::MemberId(0xa1)),
     ];
     let health = [
-        H::NoQuorum(vec![member()]),
         H::Corrupt,
         H::Lost(vec![member()]),
         H::UnmanagedVoter(s("etcd-9 (https://10.0.0.19:2380)")),
         newer,
     ];
-    let nodes = [
-        K::NoAnswer(node()),
-        K::LeftBehind(node()),
-        K::Pauses(node()),
-        K::NoReadyz,
-        K::NoRecipients,
-    ];
+    let nodes = [K::NoAnswer(node()), K::LeftBehind(node()), K::Pauses(node()), K::NoReadyz];
     let on = |it: &str| vec![s(it)];
     let name = Difference::Name {
         name: s("api.example.test"),
@@ -225,9 +218,10 @@ pub(super) fn warnings() -> Vec<String> {
         interface: s("eth0"),
     };
     let network = NetworkErrors { closed: None, differences: vec![name, mtu] };
-    let all = [as_one("…", members), as_one("…", health), as_one("…", nodes)];
-    let others = [network::warning(&network), Some(control_plane::tests::mismatched_issuer())];
-    listed(all.into_iter().chain(others).flatten())
+    let all = [as_one("…", members), as_one("…", nodes)].into_iter().flatten();
+    let health = health.iter().map(etcd_cluster::refresh::warning);
+    let issuer = control_plane::tests::mismatched_issuer();
+    listed(all.chain(health).chain(network::warning(&network)).chain([issuer]))
 }
 
 pub(super) fn records() -> Vec<String> {

@@ -8,11 +8,13 @@
 //! | an error of a lower layer, with which a message ends | `causes` |
 //! | what is wrong with a configuration | `configuration` |
 //! | what is reported of hosts, and of name servers | `hosts`, `dns` |
+//! | problems of services | `health` |
 //! | all about nodes and maintenance | `nodes` |
 
 mod causes;
 mod configuration;
 mod dns;
+mod health;
 mod hosts;
 mod nodes;
 mod refusals;
@@ -55,6 +57,7 @@ fn lists_every_message() {
         chapter("After a destroy", async { hosts::left_behind() }),
         chapter("Hosts that do not answer", hosts::unreachable()),
         chapter("Warnings of a plan and of an apply", async { hosts::warnings() }),
+        chapter("Health of services", async { health::all() }),
         chapter("Import", async { configuration::of_imports() }),
         chapter("Import: hosts", async { hosts::records() }),
         chapter("Files of this machine", hosts::files()),

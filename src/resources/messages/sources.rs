@@ -21,12 +21,12 @@ const BEFORE: &[&str] = &[
 const SOURCES: &[&str] = &["src", "crates"];
 
 /// Left out, by name: the agent, whose errors come as the reason of a call; what the plugin library reports of the protocol and of its
-/// process; a command; and what only tests use.
+/// process; the commands; and what only tests use.
 #[rustfmt::skip]
 const OTHERS: &[&str] = &[
     "ha-agent", "pages",
     "api", "isolate.rs", "log", "model", "serve", "service", "types.rs", "value", "wire",
-    "support",
+    "support", "inventory.rs",
     "examples", "fake", "fake.rs", "fake_engine", "fault_injection", "messages", "simulate", "tables", "testkit", "tests", "tests.rs",
 ];
 

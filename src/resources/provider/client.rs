@@ -16,7 +16,8 @@ use super::object_stores;
 use super::reading::{Environment, Reading};
 use super::settings::Settings;
 use super::unresolved::{Named, Unknown, Unresolved};
-use crate::resources::support::Inventory;
+use crate::resources::health::REQUIRE_HEALTHY;
+use crate::resources::inventory::Inventory;
 
 /// What the provider block means. Each part may be known only after apply.
 #[derive(Debug)]
@@ -25,7 +26,9 @@ pub struct Client {
     pub hosts: Arc<Hosts>,
     /// Where binaries come from.
     pub artifacts: Result<Artifacts, Unresolved>,
-    /// Where applied objects are noted for `support`. None: nowhere.
+    /// A refresh fails if it finds drift or a reason to warn.
+    pub(in crate::resources) requires_health: bool,
+    /// Where objects are noted for `status` and `support`. None: nowhere.
     pub(in crate::resources) inventory: Option<Inventory>,
     dns: Result<Option<Rfc2136>, Unresolved>,
     recovery_identity: Result<Option<Secret<String>>, Unresolved>,
@@ -50,6 +53,9 @@ impl Client {
         let identity = reading.secret("recovery_identity", identity, "HA_RECOVERY_IDENTITY");
         let client = Self {
             hosts,
+            requires_health: environment(REQUIRE_HEALTHY).is_some_and(|it| {
+                !["0", "false", "no", "off"].contains(&it.trim().to_lowercase().as_str())
+            }),
             inventory: None,
             artifacts: Artifacts::read(&settings.artifacts, environment, &mut reported),
             dns: Rfc2136::read(&settings.dns, environment, &mut reported),

@@ -34,7 +34,7 @@ pub use self::object_stores::{ObjectStoreSettings, S3Settings};
 use self::reading::{Environment, environment};
 pub use self::settings::{BastionSettings, ConnectionSettings, Settings};
 pub use self::unresolved::{Unknown, Unresolved};
-use super::support::{Inventory, PROVIDER};
+use super::inventory::{Inventory, PROVIDER};
 
 /// The provider `ha`.
 #[derive(Clone, Copy, Debug)]

@@ -30,7 +30,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     AGE_IDENTITY, ControlPlane, DnsRecord, EtcdBackup, EtcdCluster, KubeconfigFile, LoadBalancer,
-    OnHosts, drift, host_with_files, keeps_object, keeps_text, private, stored_in, terraform_with,
+    OnHosts, drift_of_files, host_with_files, keeps_object, keeps_text, private, stored_in,
+    terraform_with,
 };
 use crate::actions::maintenance::{self, Maintenance};
 use crate::actions::pool::{DrainPolicy, Pool};
@@ -238,7 +239,7 @@ async fn finds_no_drift_in_host_files() {
     // Copies of the agent were not captured, and certificates and snapshots grow old.
     let expected = ["renew-certificates-", "backup/ha-agent is gone", "expires on", "expired on"];
     let unexpected = |terraform: &Terraform| {
-        let mut found = drift(terraform);
+        let mut found = drift_of_files(terraform);
         found
             .retain(|line| line.starts_with("a: ") && !expected.iter().any(|it| line.contains(it)));
         found

@@ -1,11 +1,10 @@
 //! `terraform-provider-ha support`: versions, units, logs and status of all hosts in one archive, for a report of a problem.
 //!
-//! It asks the objects that were applied from this machine by this user, in the way that their provider block specifies. Secrets
+//! It asks the objects that were applied or refreshed on this machine by this user, in the way that their provider block specifies. Secrets
 //! of that block were not noted, so a key must be in a file, in an SSH agent, or in the environment.
 #![expect(clippy::disallowed_methods, reason = "reads logs, and names the archive after the time")]
 
 mod archive;
-mod inventory;
 mod report;
 
 use std::collections::BTreeMap;
@@ -18,16 +17,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use futures_util::future::join_all;
 use serde_json::Value as Json;
 use tfplugin::diagnostics::Diagnostics;
-use tfplugin::serve::{apply_logs, log_directory};
+use tfplugin::serve::apply_logs;
 
-pub(super) use self::inventory::Inventory;
-use self::inventory::Known;
-use self::report::{explained, report, without_secrets};
+use self::report::{report, without_secrets};
+use super::inventory::{self, Known, PROVIDER, explained};
 use super::provider::{Client, from_note};
 use crate::actions::local_file::create_file;
-
-/// As in `terraform-provider-ha`.
-pub(super) const PROVIDER: &str = "ha";
 
 /// Writes the archive into the present directory and prints its path.
 pub fn run() -> ExitCode {
@@ -39,11 +34,7 @@ pub fn run() -> ExitCode {
 }
 
 fn write_archive() -> io::Result<String> {
-    let known = Inventory::new(&log_directory(PROVIDER)?, Json::Null).all()?;
-    if known.is_empty() {
-        let text = "No cluster, control plane or load balancer was applied from this machine by this user.";
-        return Err(io::Error::other(text));
-    }
+    let known = inventory::known()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut files = runtime.block_on(collect(&known, from_note));
     // An agent that hangs must not keep the process.
@@ -69,7 +60,7 @@ async fn collect(
                 Ok(client) => report(it, &client).await,
                 Err(errors) => BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
             };
-            let directory = format!("{}-{}", it.resource, it.name());
+            let directory = format!("{}-{}", it.resource, it.name().replace('/', "_"));
             files.into_iter().map(move |(name, text)| (format!("{directory}/{name}"), text))
         }
     });

@@ -7,18 +7,14 @@ use std::time::Duration;
 
 use host::messages::FactsRequest;
 use host::{Host, HostError};
-use serde_json::Value as Json;
-use tfplugin::diagnostics::{Diagnostic, Diagnostics};
-use tfplugin::model::{Model, configured};
-use tfplugin::path::Path;
-use tfplugin::value::Value;
+use planner::log::may_hold_secret;
 use tokio::time::{Instant, timeout};
 
-use super::inventory::Known;
+use crate::actions::health::Layer;
 use crate::actions::{balancer, etcd, kubernetes};
 use crate::engine::{Fleet, chain};
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::{control_plane_access, etcd_access, load_balancer_status};
+use crate::resources::inventory::{Known, explained};
+use crate::resources::provider::Client;
 
 /// For the status of an object, and for each of its hosts.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -27,11 +23,17 @@ const LINES: u32 = 1000;
 
 /// What is reported of an object, by the names of files: its status, and a text for each host.
 pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, String> {
-    let (status, fleet) = match status(known, client).await {
+    let (layer, fleet) = match known.open(client) {
         Ok(found) => found,
         Err(errors) => return BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
     };
-    let (units, projects) = services(&known.resource, known.name());
+    let status = status(known, &layer, &fleet).await;
+    let project = match layer {
+        Layer::Etcd(_) => Some("etcd"),
+        Layer::ControlPlane(_) | Layer::NodePool(_) => Some("kubernetes"),
+        Layer::LoadBalancer(_) | Layer::Backup(_) => None,
+    };
+    let (units, projects) = (layer.units(), Vec::from_iter(project.map(str::to_owned)));
     let asked = fleet.observe(async |_, host| {
         let reported = timeout(LIMIT, host_report(&host, &units, &projects)).await;
         reported.unwrap_or_else(|_| {
@@ -46,60 +48,24 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
     hosts.chain([("status.txt".to_owned(), without_secrets(&status))]).collect()
 }
 
-/// Why something is missing, one line each.
-pub(super) fn explained(errors: &Diagnostics) -> String {
-    let lines = errors.iter().map(|it| format!("{}: {}\n", it.summary(), it.detail()));
-    lines.collect::<Vec<_>>().concat()
-}
-
-/// As the data source for its type reports it.
-async fn status(known: &Known, client: &Client) -> Result<(String, Fleet), Diagnostics> {
-    let (at, by) = (Path::root("access"), Instant::now() + LIMIT);
-    let wrong = |unresolved: Unresolved| Diagnostics::from(unresolved.into_error());
-    match known.resource.as_str() {
-        "ha_etcd_cluster" => {
-            let (access, fleet) =
-                etcd_access::open(&read(&known.access)?, &at, client).map_err(wrong)?;
-            Ok((format!("{:#?}\n", etcd::status(&fleet, &access, by).await), fleet))
+/// Returns the problems of the object, followed by what the data source for its type reports.
+async fn status(known: &Known, layer: &Layer, fleet: &Fleet) -> String {
+    let by = Instant::now() + LIMIT;
+    let details = async {
+        match layer {
+            Layer::Etcd(access) => format!("{:#?}", etcd::status(fleet, access, by).await),
+            Layer::ControlPlane(access) => {
+                format!("{:#?}", kubernetes::status(fleet, access, by).await)
+            }
+            Layer::LoadBalancer(name) => {
+                let id = known.access["id"].as_str().unwrap_or_default();
+                format!("{:#?}", balancer::status(fleet, name, id, LIMIT).await)
+            }
+            Layer::Backup(_) | Layer::NodePool(_) => String::new(),
         }
-        "ha_control_plane" => {
-            let (access, fleet) =
-                control_plane_access::open(&read(&known.access)?, &at, client).map_err(wrong)?;
-            Ok((format!("{:#?}\n", kubernetes::status(&fleet, &access, by).await), fleet))
-        }
-        "ha_load_balancer" => {
-            let (name, id, fleet) =
-                load_balancer_status::open(&read(&known.access)?, client).map_err(wrong)?;
-            Ok((format!("{:#?}\n", balancer::status(&fleet, &name, &id, LIMIT).await), fleet))
-        }
-        other => {
-            let detail = format!("This version of the provider has no status of {other}.");
-            Err(Diagnostic::error("Unknown type", detail).into())
-        }
-    }
-}
-
-fn read<M: Model>(access: &Json) -> Result<Value<M>, Diagnostics> {
-    configured(access).map(Value::Known)
-}
-
-/// The units of an object, and the projects whose installed versions are asked for.
-fn services(resource: &str, name: &str) -> (Vec<String>, Vec<String>) {
-    let (programs, project): (&[&str], _) = match resource {
-        "ha_etcd_cluster" => (&["etcd", "renew-certificates-etcd"], Some("etcd")),
-        "ha_control_plane" => (
-            &[
-                "kube-apiserver",
-                "kube-controller-manager",
-                "kube-scheduler",
-                "renew-certificates-kubernetes",
-            ],
-            Some("kubernetes"),
-        ),
-        _ => (&["haproxy", "nginx", "backend-checks", "keepalived", "address-change"], None),
     };
-    let units = programs.iter().map(|it| format!("{it}-{name}.service"));
-    (units.collect(), project.map(str::to_owned).into_iter().collect())
+    let (health, details) = tokio::join!(layer.check(fleet, by), details);
+    format!("problems: {:#?}\n{details}\n", health.sentences())
 }
 
 /// System, versions, units, and the logs of these.
@@ -126,13 +92,8 @@ async fn host_report(
 
 /// Logs are written by binaries of others. A line that may hold a secret is left out, even if it only speaks of one.
 pub(super) fn without_secrets(text: &str) -> String {
-    const WORDS: [&str; 6] =
-        ["password", "passphrase", "secret", "token", "private key", "authorization"];
-    let is_suspect = |line: &str| {
-        let line = line.to_lowercase();
-        WORDS.iter().any(|it| line.contains(it))
-    };
-    let shown = |line| if is_suspect(line) { "(left out: it may hold a secret)" } else { line };
+    let shown =
+        |line| if may_hold_secret(line) { "(left out: it may hold a secret)" } else { line };
     text.lines().flat_map(|line| [shown(line), "\n"]).collect()
 }
 

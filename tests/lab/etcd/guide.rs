@@ -176,7 +176,7 @@ fn follows_guide_to_disaster_recovery() {
     it.section("Two of three");
     it.rebuild(&[1, 2]);
     it.restore(None);
-    it.on.at.plan().run.prints("a cannot serve, for there is no quorum");
+    it.on.at.plan().run.prints("service on a has no quorum");
     it.cluster = it.block("terraform");
     it.configure(&it.cluster);
     let shown = it.follow();

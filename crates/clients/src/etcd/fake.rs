@@ -33,6 +33,8 @@ pub use etcd_client::proto::PbResponseHeader as ResponseHeader;
 /// What a member is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
+    /// The hash of its keys.
+    Hash,
     /// Its status.
     Status,
     /// Who is in the cluster.
@@ -70,6 +72,8 @@ pub enum Answer {
     Members(Members),
     /// To [`Question::Alarms`].
     Alarms(Vec<AlarmMember>),
+    /// To [`Question::Hash`].
+    Hash(u32),
     /// To [`Question::Count`].
     Count(i64),
     /// To all others.
@@ -346,7 +350,12 @@ impl<P: Player> PbMaintenanceService for Calls<P> {
         &self,
         _: Request<PbHashKvRequest>,
     ) -> Result<Response<PbHashKvResponse>, Status> {
-        never()
+        match self.player.answer(Question::Hash).await? {
+            Answer::Hash(hash) => {
+                Ok(Response::new(PbHashKvResponse { hash, ..Default::default() }))
+            }
+            other => Err(Status::internal(format!("{other:?}"))),
+        }
     }
 
     type SnapshotStream = BoxStream<PbSnapshotResponse>;

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::plain::get;
+use crate::plain::get;
 
 /// A member without a quorum gives up automatically after 7 s; an observation does not wait for that.
 const LIMIT: Duration = Duration::from_secs(3);

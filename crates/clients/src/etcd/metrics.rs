@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-use super::plain::get;
+use crate::plain::get;
 
 const LIMIT: Duration = Duration::from_secs(10);
 /// A member reports some 200 KB.

@@ -9,7 +9,6 @@ mod cover;
 pub mod fake;
 mod health;
 mod metrics;
-mod plain;
 mod renewals;
 
 use std::fmt;
@@ -37,6 +36,8 @@ pub use self::metrics::snapshots_saved;
 const LIMIT: Duration = Duration::from_secs(10);
 /// For work on all data of a member: 8 GiB at 5 MB/s.
 const WORK_LIMIT: Duration = Duration::from_mins(30);
+/// A member reads all its keys for a hash, usually from memory.
+const HASH_LIMIT: Duration = Duration::from_mins(2);
 /// For the handshake, on a host that is reached already.
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 
@@ -169,6 +170,18 @@ impl Api {
         });
         let cluster = header.map(|it| it.cluster_id).unwrap_or_default();
         Ok(Members { cluster, members: members.collect() })
+    }
+
+    /// Returns the hash of all keys up to this revision, with the revision at which the hashed history begins. Two hashes can be
+    /// compared only if they begin at the same revision.
+    ///
+    /// # Errors
+    /// The member does not answer, or has compacted the revision.
+    pub async fn hash(&self, revision: u64) -> Result<(u32, i64), CallError> {
+        let mut client = self.0.maintenance_client();
+        let hashed = client.hash_kv(i64::try_from(revision).unwrap_or(i64::MAX));
+        let hashed = ask_within(HASH_LIMIT, "hash its data", hashed).await?;
+        Ok((hashed.hash(), hashed.compact_version()))
     }
 
     /// Adds a member without a vote.

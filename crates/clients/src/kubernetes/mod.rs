@@ -91,8 +91,38 @@ impl Api {
     /// # Errors
     /// It does not answer. One that refuses is not ready for us.
     pub async fn is_ready(&self) -> Result<bool, CallError> {
-        let answer = self.ask(Method::GET, "/readyz", None).await?;
-        Ok(answer.status == StatusCode::OK)
+        Ok(self.failed_checks("/readyz").await?.is_none())
+    }
+
+    /// Asks a health endpoint such as `/readyz`. Returns `None` if it reports success, and otherwise the names of the checks
+    /// that fail. The list is empty if the answer names none.
+    ///
+    /// # Errors
+    /// The server does not answer.
+    pub async fn failed_checks(&self, path: &str) -> Result<Option<Vec<String>>, CallError> {
+        let answer = self.ask(Method::GET, path, None).await?;
+        Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
+    }
+
+    /// Connects to a controller manager or a scheduler. Each creates a certificate of its own when it starts, so the server is
+    /// not verified and no credentials are sent.
+    ///
+    /// # Errors
+    /// The server does not answer.
+    pub async fn open_controller(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        address: IpAddr,
+    ) -> Result<Self, CallError> {
+        Self::open(stream, address, &Credentials::none()?).await
+    }
+
+    /// Returns true if a controller manager or a scheduler reaches its API server.
+    ///
+    /// The component has the API server authorise every request for a protected path. It answers 403 to an anonymous client if
+    /// that works, and 500 or nothing if it does not. Its `/healthz` succeeds in both cases.
+    pub async fn reaches_api_server(&self) -> bool {
+        let answer = timeout(OPEN_LIMIT, self.ask(Method::GET, "/metrics/slis", None)).await;
+        matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
     }
 
     /// What it runs, as `1.34.4`.
@@ -209,18 +239,19 @@ impl Api {
     }
 }
 
-/// Whether a controller manager or a scheduler serves, by its own word. Both make themselves a certificate when they start,
-/// so no client can know them by it: such an answer may hold up a run, and give nothing away.
-///
-/// # Errors
-/// It does not answer.
-pub async fn is_healthy(
+/// Returns the names of the checks of a kubelet's `/healthz` that fail, or `None` if the kubelet does not answer.
+pub async fn kubelet_failed_checks(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    address: IpAddr,
-) -> Result<bool, CallError> {
-    let api = Api::open(stream, address, &Credentials::none()?).await?;
-    let answer = api.ask(Method::GET, "/healthz", None).await?;
-    Ok(answer.status == StatusCode::OK)
+) -> Option<Vec<String>> {
+    let answer = timeout(LIMIT, crate::plain::get(stream, "/healthz", MOST)).await.ok()??;
+    Some(failed_checks(&answer))
+}
+
+/// Parses lines such as `[-]etcd failed: reason withheld`.
+fn failed_checks(answer: &[u8]) -> Vec<String> {
+    let text = String::from_utf8_lossy(answer);
+    let names = text.lines().filter_map(|it| it.strip_prefix("[-]")?.split(' ').next());
+    names.map(str::to_owned).collect()
 }
 
 impl Answer {

@@ -87,6 +87,20 @@ impl Bucket {
         })
     }
 
+    /// Returns the name and port of the server that a host connects to: the proxy if there is one, and otherwise the service.
+    pub fn first_hop(&self) -> Option<(String, u16)> {
+        let region = self.region.as_deref().unwrap_or("us-east-1");
+        let url = self.proxy.clone().or_else(|| self.url());
+        let url = url.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+        let url: http::Uri = url.parse().ok()?;
+        let usual = match url.scheme_str()? {
+            "http" => Some(80),
+            "https" => Some(443),
+            _ => None,
+        };
+        Some((url.host()?.to_owned(), url.port_u16().or(usual)?))
+    }
+
     /// The URL that it had before a `/` at the end of the endpoint was left out. The keys of all objects that were stored by it
     /// begin with `/`.
     pub fn former_url(&self) -> Option<String> {

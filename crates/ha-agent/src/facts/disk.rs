@@ -37,6 +37,7 @@ fn observe_disk(root: &Root, path: &HostPath) -> Result<Disk, AgentError> {
     Ok(Disk {
         total: space.f_blocks.saturating_mul(space.f_frsize),
         available: space.f_bavail.saturating_mul(space.f_frsize),
+        used: space.f_blocks.saturating_sub(space.f_bfree).saturating_mul(space.f_frsize),
         mount: inside(root.prefix(), &mount).into(),
         device,
         is_read_only: space.f_flag.contains(StatVfsMountFlags::RDONLY),

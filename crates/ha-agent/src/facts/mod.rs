@@ -12,7 +12,7 @@ use agent_api::{FactsReply, FactsRequest, Unit};
 use tokio::task::spawn_blocking;
 
 use super::error::AgentError;
-use super::files::{directory, observe};
+use super::files::{directory, observe, tree_owner};
 use super::path_handle::Root;
 use super::{artifacts, clock, machine, packages, pki, services};
 
@@ -34,6 +34,7 @@ pub(super) async fn observe(
         keys,
         directories,
         passages,
+        owned_trees,
     } = request;
     let subjects = [
         disks.len(),
@@ -44,6 +45,7 @@ pub(super) async fn observe(
         keys.len(),
         directories.len(),
         passages.len(),
+        owned_trees.len(),
     ];
     if subjects.iter().sum::<usize>() > MOST_SUBJECTS {
         return Err(AgentError::Invalid(format!("more than {MOST_SUBJECTS} things are asked for")));
@@ -65,6 +67,8 @@ pub(super) async fn observe(
             reply.directories = directories.iter().map(|it| directory::list(&root, it)).collect();
             reply.projects = projects.iter().map(|it| artifacts::observe(&root, it)).collect();
             reply.obstacles = passages.iter().map(|it| passage::obstacle(&root, it)).collect();
+            reply.misowned =
+                owned_trees.iter().filter_map(|it| tree_owner::first_misowned(&root, it)).collect();
             reply.keys = keys.iter().map(|it| pki::describe(&root, it)).collect();
             Ok::<_, AgentError>(reply)
         }

@@ -10,7 +10,7 @@ use rustix::fs::Mode;
 
 use super::owner::Owner;
 use super::put::Wanted;
-use super::{aside, directory, observe, put as files_put, remove as files_remove};
+use super::{aside, directory, observe, put as files_put, remove as files_remove, tree_owner};
 use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
 use crate::path_handle::{HostPath, Root};
@@ -90,7 +90,8 @@ pub(crate) async fn make_directory(
         if request.parents {
             directory::make_above(root, &path)?;
         }
-        directory::make(&root.handle(&path)?, mode, owner)
+        let is_changed = directory::make(&root.handle(&path)?, mode, owner)?;
+        Ok(request.tree && tree_owner::correct(root, &path, owner)? || is_changed)
     };
     Ok(MakeDirectoryReply { changed: host.change_files(claim, journaled, work).await? })
 }

@@ -9,3 +9,4 @@ pub(super) mod observe;
 pub(super) mod owner;
 pub(super) mod put;
 pub(super) mod remove;
+pub(super) mod tree_owner;

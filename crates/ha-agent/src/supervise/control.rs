@@ -41,7 +41,8 @@ pub(crate) async fn act(
 ) -> Result<(), AgentError> {
     let work = async {
         match action {
-            Action::Observe => Ok(()),
+            // The supervisor has no freezer. `services` resumes the processes themselves.
+            Action::Observe | Action::Resume => Ok(()),
             Action::Enable => units::enable(root, unit),
             Action::Disable => units::disable(root, unit),
             Action::Mask => units::mask(root, unit),

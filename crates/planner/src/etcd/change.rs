@@ -3,8 +3,9 @@
 use super::bootstrap::{is_spec, names_of, too_small};
 use super::next::PhaseResult;
 use super::observed::{Certificates, Member};
-use super::refusal::{Refusal, Subject};
+use super::refusal::Refusal;
 use super::steps::Step;
+use super::subject::Subject;
 use super::version::Version;
 use super::view::{MemberView, View};
 use crate::Next;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use formats::service::Secrets;
 
 use super::arguments::{Arguments, Environment};
-use super::refusal::{Refusal, Subject};
+use super::refusal::Refusal;
+use super::subject::Subject;
 use super::timing::Timing;
 use super::version::Version;
 use crate::host::Metrics;

@@ -22,8 +22,8 @@ pub struct MemberHealth {
 /// Something to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthIssue {
-    /// These members have no leader, or cannot read.
-    NoQuorum(Vec<Name>),
+    /// A member with damaged data cannot be rebuilt, for the reason in this refusal.
+    Damaged(Name, Refusal),
     /// Data of a member differs from that of the others, and no host reports which, or it cannot be replaced.
     Corrupt,
     /// The data of these members is gone, and the others are too few to replace them.
@@ -49,18 +49,9 @@ pub fn health_issues(
     desired: &Desired,
     reports: &BTreeMap<Name, MemberHealth>,
 ) -> Vec<HealthIssue> {
-    let ailing = |words: &str| -> Vec<Name> {
-        let prints =
-            |it: &MemberHealth| it.ailment.as_deref().is_some_and(|text| text.contains(words));
-        reports.iter().filter(|(_, it)| prints(it)).map(|(name, _)| name.clone()).collect()
-    };
-    let mut lost = ailing("NO LEADER");
-    lost.extend(ailing("QGET"));
+    let mut ailments = reports.values().filter_map(|it| it.ailment.as_deref());
     let mut found = Vec::new();
-    if !lost.is_empty() {
-        found.push(HealthIssue::NoQuorum(lost));
-    }
-    if !ailing("CORRUPT").is_empty() {
+    if ailments.any(|it| it.contains("CORRUPT")) {
         found.push(HealthIssue::Corrupt);
     }
     let specified = desired.version;
@@ -85,14 +76,26 @@ pub fn are_replaceable(lost: usize, voters: usize) -> bool {
     1 < voters && quorum(voters - 1) <= serving
 }
 
+impl HealthIssue {
+    /// Names the problem in a few words, for the title of a warning.
+    pub fn headline(&self) -> String {
+        match self {
+            Self::Damaged(name, _) => format!("the damaged member {name} cannot be rebuilt"),
+            Self::Corrupt => "the data of a member differs from that of the others".to_owned(),
+            Self::Lost(names) => format!("the data of {} is lost", List(names)),
+            Self::AddressesGone(_) => {
+                "the hosts have lost the addresses of their members".to_owned()
+            }
+            Self::UnmanagedVoter(label) => format!("the voter {label} is not in `members`"),
+            Self::Newer { name, .. } => format!("{name} runs a later version than is configured"),
+        }
+    }
+}
+
 impl fmt::Display for HealthIssue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoQuorum(names) => write!(
-                f,
-                "{} cannot serve, for there is no quorum: make hosts and members reachable, or restore; an apply starts members that are down, and changes nothing else",
-                List(names)
-            ),
+            Self::Damaged(_, refusal) => write!(f, "{refusal}"),
             Self::Corrupt => f.write_str(
                 "the data of a member differs from that of the others (CORRUPT), and writes are refused: an apply replaces that member where others hold the data, otherwise restore a snapshot",
             ),
@@ -132,10 +135,6 @@ mod tests {
             }
         };
         check(&[("a", "", "3.6.16"), ("b", "", "3.6.14")], &[]);
-        check(
-            &[("a", "RAFT NO LEADER", ""), ("b", "QGET ERROR:timeout", ""), ("c", "", "")],
-            &["a, b cannot serve, for there is no quorum"],
-        );
         check(
             &[("a", "ALARM NOSPACE", ""), ("b", "ALARM NOSPACE", ""), ("c", "ALARM CORRUPT", "")],
             &["the data of a member"],

@@ -31,6 +31,7 @@
 //! | `Bootstrap` | each host has reached the others on their port for members; then starts them at the same time, and waits for none: none is ready before there is a quorum |
 //! | `RecordFormed` | the journal states that a quorum was seen and which cluster it is; state `existing` with the full list takes the place of `new` |
 //! | `Start` | starts the units. Refuses where the data directory is not that of a listed member, for etcd then panics or makes a second cluster |
+//! | `CorrectOwner` | gives the data and log directories, with everything in them, to the user of the member; nothing restarts |
 //! | `Restart` | ends a process that hangs, if need be with SIGKILL, and starts it |
 //! | `Reconfigure` | writes settings and binary, then restarts that unit alone, and waits until it has joined. A stop takes up to 15 s: etcd waits for watchers |
 //! | `AddLearner` | its host and those of the members have reached each other on that port; the journal of that host has the address first; then `MemberAdd` as a learner with this peer URL |
@@ -55,6 +56,7 @@
 mod arguments;
 mod bootstrap;
 mod change;
+mod damage;
 mod desired;
 mod finish;
 mod grow;
@@ -75,6 +77,7 @@ mod shrink;
 mod simulate;
 mod space;
 mod steps;
+mod subject;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -83,6 +86,7 @@ mod view;
 mod warnings;
 
 pub use self::arguments::{ArgumentError, Arguments, Environment};
+pub use self::damage::{DATA_SPACE, Exit, Obstacle, is_damaged, refuse_rebuild};
 pub use self::desired::{
     ClusterName, Desired, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name,
     OnDestroy, PeerUrl, Placement, Port, Ports, Spec, TextError,
@@ -93,13 +97,14 @@ pub use self::health_issues::{
 pub use self::leave::leave;
 pub use self::next::next;
 pub use self::observed::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Host, MachineId,
-    Member, MemberId, Observed, Owner, Settings, Status, Token, Unit, quorum,
+    Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Hashes, Host,
+    MachineId, Member, MemberId, Observed, Owner, Settings, Status, Token, Unit, quorum,
 };
 pub use self::predict::predict;
-pub use self::refusal::{Refusal, Subject};
+pub use self::refusal::Refusal;
 pub use self::render::{Files, Rendered, initial_cluster, render};
 pub use self::steps::{Step, snapshots, state_directory};
+pub use self::subject::Subject;
 pub use self::timing::{Timing, TimingError};
 pub use self::version::{Version, VersionError};
 pub use self::warnings::{Warning, warnings};

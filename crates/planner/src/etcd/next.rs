@@ -21,7 +21,7 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 ///   them restarts.
 /// - One change of membership at a time, one learner at most, one member away at most by our own hand.
 /// - A member is removed only if its key has left the map, its machine or its data is proven to be gone, or its data is
-///   known to be corrupt.
+///   known to be corrupt or damaged.
 /// - What is as desired stays untouched: then it is done.
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     match decide(desired, observed) {

@@ -124,6 +124,11 @@ impl Machine {
         self.member.status = (unit == Unit::Running).then_some(status);
     }
 
+    fn exits(&mut self, line: &str, is_damage: bool) {
+        self.run(Unit::Stuck);
+        self.facts.exit = Some(Exit { line: line.to_owned(), is_damage });
+    }
+
     fn status(&mut self, edit: fn(&mut Status)) {
         self.member.status.iter_mut().for_each(edit);
     }
@@ -180,6 +185,12 @@ const MACHINE: &Words<Machine> = &[
     ("an empty data directory", |it| it.facts.data = None),
     ("unknown to the state", |it| it.is_unmanaged = true),
     ("restarted in vain", |it| it.restarted = it.name.parse().ok()),
+    // Members that exit at every start.
+    ("damaged", |it| it.exits("walpb: crc mismatch", true)),
+    ("exiting", |it| it.exits("flag provided but not defined: -x", false)),
+    ("files of root", |it| it.facts.misowned = Some("/var/lib/etcd/prod/member".to_owned())),
+    ("100 MiB free", |it| it.facts.free_space = Some(100 << 20)),
+    ("an earlier damage", |it| it.facts.exit = Some(Exit { is_damage: true, ..Exit::default() })),
     // Learners.
     ("new learner", |it| {
         it.member.is_learner = true;
@@ -249,6 +260,8 @@ const FLEET: &Words<Observed> = &[
     ("members not yet connected", |it| {
         it.cluster.iter_mut().for_each(|it| it.is_settled = false);
     }),
+    ("hashes differ", |it| it.cluster.iter_mut().for_each(|it| it.hashes = Hashes::Differ)),
+    ("hashes unknown", |it| it.cluster.iter_mut().for_each(|it| it.hashes = Hashes::Unknown)),
     ("snapshot taken", |it| it.done.snapshot = true),
 ];
 
@@ -299,7 +312,13 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     let is_formed = !members.is_empty();
     let voters = members.iter().filter(|it| !it.is_learner);
     let last_voters = voters.map(|it| it.id).collect();
-    let cluster = is_formed.then_some(Cluster { id: ID, members, alarms, is_settled: true });
+    let cluster = is_formed.then_some(Cluster {
+        id: ID,
+        members,
+        alarms,
+        is_settled: true,
+        hashes: Hashes::Equal,
+    });
     let known = is_formed.then_some(ID);
     let mut observed = Observed { hosts, former, known, last_voters, cluster, missing_disks, done };
     of_all.into_iter().try_for_each(|it| apply(it, FLEET, &mut observed, |_, _| false))?;

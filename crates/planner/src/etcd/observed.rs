@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 pub use formats::disk::Disk;
 
+use super::damage::Exit;
 use super::desired::{Name, PeerUrl};
 use super::steps::Step;
 use super::version::Version;
@@ -123,6 +124,12 @@ pub struct Facts {
     pub running: Option<Settings>,
     /// The leaves of the member, and the copy of the CA.
     pub certificates: Certificates,
+    /// The last exit of the member, if it exited a moment ago and was not stopped since.
+    pub exit: Option<Exit>,
+    /// A path in the data directories that does not belong to the user of the member.
+    pub misowned: Option<String>,
+    /// Available bytes on the file system of the data directory, if known.
+    pub free_space: Option<u64>,
 }
 
 /// The id of a member: unlike its name it is never used again.
@@ -169,6 +176,20 @@ pub struct Cluster {
     /// Whether the healthy voters have been connected with each other for 5 s since the membership last changed and
     /// since one of them was last started: etcd refuses changes before (`HealthInterval` in `server.go`).
     pub is_settled: bool,
+    /// The result of comparing the data of the voters that serve. They are compared only while a member is damaged.
+    pub hashes: Hashes,
+}
+
+/// The result of comparing the data of several members at one revision.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Hashes {
+    /// The members were not compared, or one of them did not answer.
+    #[default]
+    Unknown,
+    /// All have the same data.
+    Equal,
+    /// At least two have different data.
+    Differ,
 }
 
 /// An alarm that a cluster raises.
@@ -254,6 +275,9 @@ impl Facts {
             is_address_gone: false,
             running: None,
             certificates: Certificates::Missing,
+            exit: None,
+            misowned: None,
+            free_space: None,
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::desired::{Desired, Name, Placement};
 use super::observed::{
-    Alarm, Certificates, Cluster, ClusterId, Data, Facts, Host, Member, MemberId, Observed, Owner,
-    Settings, Status, Token, Unit,
+    Alarm, Certificates, Cluster, ClusterId, Data, Facts, Hashes, Host, Member, MemberId, Observed,
+    Owner, Settings, Status, Token, Unit,
 };
 use super::steps::Step;
 use super::version::Version;
@@ -48,6 +48,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             it.seeds = None;
         }),
         Step::Start { hosts } => hosts.iter().for_each(|it| run(observed, it)),
+        Step::CorrectOwner { hosts } => on(observed, hosts, &|it| it.misowned = None),
         Step::Restart { host } => run(observed, host),
         Step::Reconfigure { host, version } => {
             put(desired, observed, std::slice::from_ref(host), *version);
@@ -64,9 +65,8 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         }
         Step::MoveAside { host } | Step::ResetLearner { host, .. } => {
             on(observed, std::slice::from_ref(host), &|it| {
-                it.data = None;
                 it.unit = Unit::Stopped;
-                it.running = None;
+                (it.data, it.running, it.exit, it.misowned) = (None, None, None, None);
             });
             enlist(observed, step);
         }
@@ -169,20 +169,9 @@ fn edit(observed: &mut Observed, id: MemberId, edit: impl FnOnce(&mut Member)) {
 
 fn clean(facts: &mut Facts) {
     *facts = Facts {
-        owner: Owner::Unowned,
-        token: None,
-        is_formed: false,
-        data: None,
-        unit: Unit::Absent,
-        seeds: None,
-        reported: None,
-        on_disk: None,
-        is_address_gone: false,
-        running: None,
-        certificates: Certificates::Missing,
-        machine: facts.machine.clone(),
         memory: facts.memory,
         installed: std::mem::take(&mut facts.installed),
+        ..Facts::new(facts.machine.clone())
     };
 }
 
@@ -243,5 +232,6 @@ fn bootstrap(desired: &Desired, observed: &mut Observed) {
         }
     }
     let alarms = std::collections::BTreeSet::new();
-    observed.cluster = Some(Cluster { id, members, alarms, is_settled: true });
+    observed.cluster =
+        Some(Cluster { id, members, alarms, is_settled: true, hashes: Hashes::Equal });
 }

@@ -1,50 +1,16 @@
 //! Why the planner does not continue, and which attribute can change that.
 
-use std::fmt;
 use std::net::IpAddr;
 
 use super::arguments::ArgumentError;
+use super::damage::Obstacle;
 use super::desired::{LEAST_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name, Port};
 use super::observed::{ClusterId, Disk};
+use super::subject::Subject;
 use super::timing::TimingError;
 use super::version::VersionError;
 use crate::likely;
 use crate::name::List;
-
-/// What a refusal is about: an attribute of the resource, or the cluster as a whole.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subject {
-    /// No attribute is at fault.
-    Cluster,
-    /// `version`.
-    Version,
-    /// `members`.
-    Members,
-    /// One element of `members`.
-    Member(Name),
-    /// Its address.
-    Address(Name),
-    /// One of the three ports.
-    Port(Port),
-    /// `wal_dir`.
-    WalDir,
-    /// `heartbeat_interval`.
-    Heartbeat,
-    /// `election_timeout`.
-    Election,
-    /// `quota_backend_bytes`.
-    Quota,
-    /// `auto_compaction_retention`.
-    Compaction,
-    /// One element of `extra_args`.
-    ExtraArgs(usize),
-    /// One element of `environment`.
-    Environment(String),
-    /// `lost_hosts`.
-    LostHosts,
-    /// `deletion_protection`.
-    DeletionProtection,
-}
 
 /// Why the planner does not continue. Each text ends with the way out where there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -300,6 +266,26 @@ pub enum Refusal {
         /// The spec.
         quota: u64,
     },
+    /// A member with damaged data cannot be rebuilt safely.
+    #[error("the data of {name} is damaged ({line}). It cannot be rebuilt, because {obstacle}")]
+    Damaged {
+        /// The member.
+        name: Name,
+        /// The decisive line of its log.
+        line: String,
+        /// The unmet condition.
+        obstacle: Obstacle,
+    },
+    /// A member exits at every start, for another reason than recognised damage.
+    #[error(
+        "etcd on {name} exits at every start ({line}): correct the cause, and apply again. If its data is at fault, stop etcd there and move `member` out of its data directory; an apply then rebuilds it from the others"
+    )]
+    KeepsExiting {
+        /// The member.
+        name: Name,
+        /// The decisive line of its log.
+        line: String,
+    },
     /// A destroy cannot clean it.
     #[error("{} cannot be reached to be cleaned: make it reachable, or add it to `lost_hosts`", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
@@ -348,6 +334,8 @@ impl Refusal {
             | Self::Newer { name, .. }
             | Self::ForeignData { name }
             | Self::DiskMissing { name, .. }
+            | Self::Damaged { name, .. }
+            | Self::KeepsExiting { name, .. }
             | Self::WrongMachine(name) => Subject::Member(name.clone()),
             Self::StateUnknown(names)
             | Self::Unreachable(names)
@@ -363,29 +351,6 @@ impl Refusal {
             | Self::WouldLoseQuorum { .. } => Subject::Cluster,
             Self::UnreachableAtDestroy(_) => Subject::LostHosts,
             Self::Protected => Subject::DeletionProtection,
-        }
-    }
-}
-
-impl fmt::Display for Subject {
-    /// As the configuration writes it.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster => f.write_str("the cluster"),
-            Self::Version => f.write_str("version"),
-            Self::Members => f.write_str("members"),
-            Self::Member(name) => write!(f, "members[\"{name}\"]"),
-            Self::Address(name) => write!(f, "members[\"{name}\"].address"),
-            Self::Port(port) => f.write_str(port.attribute()),
-            Self::WalDir => f.write_str("wal_dir"),
-            Self::Heartbeat => f.write_str("heartbeat_interval"),
-            Self::Election => f.write_str("election_timeout"),
-            Self::Quota => f.write_str("quota_backend_bytes"),
-            Self::Compaction => f.write_str("auto_compaction_retention"),
-            Self::ExtraArgs(at) => write!(f, "extra_args[{at}]"),
-            Self::Environment(name) => write!(f, "environment[\"{name}\"]"),
-            Self::LostHosts => f.write_str("lost_hosts"),
-            Self::DeletionProtection => f.write_str("deletion_protection"),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::bootstrap::names_of;
+use super::damage::{self, has_damage, is_damaged, refuse_rebuild};
 use super::desired::{Desired, Name};
 use super::finish::{is_for_others, is_refused, renew_refused, settling};
 use super::next::PhaseResult;
@@ -14,9 +15,21 @@ use super::version::Version;
 use super::view::{MemberView, View, others};
 use crate::Next;
 
-/// What is ill, from what can be started to what has to be removed.
+/// Repairs unhealthy members: restart first, removal last.
 pub(super) fn next(view: &View) -> PhaseResult {
-    restart(view).or_else(|| corrupt(view)).or_else(|| gone(view)).or_else(|| dead(view))
+    let holders = view.member_views.iter().filter(|it| it.holds);
+    correct_owner(&holders.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
+        .or_else(|| restart(view))
+        .or_else(|| corrupt(view))
+        .or_else(|| gone(view))
+        .or_else(|| dead(view))
+        .or_else(|| damage::next(view))
+}
+
+/// A member that cannot open one of its files fails at its next start, even if it serves now.
+fn correct_owner(holders: &[(&Name, &Facts)]) -> PhaseResult {
+    let hosts = names_of(holders, |it| it.misowned.is_some());
+    (!hosts.is_empty()).then_some(Next::Act(Step::CorrectOwner { hosts }))
 }
 
 /// A quorum was once seen, and now no list can be had: whatever holds data is started, and nothing else is touched.
@@ -35,6 +48,11 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     if let Some(refusal) = unfindable(desired, observed, &intact) {
         return Next::Refuse(refusal);
     }
+    if let Some(decision) = correct_owner(&intact) {
+        return decision;
+    }
+    let (damaged, intact): (Vec<_>, Vec<_>) =
+        intact.into_iter().partition(|(_, it)| is_damaged(it, None));
     let refused = names_of(&intact, |it| is_refused(it) || is_for_others(it));
     if !refused.is_empty() {
         return Next::Act(Step::IssueCertificates { hosts: refused });
@@ -65,7 +83,9 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
         return Next::Refuse(unknown_to_all(desired, observed));
     }
     if healthy < quorum(voters) {
-        return Next::Refuse(Refusal::QuorumLost { healthy, voters, needed: quorum(voters) });
+        let damage = damaged.iter().find_map(|(name, it)| refuse_rebuild(name, it, None));
+        let lost = Refusal::QuorumLost { healthy, voters, needed: quorum(voters) };
+        return Next::Refuse(damage.unwrap_or(lost));
     }
     Next::Wait("the members to find a leader".to_owned())
 }
@@ -185,7 +205,7 @@ fn restart(view: &View) -> PhaseResult {
     let is_sound = |it: &Member| !view.cluster.alarms.contains(&(it.id, Alarm::Corrupt));
     let is_degraded = |it: &&MemberView| {
         let is_down = it.member.is_some_and(|it| !it.is_healthy() && is_sound(it));
-        it.holds && (is_down || is_half_moved(view, it))
+        it.holds && !has_damage(view, it) && (is_down || is_half_moved(view, it))
     };
     let member_views: Vec<_> = view.member_views.iter().filter(is_degraded).collect();
     let remedy = member_views.iter().find_map(|it| remedy(view, it));
@@ -203,7 +223,7 @@ fn restart(view: &View) -> PhaseResult {
     }
     let degraded: Vec<_> =
         member_views.iter().filter_map(|it| Some((it.name, it.facts?))).collect();
-    start(&degraded)
+    start(view, &degraded)
 }
 
 /// Members that do not serve are started or waited for; nothing else is touched.
@@ -215,19 +235,25 @@ pub(super) fn await_those_that_hold_data(view: &View) -> PhaseResult {
     let is_new = |it: &Facts| !it.is_formed && it.data.is_none() && !it.unit.is_down();
     let is_degraded = |it: &&MemberView| {
         let counts = it.holds || it.facts.is_some_and(is_new);
-        counts && it.member.is_some_and(|it| !it.is_healthy())
+        counts && !has_damage(view, it) && it.member.is_some_and(|it| !it.is_healthy())
     };
     let degraded = view.member_views.iter().filter(is_degraded);
-    start(&degraded.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
+    start(view, &degraded.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
 }
 
-fn start(degraded: &[(&Name, &Facts)]) -> PhaseResult {
+fn start(view: &View, degraded: &[(&Name, &Facts)]) -> PhaseResult {
     let down = names_of(degraded, |it| it.unit.is_down());
     if !down.is_empty() {
         return Some(Next::Act(Step::Start { hosts: down }));
     }
-    if let Some((name, _)) = degraded.iter().find(|(_, it)| it.unit == Unit::Stuck) {
-        return Some(Next::Act(Step::Restart { host: (*name).clone() }));
+    if let Some((name, facts)) = degraded.iter().find(|(_, it)| it.unit == Unit::Stuck) {
+        let name = (*name).clone();
+        return Some(match &facts.exit {
+            Some(exit) if view.observed.done.started.contains(&name) => {
+                Next::Refuse(Refusal::KeepsExiting { name, line: exit.line.clone() })
+            }
+            _ => Next::Act(Step::Restart { host: name }),
+        });
     }
     degraded.first().map(|(name, _)| Next::Wait(format!("{name} to serve")))
 }

@@ -28,7 +28,9 @@ pub enum Step {
     RecordFormed { hosts: Vec<Name> },
     /// Start members whose data is there.
     Start { hosts: Vec<Name> },
-    /// Restart a member that hangs.
+    /// Give the files of members back to the user that they run as.
+    CorrectOwner { hosts: Vec<Name> },
+    /// Restart a member that does not serve.
     Restart { host: Name },
     /// Give a member its settings and binary, and restart it.
     Reconfigure { host: Name, version: Version },
@@ -96,6 +98,7 @@ impl crate::Step for Step {
             | Self::Snapshot { .. }
             | Self::ForceRaftSnapshot { .. }
             | Self::Rewrite { .. }
+            | Self::CorrectOwner { .. }
             | Self::Disarm { .. }
             | Self::Compact { .. }
             | Self::AcceptWrites
@@ -130,6 +133,7 @@ impl crate::Step for Step {
             | Self::Start { hosts }
             | Self::ForceRaftSnapshot { hosts, .. }
             | Self::Rewrite { hosts }
+            | Self::CorrectOwner { hosts }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
             Self::Restart { host }
@@ -172,7 +176,10 @@ impl fmt::Display for Step {
                 write!(f, "note on {} that the cluster was formed", List(hosts))
             }
             Self::Start { hosts } => write!(f, "start etcd on {}", List(hosts)),
-            Self::Restart { host } => write!(f, "restart etcd on {host}, where it hangs"),
+            Self::CorrectOwner { hosts } => {
+                write!(f, "give the data files on {} back to the user etcd", List(hosts))
+            }
+            Self::Restart { host } => write!(f, "restart etcd on {host}, where it does not serve"),
             Self::Reconfigure { host, version } => {
                 write!(f, "restart etcd on {host} with {version} and its new settings")
             }

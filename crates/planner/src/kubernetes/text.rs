@@ -54,6 +54,11 @@ impl Endpoint {
         &self.host
     }
 
+    /// Returns the TCP port.
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
     /// The host, when it is an address.
     pub fn address(&self) -> Option<IpAddr> {
         self.host.parse().ok()

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::desired::{Desired, Encryption};
+use super::desired::Desired;
 use super::observed::{Node, Observed};
 use super::view::{View, others};
 use crate::name::Name;
@@ -18,14 +18,12 @@ pub enum Warning {
     Pauses(Name),
     /// A load balancer cannot see who is ready.
     NoReadyz,
-    /// The keys that Secrets are encrypted with are on the nodes alone.
-    NoRecipients,
 }
 
 impl Warning {
     /// Whether it follows from the configuration, so that a plan reports it.
     pub fn is_planned(&self) -> bool {
-        matches!(self, Self::Pauses(_) | Self::NoReadyz | Self::NoRecipients)
+        matches!(self, Self::Pauses(_) | Self::NoReadyz)
     }
 }
 
@@ -48,9 +46,6 @@ pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     if desired.anonymous_paths.iter().all(|it| it.as_str() != "/readyz") {
         found.push(Warning::NoReadyz);
     }
-    if desired.recipients.is_empty() && desired.encryption != Encryption::None {
-        found.push(Warning::NoRecipients);
-    }
     found
 }
 
@@ -70,9 +65,6 @@ impl fmt::Display for Warning {
             }
             Self::NoReadyz => f.write_str(
                 "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready",
-            ),
-            Self::NoRecipients => f.write_str(
-                "`recovery_recipients` is empty: once no node has the key of Secrets any more, no snapshot of etcd can be read",
             ),
         }
     }

@@ -40,8 +40,6 @@ pub enum Reason {
 
 /// Left of a lifetime when it is renewed: a third.
 const LEFT: i32 = 3;
-/// Left of the lifetime of a CA when it is time to think of another: a tenth, which is a year of ten.
-const CA_LEFT: i32 = 10;
 
 /// Why a certificate has to be signed again; None when it does. `key`: digest of the public half of the key next to it.
 ///
@@ -80,14 +78,6 @@ pub fn due(
     }
     let is_late = ends - now < (ends - begins) / LEFT && ends < ca.not_after;
     is_late.then(|| Reason::RenewalDue(ends.date()))
-}
-
-/// A sentence about a CA with little time left; None while there is enough. Nothing renews a CA on its
-/// own, so this is a warning and no drift.
-pub fn ca_warning(ca: &Certificate, now: OffsetDateTime) -> Option<String> {
-    let (begins, ends) = (ca.not_before, ca.not_after);
-    let is_late = ends - now < (ends - begins) / CA_LEFT;
-    is_late.then(|| format!("the CA expires on {}, and no certificate outlives it", ends.date()))
 }
 
 fn names_differ(profile: &Profile, present: &Certificate) -> Option<Reason> {
@@ -202,16 +192,5 @@ mod tests {
         let at = |now| due(&wanted, Some(&present), &ca.certificate, &digest(&key), now);
         assert_eq!(at(ends - Duration::days(1)), None);
         assert_eq!(at(ends), Some(Reason::Expired(ends.date())));
-    }
-
-    #[test]
-    fn warns_in_last_tenth_of_ca() {
-        let ca = Ca::new("ca").certificate;
-        let at = |left| ca_warning(&ca, ca.not_after - Duration::days(left));
-        assert_eq!(at(366), None);
-        assert_eq!(
-            at(364).unwrap(),
-            "the CA expires on 2039-01-01, and no certificate outlives it"
-        );
     }
 }

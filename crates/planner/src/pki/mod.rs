@@ -16,7 +16,7 @@ pub mod rotation;
 mod samples;
 
 pub use self::certificate::{Certificate, CertificateError, Digest, Usage};
-pub use self::due::{Reason, ca_warning, due};
+pub use self::due::{Reason, due};
 pub use self::next::{drift, next};
 pub use self::plan::{
     CaSpec, Desired, DesiredError, Found, Leaf, Observed, Pair, Refusal, Seen, Spec, Step,

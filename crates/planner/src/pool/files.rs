@@ -11,6 +11,8 @@ use crate::name::Name;
 pub mod paths {
     /// All that the pool writes, but for units.
     pub const CONFIG: &str = "/etc/kubelet";
+    /// The KubeletConfiguration.
+    pub const KUBELET_CONFIG: &str = "/etc/kubelet/config.json";
     /// The CAs of the cluster.
     pub const CA: &str = "/etc/kubelet/ca.crt";
     /// What the kubelet asks for its certificate with.
@@ -178,7 +180,7 @@ impl Settings {
                     "{HEADER}\nnet.ipv4.ip_forward = 1\n-net.bridge.bridge-nf-call-iptables = 1\n{v6}"
                 ),
             ),
-            ("/etc/kubelet/config.json", format!("{kubelet:#}\n")),
+            (paths::KUBELET_CONFIG, format!("{kubelet:#}\n")),
             (
                 "/etc/kubelet/containerd.toml",
                 self.runtime_config(kubelet["cgroupDriver"] == "systemd"),

@@ -110,10 +110,28 @@ impl FakeHost {
         own.is_empty() || own.iter().any(|it| it.address.parse() == Ok(address))
     }
 
-    /// Starts a service behind the back of the provider, as systemd does when the machine becomes ready again.
+    /// Enables and starts a service behind the back of the provider, as on a machine that has just booted.
     pub fn start(&self, unit: &str) {
+        let _ = self.state().act(agent_api::service_request::Action::Enable, unit);
         // Without a unit file nothing happens.
         let _ = self.state().act(agent_api::service_request::Action::Start, unit);
+    }
+
+    /// Ends a service, which from now on prints this line and exits at every automatic restart.
+    pub fn restart_in_loop(&self, unit: &str, output: &str) {
+        if let Some(unit) = self.state().units.get_mut(unit) {
+            (unit.is_active, unit.loop_output) = (false, Some(output.to_owned()));
+        }
+    }
+
+    /// Makes a service report that it is frozen. It still answers.
+    pub fn freeze(&self, unit: &str) {
+        self.state().units.get_mut(unit).into_iter().for_each(|it| it.is_frozen = true);
+    }
+
+    /// Keeps a service from starting at boot.
+    pub fn disable(&self, unit: &str) {
+        self.state().units.get_mut(unit).into_iter().for_each(|it| it.is_enabled = false);
     }
 
     /// Whether the version of a release is installed.

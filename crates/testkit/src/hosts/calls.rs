@@ -98,8 +98,8 @@ impl Agent for Calls {
         self.serve(request.into_inner()).await
     }
 
-    async fn logs(&self, _: Request<LogsRequest>) -> Answer<LogsReply> {
-        Ok(Response::new(LogsReply::default()))
+    async fn logs(&self, request: Request<LogsRequest>) -> Answer<LogsReply> {
+        Ok(Response::new(LogsReply { text: self.host.state().log(&request.get_ref().unit).into() }))
     }
 
     async fn dial(&self, request: Request<DialRequest>) -> Answer<DialReply> {

@@ -19,6 +19,7 @@ impl State {
                 path: path.clone(),
                 total: 1 << 40,
                 available: 1 << 39,
+                used: 1 << 39,
                 error,
                 device: if mount.is_some() { "/dev/vdb" } else { "/dev/vda" }.to_owned(),
                 is_mount_point: mount.is_some_and(|it| *it == text),

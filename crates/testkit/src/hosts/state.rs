@@ -82,6 +82,9 @@ pub(super) struct Unit {
     pub(super) read: Vec<u8>,
     starts: u32,
     pub(super) reloads: u32,
+    pub(super) is_frozen: bool,
+    /// The last output of a process that exits at every start.
+    pub(super) loop_output: Option<String>,
 }
 
 impl Unit {
@@ -260,7 +263,7 @@ impl State {
         let text = self.files.get(&format!("{UNITS}/{name}"));
         let unit = self.units.get(name).cloned().unwrap_or_default();
         let word = |is: bool, yes: &str, no: &str| if is { yes } else { no }.to_owned();
-        agent_api::Unit {
+        let state = agent_api::Unit {
             name: name.to_owned(),
             load: word(text.is_some(), "loaded", "not-found"),
             active: word(unit.is_active, "active", "inactive"),
@@ -271,7 +274,21 @@ impl State {
             stale: unit.is_active && text.is_some_and(|it| it.content != unit.read),
             // It is what the notes of the provider specify.
             version: String::new(),
+            age: if unit.is_active { 3600 } else { 0 },
+            frozen: unit.is_active && unit.is_frozen,
+        };
+        if unit.loop_output.is_none() {
+            return state;
         }
+        let (active, sub) = ("activating".to_owned(), "auto-restart".to_owned());
+        agent_api::Unit { active, sub, restarts: 9, ..state }
+    }
+
+    pub(super) fn log(&self, name: &str) -> String {
+        let output = self.units.get(name).and_then(|it| it.loop_output.as_ref());
+        output
+            .map(|it| format!("{it}\nha-agent: {name} has ended: exit status 2\n"))
+            .unwrap_or_default()
     }
 
     pub(super) fn act(&mut self, action: Action, name: &str) -> Result<(), Status> {
@@ -283,11 +300,12 @@ impl State {
             }
             Action::Start if unit.is_active => {}
             Action::Start | Action::Restart => {
-                unit.is_active = true;
+                (unit.is_active, unit.is_frozen, unit.loop_output) = (true, false, None);
                 unit.starts += 1;
                 unit.read = text.unwrap_or_default();
             }
-            Action::Stop | Action::End => unit.is_active = false,
+            Action::Stop | Action::End => (unit.is_active, unit.loop_output) = (false, None),
+            Action::Resume => unit.is_frozen = false,
             Action::Enable => unit.is_enabled = true,
             Action::Disable | Action::Mask => unit.is_enabled = false,
             Action::Reload if unit.is_active => unit.reloads += 1,

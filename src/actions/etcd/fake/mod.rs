@@ -127,7 +127,11 @@ impl Player for MemberProcess {
         let lost = || Status::unavailable("the connection is lost");
         let machines = self.machines.upgrade().ok_or_else(lost)?;
         let is_change = match question {
-            Question::Status | Question::Members | Question::Alarms | Question::Count => false,
+            Question::Status
+            | Question::Members
+            | Question::Alarms
+            | Question::Count
+            | Question::Hash => false,
             Question::Pass => machines.is_first_of_many(),
             _ => true,
         };

@@ -1,6 +1,6 @@
 //! The processes of etcd on hosts in memory, each with the data that is on its host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use clients::etcd::fake::{Answer, Question, ResponseHeader, identity};
@@ -17,6 +17,9 @@ use crate::actions::machines::Hosts;
 /// From this minor on etcd ends at entries that members of 3.5 have written.
 const READS_NO_V2: u16 = 7;
 
+/// The error of a member whose data cannot be read.
+const DAMAGED: &str = "walpb: crc mismatch";
+
 /// Clusters, and what runs.
 #[derive(Clone, Default)]
 pub(crate) struct Programs {
@@ -30,6 +33,8 @@ pub(crate) struct Programs {
     pub(super) violations: Vec<String>,
     /// Entries that change nothing and were asked for.
     pub(super) asked: usize,
+    /// Hosts whose members report another hash than the others.
+    pub(crate) differing: BTreeSet<String>,
 }
 
 #[derive(Clone)]
@@ -121,7 +126,11 @@ impl Programs {
 
     fn end(&mut self, host: &FakeHost, at: &str, unit: &str, why: &str) {
         self.ends.push(format!("{at}: {why}"));
-        host.crash(unit);
+        if why == DAMAGED {
+            host.restart_in_loop(unit, &format!("panic: {why}"));
+        } else {
+            host.crash(unit);
+        }
     }
 
     /// A member was stopped: the others must be a quorum without it, where that is possible.
@@ -211,7 +220,7 @@ impl Programs {
         let ids = data.split_once(' ').and_then(|(cluster, member)| {
             Some((u64::from_str_radix(cluster, 16).ok()?, u64::from_str_radix(member, 16).ok()?))
         });
-        let (cluster, member) = ids.ok_or("the data cannot be read")?;
+        let (cluster, member) = ids.ok_or(DAMAGED)?;
         let known = self.clusters.get(&cluster).ok_or("it is of a cluster that is gone")?;
         if !known.members.contains_key(&member) {
             return Err("the member has been permanently removed from the cluster".to_owned());
@@ -343,6 +352,7 @@ impl Programs {
                 Ok(())
             }
             // There are no keys here. The client that asks learns that there is a quorum.
+            Question::Hash => return Ok(Answer::Hash(self.differing.contains(at).into())),
             Question::Count => return Ok(Answer::Count(0)),
             Question::Pass => {
                 self.pass(id, &mut cluster, &present);

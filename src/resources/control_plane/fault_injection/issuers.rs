@@ -39,7 +39,7 @@ async fn refuses_new_issuer_with_other_spelling() {
         assert_eq!((host.file(FILE), host.processes()), before);
     }
     engine.apply(&machines, Some(&with_issuer("a1", "https://login.test/", None))).await.unwrap();
-    assert_eq!(engine.refresh_diagnostics(&machines).await, [""; 0]);
+    assert_eq!(engine.findings(&engine.client(&machines)).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,12 +48,13 @@ async fn warns_of_applied_issuer_and_still_repairs() {
     // No node reaches the issuer yet.
     let spec = with_issuer("a1 b2", "https://login.test", None);
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert_eq!(engine.refresh_diagnostics(&machines).await, [""; 0]);
+    assert_eq!(engine.findings(&engine.client(&machines)).await, [""; 0]);
 
     let host = machines.host(HOSTS[1]);
     host.reach_issuer(DOCUMENT, "https://login.test/");
-    let warning = engine.refresh_diagnostics(&machines).await.concat();
-    let title = "OIDC issuer https://login.test of the control plane prod does not match";
+    let warning = engine.findings(&engine.client(&machines)).await.concat();
+    let title =
+        "Warning: control plane \"prod\": the OIDC issuer https://login.test does not match";
     assert!(warning.starts_with(title), "{warning}");
     assert_names_both(&warning);
 

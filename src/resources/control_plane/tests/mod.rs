@@ -76,7 +76,7 @@ pub(in crate::resources) fn mismatched_issuer() -> Diagnostic {
         document: "https://login.example.test/.well-known/openid-configuration".to_owned(),
         published: "https://login.example.test/".to_owned(),
     };
-    authentication::mismatch("prod", &found)
+    authentication::mismatch(&found)
 }
 
 /// A control plane of three, with these attributes instead.

@@ -287,12 +287,23 @@ async fn warns_of_reduced_fault_tolerance() {
     check(json!({}), json!({"audit_log": false}), &[]).await;
     let closed = json!({"anonymous_paths": []});
     let ready = "`anonymous_paths` lacks `/readyz`, which load balancers request to learn whether a node is ready.";
-    check(closed.clone(), closed, &[ready]).await;
-    let no_recipients = json!({"recovery_recipients": []});
-    let lost = "`recovery_recipients` is empty: once no node has the key of Secrets any more, no snapshot of etcd can be read.";
-    check(no_recipients.clone(), no_recipients.clone(), &[lost]).await;
-    let open = edited(no_recipients, &json!({"encryption_at_rest": "none"}));
-    check(open.clone(), open, &[]).await;
+    check(json!({}), closed.clone(), &[ready]).await;
+    check(closed.clone(), closed, &[]).await;
+}
+
+#[tokio::test]
+async fn warns_of_missing_recipients_only_with_change() {
+    let titles = async |from: Option<&Json>, to: &Json| {
+        plan_of(from, to).await.iter().map(|it| it.summary().to_owned()).collect::<Vec<_>>()
+    };
+    let none = json!({"recovery_recipients": []});
+    let expected = ["control plane \"prod\": its keys have no backup"];
+    assert_eq!(titles(None, &none).await, expected);
+    let changed = edited(none.clone(), &json!({"audit_log": false}));
+    assert_eq!(titles(Some(&none), &changed).await, expected);
+    assert_eq!(titles(Some(&none), &none).await, [""; 0]);
+    let unencrypted = edited(none, &json!({"encryption_at_rest": "none"}));
+    assert_eq!(titles(None, &unencrypted).await, [""; 0]);
 }
 
 #[tokio::test]

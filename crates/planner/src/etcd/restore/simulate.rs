@@ -133,6 +133,7 @@ impl World {
             members: self.running(id).map(member).collect(),
             alarms: BTreeSet::new(),
             is_settled: true,
+            hashes: crate::etcd::Hashes::Unknown,
         });
         let seen = self.machines.iter().filter(|(_, it)| it.is_visible);
         let progress = |(name, it): (&Name, &Machine)| {

@@ -95,6 +95,7 @@ impl World {
                 corrupt.chain(ring.full.map(|it| (it, Alarm::NoSpace))).collect()
             },
             is_settled: ring.unsettled == 0,
+            hashes: Hashes::Equal,
         }
     }
 }

@@ -89,7 +89,7 @@ impl World {
             | Step::MoveAside { .. }
             | Step::Decommission { .. }
             | Step::Defragment { .. } => self.work_on_one(step, is_whole),
-            Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } => {}
+            Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::CorrectOwner { .. } => {}
             Step::Rewrite { hosts: names } => {
                 for (at, name) in hosts(self, names).into_iter().zip(names) {
                     self.machines[at].on_disk = Some(self.conf_of(name, self.version));

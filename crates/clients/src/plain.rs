@@ -1,4 +1,4 @@
-//! Plain HTTP at the port for metrics of a member.
+//! Plain HTTP over a stream, for the health and metrics endpoints of etcd and the kubelet.
 
 use http::header::HOST;
 use hyper::client::conn::http1;
@@ -9,7 +9,7 @@ use tonic::body::Body;
 use crate::body::whole;
 
 /// What is there, whatever the status. None: no server answers, or with more than `most` bytes.
-pub(super) async fn get(
+pub(crate) async fn get(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     path: &str,
     most: usize,
@@ -17,6 +17,6 @@ pub(super) async fn get(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
     // It ends with the sender.
     tokio::spawn(connection);
-    let request = http::Request::get(path).header(HOST, "etcd").body(Body::empty()).ok()?;
+    let request = http::Request::get(path).header(HOST, "localhost").body(Body::empty()).ok()?;
     whole(sender.send_request(request).await.ok()?.into_body(), most).await
 }

@@ -1,0 +1,130 @@
+//! Processes of this host, as `/proc` describes them.
+#![expect(clippy::disallowed_methods, reason = "reads /proc")]
+
+use std::fs;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The unit of the times in `/proc/PID/stat` (`USER_HZ`), which is the same on all supported architectures.
+const TICKS_PER_SECOND: u64 = 100;
+
+/// The fields of `/proc/PID/stat` that the agent needs.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Stat {
+    pub(crate) id: i32,
+    pub(crate) is_dead: bool,
+    /// Stopped by a signal such as SIGSTOP.
+    is_stopped: bool,
+    parent: i32,
+    pub(crate) session: i32,
+    /// In clock ticks since the boot.
+    pub(crate) started: u64,
+}
+
+impl Stat {
+    /// Returns `None` if there is no such process.
+    pub(crate) fn of(id: i32) -> Option<Self> {
+        Self::parse(id, &fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
+    }
+
+    /// The fields are numbered in proc_pid_stat(5); the second is a name in parentheses that may hold anything.
+    fn parse(id: i32, text: &str) -> Option<Self> {
+        let fields: Vec<_> = text.rsplit_once(')')?.1.split_whitespace().collect();
+        let field = |number: usize| fields.get(number - 3).copied();
+        Some(Self {
+            id,
+            is_dead: matches!(field(3)?, "Z" | "X"),
+            is_stopped: field(3)? == "T",
+            parent: field(4)?.parse().ok()?,
+            session: field(6)?.parse().ok()?,
+            started: field(22)?.parse().ok()?,
+        })
+    }
+}
+
+/// Lists all processes.
+pub(crate) fn all() -> impl Iterator<Item = Stat> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.filter_map(|it| Stat::of(it.file_name().to_str()?.parse().ok()?))
+}
+
+/// Returns the seconds since a process started.
+pub(crate) fn age(id: u32) -> Option<u64> {
+    let uptime = fs::read_to_string("/proc/uptime").ok()?;
+    // It has two decimals, so without the point it is in ticks.
+    let now: u64 = uptime.split(' ').next()?.replace('.', "").parse().ok()?;
+    Some(now.saturating_sub(Stat::of(id.cast_signed())?.started) / TICKS_PER_SECOND)
+}
+
+/// The processes that are stopped by a signal.
+pub(crate) struct Stopped(Vec<Stat>);
+
+impl Stopped {
+    pub(crate) fn find() -> Self {
+        Self(all().filter(|it| it.is_stopped).collect())
+    }
+
+    /// Lists the stopped processes of a service: its main process and the children of that process.
+    pub(crate) fn of(&self, main: u32) -> impl Iterator<Item = Pid> {
+        let main = main.cast_signed();
+        let own = self.0.iter().filter(move |it| main != 0 && (it.id == main || it.parent == main));
+        own.filter_map(|it| Pid::from_raw(it.id))
+    }
+}
+
+/// Lets the stopped processes of a service continue.
+pub(crate) fn resume(main: u32) {
+    for process in Stopped::find().of(main) {
+        // The process may have ended meanwhile. The next observation shows whether the service is still frozen.
+        let _ = kill_process(process, Signal::CONT);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn parses_process_with_any_name() {
+        let rest = "1 7 9 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 12345 99 1";
+        let sleeping = Stat {
+            id: 7,
+            is_dead: false,
+            is_stopped: false,
+            parent: 1,
+            session: 9,
+            started: 12345,
+        };
+        for name in ["(sh)", "(a) Z 1 (b)", "(\n)"] {
+            let seen = Stat::parse(7, &format!("7 {name} S {rest}\n"));
+            assert_eq!(seen.as_ref(), Some(&sleeping), "{name}");
+        }
+        assert!(Stat::parse(7, &format!("7 (sh) Z {rest}\n")).unwrap().is_dead);
+        for text in ["", "7 (sh) S 1", "7 (sh"] {
+            assert_eq!(Stat::parse(7, text), None);
+        }
+    }
+
+    #[test]
+    fn resumes_stopped_child() {
+        let mut child = Command::new("sleep").arg("60").spawn().unwrap();
+        let (own, id) = (std::process::id(), Pid::from_child(&child));
+        let becomes = |is_stopped: bool| {
+            (0..1000).any(|_| {
+                std::thread::sleep(Duration::from_millis(5));
+                Stopped::find().of(own).any(|it| it == id) == is_stopped
+            })
+        };
+        assert!(age(child.id()).unwrap() < 30);
+        kill_process(id, Signal::STOP).unwrap();
+        assert!(becomes(true));
+        assert_eq!(Stopped::find().of(0).count(), 0);
+        resume(child.id());
+        assert!(becomes(false));
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+}

@@ -1,0 +1,266 @@
+//! The problems that a service can have, with their descriptions and remedies.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use crate::log::{Run, decisive_line};
+use crate::name::List;
+
+/// The quota of etcd and its data disk are reported from this usage on.
+const NEARLY_FULL_PERCENT: u128 = 80;
+
+/// An API server creates the certificate of its loopback client when it starts, and never renews it
+/// (`server/options/serving_with_loopback.go` in `k8s.io/apiserver`).
+const LOOPBACK_DAYS: u64 = 1096;
+
+/// One problem of one service on one host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// The name of the host in the configuration.
+    pub host: String,
+    /// The name of the unit.
+    pub service: String,
+    /// The kind of problem.
+    pub fault: Fault,
+    /// The line of the service's log that explains the problem.
+    pub log: Option<String>,
+}
+
+/// A kind of problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// No process runs, and none is being started.
+    Stopped,
+    /// The process exits again and again.
+    RestartLoop,
+    /// The process is stopped by a signal or by the cgroup freezer.
+    Frozen,
+    /// The unit does not start when the host boots.
+    Disabled,
+    /// The process runs and does not answer requests.
+    NoAnswer,
+    /// The process reports that these health checks fail.
+    NotReady(Vec<String>),
+    /// The process exits because a disk is full.
+    OutOfDisk,
+    /// The process exits, or is killed, for lack of memory.
+    OutOfMemory,
+    /// The service cannot reach something that it depends on.
+    CutOff {
+        /// The dependency, such as "the etcd member b".
+        from: String,
+        /// The address and the error.
+        detail: String,
+    },
+    /// An etcd member runs in a cluster that has no quorum.
+    NoQuorum,
+    /// containerd has no runc to start containers with.
+    NoRunc,
+    /// Another node holds this virtual IP too.
+    SharedAddress(IpAddr),
+    /// No node holds this virtual IP.
+    UnheldAddress(IpAddr),
+    /// keepalived is in its FAULT state.
+    VrrpFault,
+    /// The database of an etcd member uses this percentage of its quota.
+    QuotaNearlyFull(u8),
+    /// The file system of a data directory is nearly full.
+    DiskNearlyFull {
+        /// The data directory.
+        path: String,
+        /// The usage as `df` shows it.
+        percent: u8,
+    },
+    /// An API server has run for this many days.
+    LoopbackExpires(u64),
+}
+
+impl Problem {
+    /// Creates a problem without a log line.
+    pub fn new(host: &str, service: &str, fault: Fault) -> Self {
+        Self { host: host.to_owned(), service: service.to_owned(), fault, log: None }
+    }
+
+    /// Adds the decisive line of the service's log. An exit for lack of space or memory becomes a fault of its own, since no
+    /// restart repairs it.
+    #[must_use]
+    pub fn explained_by(self, log: &str) -> Self {
+        let fault = match self.fault {
+            Fault::Stopped | Fault::RestartLoop => {
+                let line = Run::last(log).decisive_line().unwrap_or_default();
+                Fault::of_exhaustion(&line).unwrap_or(self.fault)
+            }
+            other => other,
+        };
+        Self { fault, log: decisive_line(log), ..self }
+    }
+}
+
+impl Fault {
+    /// Recognises a lack of disk space or memory in log text.
+    pub fn of_exhaustion(text: &str) -> Option<Self> {
+        let text = text.to_lowercase();
+        let has = |phrases: &[&str]| phrases.iter().any(|it| text.contains(it));
+        if has(&["no space left on device", "disk quota exceeded"]) {
+            return Some(Self::OutOfDisk);
+        }
+        has(&["oom killer", "oom-kill", "out of memory", "cannot allocate memory"])
+            .then_some(Self::OutOfMemory)
+    }
+
+    /// Returns a fault if a database of this size is close to its quota.
+    pub fn of_quota(size: u64, quota: u64) -> Option<Self> {
+        nearly_full(size, quota).map(Self::QuotaNearlyFull)
+    }
+
+    /// Returns a fault if the file system of this directory is nearly full.
+    pub fn of_disk(path: &str, used: u64, available: u64) -> Option<Self> {
+        let percent = nearly_full(used, used.saturating_add(available))?;
+        Some(Self::DiskNearlyFull { path: path.to_owned(), percent })
+    }
+
+    /// Returns a fault if the loopback certificate of an API server of this age has 90 days left or fewer.
+    pub fn of_api_server_age(age: Duration) -> Option<Self> {
+        let days = age.as_secs() / (24 * 60 * 60);
+        (LOOPBACK_DAYS - 90 <= days).then_some(Self::LoopbackExpires(days))
+    }
+
+    /// Returns true if the service cannot be counted on now. The other faults announce a future outage.
+    pub fn is_outage(&self) -> bool {
+        !matches!(
+            self,
+            Self::Disabled
+                | Self::QuotaNearlyFull(_)
+                | Self::DiskNearlyFull { .. }
+                | Self::LoopbackExpires(_)
+        )
+    }
+
+    /// Describes the fault without its measurements, as the end of a sentence about the service.
+    pub fn headline(&self) -> String {
+        match self {
+            Self::Stopped => "does not run",
+            Self::RestartLoop => "exits at every start",
+            Self::Frozen => "is frozen",
+            Self::Disabled => "is disabled and will not start at the next boot",
+            Self::NoAnswer => "does not answer",
+            Self::NotReady(_) => "is not ready",
+            Self::OutOfDisk => "exits because its disk is full",
+            Self::OutOfMemory => "exits for lack of memory",
+            Self::CutOff { from, .. } => return format!("cannot reach {from}"),
+            Self::NoQuorum => "has no quorum",
+            Self::NoRunc => "cannot start containers without runc",
+            Self::SharedAddress(_) => "holds the virtual IP together with another node",
+            Self::UnheldAddress(_) => "does not take the virtual IP, and no node holds it",
+            Self::VrrpFault => "cannot take over the virtual IP",
+            Self::QuotaNearlyFull(_) => "is close to its quota",
+            Self::DiskNearlyFull { .. } => "is running out of disk space",
+            Self::LoopbackExpires(_) => "needs a restart before its loopback certificate expires",
+        }
+        .to_owned()
+    }
+
+    /// Returns the next action for a fault that the user has to repair, or `None` if an apply can repair it.
+    pub fn advice(&self, service: &str) -> Option<String> {
+        Some(match self {
+            Self::Stopped
+            | Self::RestartLoop
+            | Self::Frozen
+            | Self::Disabled
+            | Self::NoAnswer
+            | Self::NotReady(_) => return None,
+            Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
+                "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
+            }
+            Self::OutOfMemory => "Free memory on that host, or give it more.".to_owned(),
+            Self::CutOff { .. } => {
+                "Check that the other side runs, then the firewalls and routes between the two. The service reconnects without an apply.".to_owned()
+            }
+            Self::NoQuorum => {
+                "Bring back the hosts of the other members, or restore a snapshot. Without a quorum, an apply only starts members that are down.".to_owned()
+            }
+            Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
+            Self::SharedAddress(_) => {
+                "The nodes do not hear each other. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
+            }
+            Self::UnheldAddress(_) | Self::VrrpFault => {
+                format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")
+            }
+            Self::QuotaNearlyFull(_) => {
+                "At 100 % etcd refuses writes. Raise `quota_backend_bytes` and apply. If much was deleted, run `etcdctl defrag` on one member at a time instead.".to_owned()
+            }
+            Self::LoopbackExpires(_) => {
+                format!("Run `systemctl restart {service}` on one host at a time. An upgrade or a reboot also renews the certificate.")
+            }
+        })
+    }
+
+    fn measurement(&self) -> Option<String> {
+        Some(match self {
+            Self::NotReady(checks) if !checks.is_empty() => {
+                format!("failed checks: {}", List(checks))
+            }
+            Self::CutOff { detail, .. } => detail.clone(),
+            Self::SharedAddress(address) | Self::UnheldAddress(address) => address.to_string(),
+            Self::QuotaNearlyFull(percent) => format!("{percent} % used"),
+            Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),
+            Self::LoopbackExpires(days) => format!("running for {days} of {LOOPBACK_DAYS} days"),
+            _ => return None,
+        })
+    }
+}
+
+/// Returns the usage in percent if it has reached the threshold.
+fn nearly_full(used: u64, total: u64) -> Option<u8> {
+    let percent = (u128::from(used) * 100).checked_div(total.into())?;
+    (NEARLY_FULL_PERCENT <= percent).then(|| percent.try_into().unwrap_or(u8::MAX))
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} {}", self.host, self.service, self.fault.headline())?;
+        if let Some(measurement) = self.fault.measurement() {
+            write!(f, " ({measurement})")?;
+        }
+        self.log.iter().try_for_each(|line| write!(f, "; its log says: {line}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_from_four_fifths() {
+        assert_eq!(Fault::of_quota(799, 1000), None);
+        assert_eq!(Fault::of_quota(890, 1000), Some(Fault::QuotaNearlyFull(89)));
+        assert_eq!(Fault::of_quota(u64::MAX, 0), None);
+        assert_eq!(Fault::of_disk("/data", 79, 21), None);
+        let full = Fault::DiskNearlyFull { path: "/data".to_owned(), percent: 100 };
+        assert_eq!(Fault::of_disk("/data", 80, 0), Some(full));
+    }
+
+    #[test]
+    fn warns_90_days_before_loopback_expires() {
+        let after = |days: u64| Fault::of_api_server_age(Duration::from_hours(days * 24));
+        assert_eq!((after(1005), after(1006)), (None, Some(Fault::LoopbackExpires(1006))));
+    }
+
+    #[test]
+    fn leaves_exhaustion_to_user() {
+        let explained = |line: &str| {
+            let log = format!("{line}\nha-agent: x.service has ended: exit status 2\n");
+            Problem::new("c", "x.service", Fault::RestartLoop).explained_by(&log)
+        };
+        assert_eq!(explained("panic: write db: no space left on device").fault, Fault::OutOfDisk);
+        assert_eq!(explained("fatal error: runtime: out of memory").fault, Fault::OutOfMemory);
+        let other = explained("panic: bad");
+        assert_eq!(
+            other.to_string(),
+            "c: x.service exits at every start; its log says: panic: bad"
+        );
+        assert_eq!(other.fault.advice("x.service"), None);
+        assert!(Fault::OutOfDisk.advice("x.service").is_some());
+    }
+}

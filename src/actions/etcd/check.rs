@@ -1,0 +1,131 @@
+//! The health check of an etcd cluster.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use clients::etcd::Credentials;
+use host::messages::FactsRequest;
+use host::{Host, HostError};
+use planner::etcd::{ClusterName, quorum};
+use planner::health::{Expiring, Fault, Health, Problem};
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+
+use super::KIND;
+use super::access::{Access, credentials};
+use super::layout::certificates;
+use super::members::{Answer, ask_through};
+use super::run_config::PEER;
+use super::status::alarms;
+use crate::actions::health::{
+    Checked, Links, Services, check_hosts, expiries, insist, without_credentials,
+};
+use crate::actions::renewal;
+use crate::engine::Fleet;
+
+/// The attributes of the cluster that the check needs.
+#[derive(Deserialize)]
+struct Applied {
+    data_dir: Option<String>,
+    wal_dir: Option<String>,
+    peer_port: u16,
+    quota_backend_bytes: u64,
+}
+
+/// The results of one host.
+struct Member {
+    answer: Option<Answer>,
+    problems: Vec<Problem>,
+    peers: Links,
+    quota: u64,
+}
+
+/// Returns the unit of the member and the unit that renews its certificates.
+pub(in crate::actions) fn units(cluster: &ClusterName) -> [String; 2] {
+    [format!("etcd-{cluster}.service"), renewal::unit(&format!("etcd-{cluster}"))]
+}
+
+/// Checks each member, its connections to the others, and its space.
+pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instant) -> Health {
+    let credentials = timeout_at(by, credentials(fleet, access)).await.ok().flatten();
+    let credentials = credentials.as_ref();
+    let (members, mut health) =
+        check_hosts(fleet, (KIND, access.name.as_str()), by, async |key, host, applied| {
+            Box::pin(check_member(&key, &host, &applied, access, credentials)).await
+        })
+        .await;
+    let answers = || members.iter().filter_map(|(key, it)| Some((key, it.answer.as_ref()?)));
+    let list = answers().find_map(|(_, it)| it.members.as_ref());
+    health.alarms = alarms(answers());
+    health.expiries = expiries(Expiring::Ca, &access.ca);
+
+    let [unit, _] = units(&access.name);
+    let mut reliable_voters = 0;
+    for (key, member) in &members {
+        health.problems.extend(member.problems.iter().cloned());
+        let Some(answer) = &member.answer else { continue };
+        // A member that is down has a problem of its own, for which the others are not blamed.
+        let mut faults = member.peers.faults(|peer, _| answers().any(|it| it.0 == peer));
+        if !answer.serves && faults.is_empty() {
+            faults.push(list.map_or(Fault::NoQuorum, |_| Fault::NotReady(Vec::new())));
+        }
+        let reaches_voters = answers().all(|(peer, it)| {
+            peer == key || !it.serves || member.peers.faults(|other, _| other == peer).is_empty()
+        });
+        reliable_voters += usize::from(answer.members.is_some() && reaches_voters);
+        if health.alarms.is_empty() {
+            faults.extend(Fault::of_quota(answer.status.db_size, member.quota));
+        }
+        health.problems.extend(faults.into_iter().map(|it| Problem::new(key, &unit, it)));
+    }
+    // With an alarm, etcd refuses writes already.
+    if let Some(list) = list.filter(|_| health.alarms.is_empty()) {
+        let voters = list.members.iter().filter(|it| !it.is_learner).count();
+        health.tolerated_failures = reliable_voters.saturating_sub(quorum(voters));
+    }
+    if credentials.is_some() { health } else { without_credentials(health) }
+}
+
+async fn check_member(
+    key: &str,
+    host: &Host,
+    applied: &Applied,
+    access: &Access,
+    credentials: Option<&Credentials>,
+) -> Result<Member, HostError> {
+    let units = units(&access.name);
+    let data_dir =
+        applied.data_dir.clone().unwrap_or_else(|| format!("/var/lib/etcd/{}", access.name));
+    let disks = [data_dir].into_iter().chain(applied.wal_dir.clone()).map(Into::into).collect();
+    let request = FactsRequest { units: units.to_vec(), disks, ..FactsRequest::default() };
+    let services = Services::read(key, host, request).await?;
+
+    let ask = async || ask_through(host, *access.members.get(key)?, credentials?).await;
+    let is_settled = |it: &Option<Answer>| it.as_ref().is_none_or(|it| it.serves);
+    let probe = async || match insist(ask, is_settled).await {
+        None if credentials.is_some() => Err(Fault::NoAnswer),
+        answer => Ok(answer),
+    };
+    let others = access.members.iter().filter(|(other, _)| *other != key);
+    let peers: BTreeMap<_, _> = others
+        .map(|(other, client)| (other.clone(), SocketAddr::new(client.ip(), applied.peer_port)))
+        .collect();
+    let directory = certificates(access.name.as_str());
+    let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
+        .map(|it| format!("{directory}/{it}"));
+    let (member, renewal, peers) = tokio::join!(
+        services.check(&units[0], probe),
+        services.check_if_installed(&units[1]),
+        Links::dial(host, &peers, files)
+    );
+
+    let Checked { answer, mut problems } = member?;
+    let mut disks: Vec<_> = services.facts.disks.iter().filter(|it| it.error.is_empty()).collect();
+    disks.dedup_by_key(|it| &it.mount);
+    let full = disks
+        .into_iter()
+        .filter_map(|it| Fault::of_disk(&String::from_utf8_lossy(&it.path), it.used, it.available));
+    problems.extend(full.map(|it| Problem::new(key, &units[0], it)));
+    problems.extend(renewal?.problems);
+    Ok(Member { answer: answer.flatten(), problems, peers, quota: applied.quota_backend_bytes })
+}

@@ -1,0 +1,53 @@
+//! The differences between the hosts of a cluster and its configuration. The health check reports services that fail.
+
+use std::collections::BTreeMap;
+
+use planner::etcd::Owner;
+use planner::pki;
+
+use super::{HostLayout, HostObservation, RunConfig, certificates};
+use crate::actions::ca_rotation::UNFINISHED;
+
+/// Lists the differences in files, settings and certificates that an apply would repair.
+pub fn drift(
+    run_config: &RunConfig,
+    layouts: &BTreeMap<String, HostLayout>,
+    observations: &BTreeMap<String, HostObservation>,
+) -> Vec<String> {
+    let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
+    let mut found: Vec<_> = hosts.flat_map(|(layout, seen)| of_host(layout, seen)).collect();
+    if !observations.is_empty()
+        && let Ok(desired) = certificates::desired(run_config, layouts, observations)
+    {
+        found.extend(pki::drift(&desired, &certificates::observed(layouts, observations)));
+    }
+    found
+}
+
+fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<String> {
+    let (name, unit, facts) = (&layout.name, layout.unit(), &seen.facts);
+    if !facts.is_ours() {
+        return vec![format!("{name}: the host has no record of the cluster")];
+    }
+    let mut found = Vec::new();
+    if let Some((runs, called)) = seen.mislabeled {
+        found.push(format!("{name}: {unit} runs {runs}, not {called}"));
+    } else if seen.is_newer {
+        // No apply takes it back.
+    } else if seen.is_unit_edited {
+        found.push(format!("{name}: {unit} was edited"));
+    } else if facts.running.is_some_and(|it| !it.is_current) {
+        found.push(format!("{name}: {unit} runs with earlier settings"));
+    } else if seen.is_unit_released {
+        found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
+    }
+    found.extend(seen.pin_drift.iter().map(|it| format!("{name}: {it}")));
+    let misowned = facts.misowned.iter();
+    found.extend(misowned.map(|path| format!("{name}: {path} does not belong to the user etcd")));
+    found.extend((!seen.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
+    found.extend(seen.renewal.drift().map(|it| format!("{name}: {it}")));
+    if !matches!(facts.owner, Owner::Ours { is_current: true }) {
+        found.push(format!("{name}: its record is not up to date"));
+    }
+    found
+}

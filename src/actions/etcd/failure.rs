@@ -1,0 +1,39 @@
+//! The reasons why a member does not stay up: its last exit, and a disk that is not mounted.
+
+use std::time::Duration;
+
+use clients::etcd::health;
+use host::Host;
+use planner::etcd::{Desired, Exit};
+use planner::health::{Activity, Service};
+
+use super::layout::HostLayout;
+use crate::actions::health::Services;
+
+/// A member without its data exits long before it is this old.
+const HAS_DATA: Duration = Duration::from_secs(10);
+
+/// Returns the last exit of a member that systemd has had to restart within the last minute, or is about to restart.
+pub(super) async fn last_exit(host: &Host, layout: &HostLayout, unit: &Service) -> Option<Exit> {
+    let is_restarted = unit.activity != Activity::Stopped && 0 < unit.exits() && unit.is_young();
+    if !is_restarted {
+        return None;
+    }
+    Exit::of(&Services::log(host, &layout.unit()).await)
+}
+
+/// Returns true if the member has found its data, wherever that is now.
+///
+/// The state of the unit is no proof: in a restart loop, the unit is active for a moment at each start.
+pub(super) async fn runs_with_data(
+    host: &Host,
+    layout: &HostLayout,
+    desired: &Desired,
+    unit: &Service,
+) -> bool {
+    let is_healthy = async {
+        let answer = health(host.forward(&layout.metrics(desired)).await.ok()?).await?;
+        Some(answer.ailment().is_none())
+    };
+    unit.activity == Activity::Running && (HAS_DATA <= unit.age || is_healthy.await == Some(true))
+}

@@ -1,0 +1,125 @@
+//! Health checks of the services that a resource has installed (ADR 0026). A check takes no lock and changes nothing.
+//!
+//! A check needs no configuration: it reads what was applied from the record on each host. So a refresh, a data source and the
+//! `status` command get the same result. Each kind of resource has its own probes, in its module `check`.
+#![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
+
+mod network;
+mod repair;
+mod services;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::SystemTime;
+
+use futures_util::future::join_all;
+use host::{Host, HostError};
+use planner::health::{Expiring, Expiry, Health};
+use planner::name::ClusterName;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
+
+pub(super) use self::network::{Links, reach};
+pub use self::repair::Repairs;
+pub(super) use self::services::{Checked, Services, insist, service};
+use super::ownership::called;
+use super::{backup, balancer, etcd, is_former, kubernetes, pool};
+use crate::engine::record::Record;
+use crate::engine::{Fleet, chain};
+
+/// A resource that runs services on hosts.
+#[derive(Clone, Debug)]
+pub enum Layer {
+    /// An etcd cluster.
+    Etcd(etcd::Access),
+    /// A control plane.
+    ControlPlane(kubernetes::Access),
+    /// A load balancer, by its name.
+    LoadBalancer(ClusterName),
+    /// A backup, by the name from [`backup::RunConfig::called`].
+    Backup(String),
+    /// A node pool, by its name.
+    NodePool(String),
+}
+
+impl Layer {
+    /// Checks all services on all hosts. A host that has not finished at `by` is reported as unchecked.
+    pub async fn check(&self, fleet: &Fleet, by: Instant) -> Health {
+        // The futures are large, and only one of them is needed.
+        match self {
+            Self::Etcd(access) => Box::pin(etcd::check(fleet, access, by)).await,
+            Self::ControlPlane(access) => Box::pin(kubernetes::check(fleet, access, by)).await,
+            Self::LoadBalancer(name) => Box::pin(balancer::check(fleet, name, by)).await,
+            Self::Backup(title) => Box::pin(backup::check(fleet, title, by)).await,
+            Self::NodePool(name) => Box::pin(pool::check(fleet, name, by)).await,
+        }
+    }
+
+    /// Lists every unit that a host of the resource may have.
+    pub fn units(&self) -> Vec<String> {
+        match self {
+            Self::Etcd(access) => etcd::units(&access.name).into(),
+            Self::ControlPlane(access) => kubernetes::units(&access.name).into(),
+            Self::LoadBalancer(name) => balancer::units(name),
+            Self::Backup(title) => vec![backup::unit(title)],
+            Self::NodePool(_) => pool::UNITS.map(str::to_owned).into(),
+        }
+    }
+}
+
+/// Runs `check` on all current hosts of a resource at once, each with the configuration from its record.
+///
+/// Returns the results of the hosts that were checked, and a [`Health`] that lists all hosts and no problem yet.
+pub(super) async fn check_hosts<Applied, T, F, A>(
+    fleet: &Fleet,
+    (kind, name): (&str, &str),
+    by: Instant,
+    check: F,
+) -> (BTreeMap<String, T>, Health)
+where
+    Applied: DeserializeOwned,
+    F: Fn(String, Host, Applied) -> A,
+    A: Future<Output = Result<T, HostError>>,
+{
+    let (record, check) = (&called(kind, name), &check);
+    let check_host = async |key: String| {
+        let only = BTreeSet::from([key.clone()]);
+        let checked =
+            fleet.observe_some(&only, async |key, host| match applied(&host, record).await? {
+                Some(applied) => check(key, host, applied).await.map(Ok),
+                None => Ok(Err(format!("the host has no readable record {record}"))),
+            });
+        // Each host has its own limit, which covers the connection too.
+        let result = match timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next())
+        {
+            Some(answer) => answer.unwrap_or_else(|error| Err(chain(&error))),
+            None => Err("the check did not finish within `timeouts.read`".to_owned()),
+        };
+        (key, result)
+    };
+    let keys: Vec<_> = fleet.keys().filter(|it| !is_former(it)).map(str::to_owned).collect();
+    let (mut results, mut health) = (BTreeMap::new(), Health::default());
+    for (key, result) in join_all(keys.into_iter().map(check_host)).await {
+        let checked = result.map(|it| drop(results.insert(key.clone(), it)));
+        health.hosts.insert(key, checked);
+    }
+    (results, health)
+}
+
+async fn applied<T: DeserializeOwned>(host: &Host, record: &str) -> Result<Option<T>, HostError> {
+    let records = host.records(&[record]).await?;
+    let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
+    Ok(record.and_then(|it| serde_json::from_value(it.applied.into()).ok()))
+}
+
+/// Marks all hosts as unchecked: their processes were judged, but no server could be asked.
+pub(super) fn without_credentials(mut health: Health) -> Health {
+    for checked in health.hosts.values_mut().filter(|it| it.is_ok()) {
+        *checked = Err("no host signs a client certificate with the CA in the state".to_owned());
+    }
+    Health { tolerated_failures: 0, ..health }
+}
+
+/// Returns the certificates of a PEM bundle that expire soon.
+pub(super) fn expiries(purpose: Expiring, bundle: impl AsRef<[u8]>) -> Vec<Expiry> {
+    Expiry::find(purpose, bundle.as_ref(), SystemTime::now().into())
+}

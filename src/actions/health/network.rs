@@ -1,0 +1,94 @@
+//! Connections from a host to the servers that its services depend on.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use host::messages::dialled::Outcome;
+use host::messages::{CheckNetworkRequest, Dialled};
+use host::{Host, HostError};
+use planner::health::Fault;
+
+/// The kernel sends the first packet of a connection twice within this time, and a third time at its end.
+const LIMIT: Duration = Duration::from_millis(3500);
+
+/// The results of connecting from one host to members of etcd, by the name of the member.
+#[derive(Debug, Default)]
+pub(in crate::actions) struct Links(BTreeMap<String, Dialled>);
+
+impl Links {
+    /// Connects with the CA, certificate and key in these files of the host. Without TLS, etcd would log each connection as
+    /// rejected. The result is empty if a file is missing, which the check of the certificates reports.
+    pub(in crate::actions) async fn dial(
+        host: &Host,
+        members: &BTreeMap<String, SocketAddr>,
+        files: [String; 3],
+    ) -> Self {
+        let targets: Vec<_> = members.values().copied().collect();
+        let dialled = host.dial_with_tls(&targets, files, LIMIT).await.unwrap_or_default();
+        Self(members.keys().cloned().zip(dialled).collect())
+    }
+
+    /// Returns true if a process accepted the connection to this member.
+    pub(in crate::actions) fn reaches(&self, member: &str) -> bool {
+        self.0.get(member).is_some_and(is_open)
+    }
+
+    /// Returns a fault if no member accepted a connection.
+    pub(in crate::actions) fn isolation(&self) -> Option<Fault> {
+        let first = self.0.values().next().filter(|_| !self.0.values().any(is_open))?;
+        Some(cut_off("any etcd member", first))
+    }
+
+    /// Lists a fault for each member that did not accept the connection although `should_answer` expects it to. That function
+    /// gets the name of the member, and whether its host refused the connection.
+    pub(in crate::actions) fn faults(
+        &self,
+        should_answer: impl Fn(&str, bool) -> bool,
+    ) -> Vec<Fault> {
+        let broken = self.0.iter().filter(|(member, it)| {
+            !is_open(it) && should_answer(member, it.outcome() == Outcome::Refused)
+        });
+        broken.map(|(member, it)| cut_off(&format!("the etcd member {member}"), it)).collect()
+    }
+}
+
+/// Connects from a host to a server by its name or address. Returns a fault if no address of the server accepts the connection.
+pub(in crate::actions) async fn reach(
+    host: &Host,
+    dependency: &str,
+    (server, port): (&str, u16),
+) -> Result<Option<Fault>, HostError> {
+    let limit = LIMIT.as_millis().try_into().unwrap_or(u32::MAX);
+    let request = CheckNetworkRequest { limit, ..CheckNetworkRequest::default() };
+    let addresses: Vec<IpAddr> = if let Ok(address) = server.trim_matches(['[', ']']).parse() {
+        vec![address]
+    } else {
+        let names = vec![server.to_owned()];
+        let (reply, _) =
+            host.check_network(CheckNetworkRequest { names, ..request.clone() }).await?;
+        let name = reply.names.into_iter().next().unwrap_or_default();
+        if name.addresses.is_empty() {
+            let detail = format!("{server} cannot be resolved: {}", name.error);
+            return Ok(Some(Fault::CutOff { from: dependency.to_owned(), detail }));
+        }
+        name.addresses.iter().filter_map(|it| it.parse().ok()).collect()
+    };
+    let targets = addresses.into_iter().map(|it| SocketAddr::new(it, port).to_string()).collect();
+    let (reply, _) = host.check_network(CheckNetworkRequest { targets, ..request }).await?;
+    let failed = reply.dialled.first().filter(|_| !reply.dialled.iter().any(is_open));
+    Ok(failed.map(|it| cut_off(dependency, it)))
+}
+
+/// A failed TLS handshake still proves that packets get through.
+fn is_open(dialled: &Dialled) -> bool {
+    matches!(dialled.outcome(), Outcome::Open | Outcome::Unproven)
+}
+
+fn cut_off(dependency: &str, dialled: &Dialled) -> Fault {
+    let error = match dialled.outcome() {
+        Outcome::Refused => "connection refused",
+        _ => &dialled.error,
+    };
+    Fault::CutOff { from: dependency.to_owned(), detail: format!("{}: {error}", dialled.target) }
+}

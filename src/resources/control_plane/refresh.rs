@@ -1,0 +1,45 @@
+//! The refresh of a control plane: its files, its keys and the binding of its administrators.
+
+use tfplugin::value::Value;
+
+use super::model::ControlPlaneModel;
+use super::{ControlPlane, PrivateState, authentication, imported, recovery, remember};
+use crate::actions::is_former;
+use crate::actions::kubernetes::{Access, binding_drift, drift, observe_all};
+use crate::engine::Fleet;
+use crate::resources::fleet::Ready;
+use crate::resources::health::Refreshed;
+use crate::resources::host_resource::Work;
+
+pub(super) async fn refresh(
+    fleet: &Fleet,
+    ready: Work<ControlPlane>,
+    state: &mut ControlPlaneModel,
+    private: &mut PrivateState,
+) -> Refreshed {
+    let Ready { run_config, mut layouts, locations, .. } = ready;
+    let access = Access {
+        name: run_config.desired.name.clone(),
+        ca: state.ca_certificate.or_default(),
+        nodes: layouts
+            .iter()
+            .filter(|(key, _)| !is_former(key))
+            .map(|(key, layout)| (key.clone(), run_config.desired.socket(layout.placement)))
+            .collect(),
+    };
+    let ((mut observations, mut unchecked), binding, warnings) = tokio::join!(
+        observe_all(fleet, &layouts, &run_config),
+        binding_drift(fleet, &access),
+        authentication::warnings(fleet, &run_config)
+    );
+    let left = private.begun.drift(&mut observations);
+    layouts.retain(|key, _| !is_former(key));
+    unchecked.retain(|key, _| !is_former(key));
+    private.unreachable.extend(unchecked.keys().cloned());
+    remember(private, &observations, &locations);
+    let found = left.into_iter().chain(drift(&run_config, &layouts, &observations));
+    state.drift = Value::Known(found.chain(binding).collect());
+    recovery::read_bundle(state, &observations, unchecked.is_empty());
+    imported::learn(state, &observations);
+    Refreshed { warnings, unchecked, ..Refreshed::default() }
+}

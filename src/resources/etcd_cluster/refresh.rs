@@ -1,0 +1,76 @@
+//! The refresh of an etcd cluster: its files, its membership and the data of its members.
+
+use planner::etcd::{Alarm, HealthIssue};
+use tfplugin::diagnostics::Diagnostic;
+use tfplugin::value::Value;
+
+use super::model::{EtcdClusterModel, keys, members};
+use super::{EtcdCluster, PrivateState, access, degraded, imported, remember};
+use crate::actions::etcd::{
+    HostObservation, ask_cluster, ask_damage, ask_health, drift, health_issues, is_full,
+    observe_all,
+};
+use crate::actions::is_former;
+use crate::engine::Fleet;
+use crate::resources::fleet::Ready;
+use crate::resources::health::Refreshed;
+use crate::resources::host_resource::Work;
+
+pub(super) async fn refresh(
+    fleet: &Fleet,
+    ready: Work<EtcdCluster>,
+    state: &mut EtcdClusterModel,
+    private: &mut PrivateState,
+) -> Refreshed {
+    let Ready { run_config, mut layouts, locations, .. } = ready;
+    let access = access(state, private, &run_config, &layouts);
+    let ((mut observations, mut unchecked), mut health, cluster) = tokio::join!(
+        observe_all(fleet, &layouts, &run_config),
+        ask_health(fleet, &layouts, &run_config),
+        ask_cluster(fleet, &access)
+    );
+    let damaged = Box::pin(ask_damage(fleet, &access, &layouts, &observations)).await;
+    let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
+    let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
+    remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
+    let left = private.begun.drift(&mut observations);
+    layouts.retain(|key, _| !is_former(key));
+    unchecked.retain(|key, _| !is_former(key));
+    health.retain(|key, _| !is_former(key));
+    private.has_quorum = health.values().flatten().any(|it| it.ailment().is_none());
+    private.is_full = is_full(&health);
+    private.restored =
+        observations.values().map(HostObservation::restored).fold(private.restored, u64::max);
+
+    let (mut drifts, lost) = degraded::reported(&private.degraded, members(state).count());
+    drifts.extend(
+        private
+            .is_full
+            .then(|| "the quota is used up, and the cluster refuses writes (NOSPACE)".to_owned()),
+    );
+    let keys = keys(state);
+    drifts.extend(private.listed.drift(&keys));
+    drifts.extend(left);
+    drifts.extend(drift(&run_config, &layouts, &observations));
+    let conflicts = private.listed.conflicts(&keys);
+    state.drift = Value::Known(drifts);
+    imported::learn(state, &observations);
+
+    let mut issues = health_issues(&run_config, &layouts, &observations, &health);
+    // A corrupt member that an apply can replace is in `drift` already.
+    if lost.is_none() && cluster.is_some_and(|it| it.has_alarm(Alarm::Corrupt)) {
+        issues.retain(|it| *it != HealthIssue::Corrupt);
+    }
+    let refused = || damaged.iter().filter_map(|(key, it)| Some((layouts.get(key)?, it.clone()?)));
+    issues.extend(refused().map(|(layout, it)| HealthIssue::Damaged(layout.name.clone(), it)));
+    Refreshed {
+        warnings: lost.iter().chain(&conflicts).chain(&issues).map(warning).collect(),
+        unchecked,
+        explained: refused().map(|(layout, _)| layout.name.to_string()).collect(),
+        ..Refreshed::default()
+    }
+}
+
+pub(in crate::resources) fn warning(issue: &HealthIssue) -> Diagnostic {
+    Diagnostic::warning(issue.headline(), format!("{issue}."))
+}
