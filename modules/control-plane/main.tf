@@ -203,19 +203,13 @@ resource "ha_load_balancer" "this" {
   timeouts   = var.load_balancer_timeouts
 }
 
-data "ha_load_balancer_status" "this" {
-  count = var.dns_omit_failed ? length(ha_load_balancer.this) : 0
-
-  load_balancer = ha_load_balancer.this[0].access
-}
-
 locals {
   # As /32 or /128, so that each address has one spelling.
   failed_addresses = [
     for address in flatten([
       for status in data.ha_load_balancer_status.this : [
         for name, node in status.nodes : lookup(var.addresses, name, var.hosts[name].address) if !node.serving
-      ]
+      ] if var.dns_omit_failed
     ]) : cidrhost("${address}/${strcontains(address, ":") ? 128 : 32}", 0)
   ]
 }
@@ -315,4 +309,20 @@ resource "ha_maintenance" "this" {
   nodes         = { for name in keys(var.nodes) : name => { host = var.nodes[name], address = null } }
 
   depends_on = [ha_node_pool.this, ha_etcd_backup.this]
+}
+
+# The health of the layers that the API depends on. `access` holds no secret: `sensitive` keeps plans from printing it once more.
+
+data "ha_etcd_status" "this" {
+  cluster = sensitive(ha_etcd_cluster.this.access)
+}
+
+data "ha_control_plane_status" "this" {
+  control_plane = sensitive(ha_control_plane.this.access)
+}
+
+data "ha_load_balancer_status" "this" {
+  count = length(ha_load_balancer.this)
+
+  load_balancer = sensitive(ha_load_balancer.this[0].access)
 }

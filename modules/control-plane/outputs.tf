@@ -85,3 +85,21 @@ output "dns_name" {
   description = "DNS name of the record in `dns_zone`; null without one."
   value       = one(ha_dns_record.this[*].fqdn)
 }
+
+output "tolerated_failures" {
+  description = "How many hosts can fail now without an outage of the API: the lowest number of etcd, control plane and load balancer."
+  value = min(
+    data.ha_etcd_status.this.tolerated_failures,
+    data.ha_control_plane_status.this.tolerated_failures,
+    data.ha_load_balancer_status.this[*].tolerated_failures...
+  )
+}
+
+output "problems" {
+  description = "What is wrong with etcd, the control plane and the load balancer now, one sentence each. Empty if all are healthy."
+  value = distinct(concat(
+    data.ha_etcd_status.this.problems,
+    data.ha_control_plane_status.this.problems,
+    data.ha_load_balancer_status.this[*].problems...
+  ))
+}

@@ -45,7 +45,7 @@ module "control_plane" {
 "#;
 
 /// Lines of its first plan: no change may add some without notice.
-const MOST_LINES: usize = 475;
+const MOST_LINES: usize = 520;
 
 /// False is reported.
 fn has_haproxy() -> bool {

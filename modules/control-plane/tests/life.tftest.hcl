@@ -65,6 +65,11 @@ run "adds_hosts_load_balancer_and_backup" {
     condition     = output.addresses == tolist([var.hosts["front"].address])
     error_message = "The load balancer does not have the address of its node."
   }
+
+  assert {
+    condition     = output.tolerated_failures == 0 && length(output.problems) == 0
+    error_message = "A healthy cluster with one load balancer has no problem, and cannot lose that host."
+  }
 }
 
 run "plans_no_changes" {
