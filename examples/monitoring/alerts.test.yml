@@ -17,6 +17,12 @@ tests:
       - { series: 'leader_election_master_status{job="kube-scheduler",instance="a"}', values: 1x19 0x20 }
       - { series: 'leader_election_master_status{job="kube-scheduler",instance="b"}', values: 0x40 }
       - { series: 'haproxy_server_status{state="UP"}', values: 1x19 0x20 }
+      - { series: 'process_start_time_seconds{job="etcd"}', values: 0x19 1200+60x20 }
+      # Time begins at 0, so an API server that is 1,007 days old started before that.
+      - { series: 'process_start_time_seconds{job="kube-apiserver"}', values: -86832000x19 -87004800x20 }
+      # 91 days, then 89.
+      - { series: 'probe_ssl_last_chain_expiry_timestamp_seconds', values: 7862400x19 7689600x20 }
+      - { series: 'probe_success{job="certificates"}', values: 1x19 0x20 }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 19m, exp_samples: [] }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -29,3 +35,7 @@ tests:
           - { labels: '{alertname="ApiServerErrors"}', value: 1 }
           - { labels: '{alertname="ControllerNoLeader"}', value: 1 }
           - { labels: '{alertname="LoadBalancerNoBackend"}', value: 1 }
+          - { labels: '{alertname="ControlPlaneComponentRestarts"}', value: 1 }
+          - { labels: '{alertname="CertificateExpires"}', value: 1 }
+          - { labels: '{alertname="CertificateNotVerified"}', value: 1 }
+          - { labels: '{alertname="ApiServerLoopbackExpires"}', value: 1 }

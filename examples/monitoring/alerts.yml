@@ -8,6 +8,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer. `terraform plan` names the cause."
 
+      - alert: ControlPlaneComponentRestarts
+        expr: changes(process_start_time_seconds{job=~"kube-(apiserver|controller-manager|scheduler)|etcd"}[15m]) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} on {{ $labels.instance }} keeps restarting. Read its journal on that host."
+
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
@@ -49,3 +55,27 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "HAProxy on {{ $labels.instance }} reaches no API server. `ha_load_balancer_status` has the last checks."
+
+      # The first expiry in the chain from the certificate to its CA. With the default `validity`, the certificate of a host is
+      # renewed 121 days before it expires. Lower the threshold if your certificates are renewed later than it.
+      - alert: CertificateExpires
+        expr: probe_ssl_last_chain_expiry_timestamp_seconds - time() < 90 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} or its CA expires within 90 days. `terraform plan` names it."
+
+      # Without a verified chain, the alert above has no data.
+      - alert: CertificateNotVerified
+        expr: probe_success{job="certificates"} == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is down, or its certificate is not valid. After a CA rotation, give Blackbox the new CA."
+
+      # An API server makes its loopback certificate when it starts. It lasts 1,096 days.
+      - alert: ApiServerLoopbackExpires
+        expr: time() - process_start_time_seconds{job="kube-apiserver"} > (1096 - 90) * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The API server on {{ $labels.instance }} fails within 90 days unless it restarts. Restart one at a time."

@@ -35,3 +35,17 @@ scrape_configs:
     authorization: { credentials_file: haproxy-token }
     static_configs:
       - targets: ["10.0.0.11:8405", "10.0.0.12:8405"]
+
+  # Through a Blackbox exporter with `blackbox.yml`. Each probe leaves a line in the log of etcd, so they are rare.
+  - job_name: certificates
+    scrape_interval: 2m
+    metrics_path: /probe
+    static_configs:
+      - targets: ["10.0.0.11:6443", "10.0.0.12:6443", "10.0.0.13:6443"]
+        labels: { __param_module: kubernetes }
+      - targets: ["10.0.0.11:2379", "10.0.0.12:2379", "10.0.0.13:2379"]
+        labels: { __param_module: etcd }
+    relabel_configs:
+      - { source_labels: [__address__], target_label: __param_target }
+      - { source_labels: [__address__], target_label: instance }
+      - { target_label: __address__, replacement: "127.0.0.1:9115" }

@@ -59,7 +59,17 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
         config = config.replace(address, &on.address("a"));
     }
     assert!(!config.contains("\"10."), "a target is not of this test: {config}");
-    fs::write(on.path("prometheus.yml"), config.replace("15s", "3s")).unwrap();
+    let blackbox = format!("{}:9115", on.number(42));
+    let config = config.replace("127.0.0.1:9115", &blackbox);
+    fs::write(on.path("prometheus.yml"), config.replace("15s", "3s").replace("2m", "3s")).unwrap();
+    let etcd_ca = &on.attributes()["etcd"]["ca_certificate"];
+    fs::write(on.path("etcd-ca.crt"), etcd_ca.as_str().unwrap()).unwrap();
+    let _blackbox = Daemon::start(
+        Command::new("prometheus-blackbox-exporter")
+            .arg(format!("--config.file={EXAMPLE}/blackbox.yml"))
+            .args([&format!("--web.listen-address={blackbox}"), "--log.level=warn"])
+            .current_dir(on.path("")),
+    );
     fs::write(on.path("alerts.yml"), ALERTS).unwrap();
     let address = format!("{}:9090", on.number(42));
     let _prometheus = Daemon::start(
@@ -72,7 +82,7 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     let expressions = ALERTS.lines().filter_map(|it| it.trim().strip_prefix("expr: "));
     let words = expressions.flat_map(|it| it.split([' ', '(', ')', '{', '[']));
     let metrics = words.filter(|it| it.contains('_') && *it != "histogram_quantile");
-    for query in ["sum(up) == 5"].into_iter().chain(metrics) {
+    for query in ["sum(up) == 7", "sum(probe_success) == 2"].into_iter().chain(metrics) {
         until_within(LIMIT, query, || {
             let arguments = ["query", "instant", &format!("http://{address}"), query];
             let output = Command::new("promtool").args(arguments).output().unwrap();

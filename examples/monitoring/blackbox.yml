@@ -1,0 +1,20 @@
+# Blackbox exporter: reads the certificates that etcd and the API servers present, and verifies them up to their CA.
+modules:
+  kubernetes:
+    prober: tcp
+    tcp:
+      tls: true
+      tls_config: { ca_file: ca.crt }
+
+  # In TLS 1.3 a client has verified the server before it is asked for a certificate of its own, so this needs no access to etcd.
+  etcd:
+    prober: tcp
+    tcp:
+      tls: true
+      tls_config: { ca_file: etcd-ca.crt, min_version: TLS13 }
+
+  # For `serving_certificates` from a CA that this machine trusts. Probe each by its DNS name.
+  public:
+    prober: tcp
+    tcp:
+      tls: true
