@@ -25,6 +25,7 @@ mod endpoint;
 mod engines;
 mod etcd;
 mod examples;
+mod health;
 mod hosts;
 mod nodes;
 mod regressions;

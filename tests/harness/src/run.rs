@@ -6,7 +6,8 @@ use serde_json::Value;
 
 /// The exit status and the output of an engine.
 pub struct Run {
-    code: Option<i32>,
+    /// The exit status; `None` if a signal has ended it.
+    pub code: Option<i32>,
     stdout: Vec<u8>,
     /// Everything it printed.
     pub text: String,

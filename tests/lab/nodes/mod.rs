@@ -35,7 +35,7 @@ struct NodesEnv<'a> {
     pool: Value,
 }
 
-fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
+pub(crate) fn hosts(engine: Engine, count: usize) -> Option<EndpointEnv> {
     let mut on = EndpointEnv::on(Lab::with_nodes(count)?, engine);
     on.control_plane.offer_of("node", VERSION);
     let path =
@@ -53,20 +53,24 @@ fn archives(version: &str) -> Value {
     json!({ &path: run("sha256sum", &[&path]).unwrap()[..64] })
 }
 
+/// Returns the `node_pool` for hosts that are containers, on a disk that may be nearly full.
+pub(crate) fn pool() -> Value {
+    json!({
+        "kubelet": {
+            "cgroup_driver": "cgroupfs",
+            "eviction_hard": { "memory.available": "100Mi" },
+            "config": { "imageGCHighThresholdPercent": 100, "nodeStatusUpdateFrequency": "4s" },
+        },
+        "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
+        "image_archives": archives(VERSION),
+    })
+}
+
 impl<'a> NodesEnv<'a> {
     /// Nothing is applied yet.
     fn new(on: &'a EndpointEnv, control_plane: &[(&str, usize)], nodes: &[(&str, usize)]) -> Self {
-        // What hosts need that are containers, on a disk that may be nearly full.
-        let pool = json!({
-            "kubelet": {
-                "cgroup_driver": "cgroupfs",
-                "eviction_hard": { "memory.available": "100Mi" },
-                "config": { "imageGCHighThresholdPercent": 100, "nodeStatusUpdateFrequency": "4s" },
-            },
-            "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
-            "image_archives": archives(VERSION),
-        });
-        let mut it = Self { on, example: example(on, "examples/cluster", control_plane), pool };
+        let example = example(on, "examples/cluster", control_plane);
+        let mut it = Self { on, example, pool: pool() };
         it.nodes(nodes);
         it
     }

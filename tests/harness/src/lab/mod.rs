@@ -129,6 +129,11 @@ impl Lab {
         Ok(())
     }
 
+    /// The address of this machine in the network of the lab.
+    pub fn gateway(&self) -> &str {
+        &self.layout.gateway
+    }
+
     /// The name of the lab, of its bridge, and the beginning of every name it uses on this machine.
     pub fn name(&self) -> &str {
         &self.layout.lab

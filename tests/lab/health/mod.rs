@@ -1,0 +1,223 @@
+//! Each service against each kind of failure, on one cluster: the plan names the host and the service, the check for pipelines
+//! fails, the apply repairs the failure or says what to do, and the next plan is clean.
+//!
+//! `CELLS=frozen,kubelet` limits the whole matrix to the cells whose names contain one of these words.
+
+mod cells;
+mod etcd;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Command;
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use harness::binaries::binaries;
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::endpoint::EndpointEnv;
+use harness::processes::Daemon;
+use harness::published::Published;
+use harness::run::Run;
+
+use crate::examples::example;
+use crate::nodes;
+
+/// The hosts of `main.tf`, with their numbers in the lab.
+const HOSTS: [(&str, usize); 5] = [("a", 0), ("b", 1), ("c", 2), ("d", 3), ("w", 4)];
+/// The time in which services notice that a connection is lost, or that it is back.
+const SETTLE: Duration = Duration::from_mins(2);
+
+/// One failure of one service.
+struct Cell {
+    name: String,
+    run: Box<dyn Fn(&Cluster<'_>)>,
+}
+
+impl Cell {
+    fn new(name: impl Into<String>, run: impl Fn(&Cluster<'_>) + 'static) -> Self {
+        Self { name: name.into(), run: Box::new(run) }
+    }
+}
+
+/// The applied `main.tf`.
+struct Cluster<'a> {
+    on: &'a EndpointEnv,
+    config: Published<'a>,
+}
+
+#[test]
+fn reports_and_repairs_sample_of_failures() {
+    run(&[
+        "etcd: damaged WAL",
+        "haproxy: cut off",
+        "kube-scheduler: frozen",
+        "keepalived: disabled",
+    ]);
+}
+
+#[test]
+#[ignore = "an hour: run by `make soak`"]
+fn reports_and_repairs_every_failure() {
+    run(&env::var("CELLS").unwrap_or_default().split(',').collect::<Vec<_>>());
+}
+
+fn run(selected: &[&str]) {
+    let Some(on) = nodes::hosts(Engine::Terraform, HOSTS.len()) else { return };
+    let Some(_store) = start_store(on.lab()) else { return };
+    let cluster = Cluster::create(&on);
+    let cells = cells::all().into_iter().chain(etcd::all());
+    let mut failed = Vec::new();
+    for cell in cells.filter(|cell| selected.iter().any(|it| cell.name.contains(it))) {
+        let began = Instant::now();
+        let passed = catch_unwind(AssertUnwindSafe(|| (cell.run)(&cluster))).is_ok();
+        eprintln!("{}: passed = {passed} after {:.0?}", cell.name, began.elapsed());
+        if !passed {
+            failed.push(cell.name);
+            cluster.recover();
+        }
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+/// Starts an object store with the bucket of the backup.
+fn start_store(lab: &Lab) -> Option<Daemon> {
+    let root = lab.directory().join("store");
+    fs::create_dir_all(root.join("backups")).unwrap();
+    Some(Daemon::start(
+        Command::new(binaries("versitygw", "1.8.0")?.join("versitygw"))
+            .args(["--quiet", "--port", &format!("{}:7070", lab.gateway()), "posix"])
+            .arg(root)
+            .envs([("ROOT_ACCESS_KEY", "lab"), ("ROOT_SECRET_KEY", "lab-secret")]),
+    ))
+}
+
+/// Returns true for any warning except the two about the way in which the test runs Terraform.
+fn has_warning(plan: &Run) -> bool {
+    let mut titles = plan.text.lines().filter_map(|it| it.strip_prefix("Warning: "));
+    titles.any(|it| !it.starts_with("Deprecated flag") && !it.starts_with("Provider development"))
+}
+
+fn number(host: &str) -> usize {
+    HOSTS.iter().find(|it| it.0 == host).unwrap().1
+}
+
+impl<'a> Cluster<'a> {
+    fn create(on: &'a EndpointEnv) -> Self {
+        let mut config = example(on, "tests/lab/health", &HOSTS);
+        config.variables.insert("node_pool", nodes::pool().to_string());
+        config.variables.insert("store", format!("http://{}:7070", on.lab().gateway()));
+        let cluster = Self { on, config };
+        etcd::mount_disk(&cluster);
+        // With a pod network the node becomes Ready.
+        let network = r#"{"cniVersion":"1.0.0","name":"lab","plugins":[{"type":"bridge","ipam":{"type":"host-local","subnet":"10.244.0.0/24"}}]}"#;
+        cluster.ssh(
+            "w",
+            &format!("mkdir -p /etc/cni/net.d && echo '{network}' >/etc/cni/net.d/lab.conflist"),
+        );
+        cluster.apply().succeeds().prints("its keys have no backup");
+        cluster.becomes_clean();
+        cluster.check_pipeline().succeeds();
+        cluster.status().succeeds().prints("etcd cluster prod: healthy, tolerates 1 failed host");
+        cluster
+    }
+
+    #[track_caller]
+    fn ssh(&self, host: &str, command: &str) -> String {
+        self.on.lab().ssh(number(host), command)
+    }
+
+    fn address(&self, host: &str) -> &str {
+        self.on.lab().address(number(host))
+    }
+
+    /// Saves a plan for [`Self::apply_plan`].
+    fn plan(&self) -> Run {
+        let out = format!("-out={}", self.on.control_plane.on.at.path("plan").display());
+        self.config.run_on_state("plan", &["-detailed-exitcode", &out])
+    }
+
+    fn apply_plan(&self) -> Run {
+        let plan = self.on.control_plane.on.at.path("plan");
+        self.config.run_on_state("apply", &[plan.to_str().unwrap()])
+    }
+
+    fn apply(&self) -> Run {
+        self.config.run_on_state("apply", &["-auto-approve"])
+    }
+
+    /// Runs the documented check for pipelines, on a runner that has only the configuration and the state.
+    fn check_pipeline(&self) -> Run {
+        let home = tempfile::tempdir().unwrap();
+        let mut command = self.config.command_on_state("plan", &["-refresh-only", "-lock=false"]);
+        command.env("HA_REQUIRE_HEALTHY", "1").env("XDG_STATE_HOME", home.path());
+        Run::new("the check for pipelines", &command.output().unwrap())
+    }
+
+    fn status(&self) -> Run {
+        let at = &self.on.control_plane.on.at;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_terraform-provider-ha"));
+        command.arg("status").env("XDG_STATE_HOME", at.path("state-home"));
+        command.envs(at.environment.iter().map(|(name, value)| (name, value)));
+        Run::new("status", &command.output().unwrap())
+    }
+
+    /// Asserts that the first plan has this sentence, and that the check for pipelines fails. Returns the plan.
+    #[track_caller]
+    fn reports(&self, sentence: &str) -> Run {
+        let (plan, check) = thread::scope(|scope| {
+            let check = scope.spawn(|| self.check_pipeline());
+            (self.plan(), check.join().unwrap())
+        });
+        let plan = plan.prints(sentence);
+        check.fails();
+        plan
+    }
+
+    /// The same for a failure that the service itself notices only after a while.
+    #[track_caller]
+    fn comes_to_report(&self, sentence: &str) -> Run {
+        let plan = self.plan_until(|it| it.has(sentence)).prints(sentence);
+        self.check_pipeline().fails();
+        plan
+    }
+
+    /// Asserts that the plan has changes and this sentence, and that its apply makes the cluster healthy. Returns the plan.
+    #[track_caller]
+    fn repairs(&self, sentence: &str) -> Run {
+        let plan = self.reports(sentence);
+        assert_eq!(plan.code, Some(2), "{}", plan.text);
+        self.apply_plan().succeeds();
+        self.becomes_clean();
+        plan
+    }
+
+    /// Waits for a plan without changes and without warnings. Other layers may need a moment to notice a repair.
+    #[track_caller]
+    fn becomes_clean(&self) {
+        let plan = self.plan_until(|it| it.code == Some(0) && !has_warning(it)).plans_nothing();
+        assert!(!has_warning(&plan), "{}", plan.text);
+    }
+
+    fn plan_until(&self, is_wanted: impl Fn(&Run) -> bool) -> Run {
+        let began = Instant::now();
+        loop {
+            let plan = self.plan();
+            if is_wanted(&plan) || SETTLE < began.elapsed() {
+                return plan;
+            }
+        }
+    }
+
+    /// Undoes what a failed cell may have left, so that the other cells can still be judged.
+    fn recover(&self) {
+        for (name, host) in HOSTS {
+            if !self.on.lab().hosts[host].is_running() {
+                self.on.lab().start(host);
+            }
+            self.ssh(name, cells::UNDO);
+        }
+        etcd::restore_disk(self);
+        self.apply();
+        self.becomes_clean();
+    }
+}
