@@ -57,6 +57,8 @@ pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
             command.join(" ")
         ),
     );
+    // `kubectl wait` fails at once for a node that has not registered yet.
+    it.until("get nodes -o name", &format!("node/h{host}"));
     it.kubectl(&format!("wait node/h{host} --for=condition=Ready --timeout=3m"));
     it.run_client(&format!("h{host}"));
 }
