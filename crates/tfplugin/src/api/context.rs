@@ -1,11 +1,11 @@
-//! What every operation is given next to its values.
+//! The deadline and cancellation token that every operation receives.
 #![expect(clippy::disallowed_methods, reason = "a deadline is counted from now")]
 
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-/// When an operation must end, and whether the user wants it to end now.
+/// The deadline of an operation, and the token that is cancelled when the user interrupts it.
 #[derive(Clone, Debug)]
 pub struct Context {
     cancelled: CancellationToken,
@@ -13,25 +13,25 @@ pub struct Context {
 }
 
 impl Context {
-    /// An operation that starts now and may take this long.
+    /// Creates the context of an operation that starts now and times out after `limit`.
     pub fn new(cancelled: CancellationToken, limit: Duration) -> Self {
         let now = Instant::now();
-        // A limit beyond what the clock can hold is no limit; a year is within it.
+        // A very large limit would overflow `Instant`, so it is capped at one year.
         Self { cancelled, deadline: now + limit.min(Duration::from_hours(365 * 24)) }
     }
 
-    /// Cancelled when the user interrupts: continue to the next safe point, then return what was
-    /// reached. Nothing is killed, however long that takes.
+    /// Returns the token that is cancelled when the user interrupts the run. The operation should then continue to its next safe point
+    /// and return its progress. It is never killed, however long that takes.
     pub fn cancelled(&self) -> &CancellationToken {
         &self.cancelled
     }
 
-    /// When the operation must have ended, by `timeouts` or the default of the resource.
+    /// Returns the deadline, which comes from the `timeouts` attribute or from the resource's default.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// How much time is left; zero after the deadline.
+    /// Returns the time left until the deadline, or zero if the deadline has passed.
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }

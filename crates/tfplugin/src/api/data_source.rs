@@ -1,4 +1,4 @@
-//! A data source: checks something, changes nothing.
+//! The trait for data sources, which read information and change nothing.
 
 use std::future::Future;
 
@@ -10,20 +10,20 @@ use crate::model::Model;
 pub trait DataSource: Send + Sync + Sized + 'static {
     /// The full type name: `ha_etcd_status`.
     const NAME: &'static str;
-    /// The provider that serves it.
+    /// The provider that serves this data source.
     type Provider: Provider;
-    /// Arguments and results.
+    /// The model that holds the arguments and the results.
     type Model: Model;
 
-    /// Checks the arguments beyond their schema; values may be unknown.
+    /// Validates the arguments beyond the schema's checks. Values may be unknown.
     fn validate(&self, _config: &Self::Model) -> Diagnostics {
         Diagnostics::new()
     }
 
-    /// Looks. Arguments are returned as they came, results are filled in.
+    /// Reads the data source. Returns `config` with the arguments unchanged and the results filled in.
     ///
     /// # Errors
-    /// There is no answer.
+    /// The data could not be read.
     fn read(
         &self,
         client: &Client<Self::Provider>,
@@ -32,7 +32,7 @@ pub trait DataSource: Send + Sync + Sized + 'static {
     ) -> impl Future<Output = Result<Answer<Self::Model>, Diagnostics>> + Send;
 }
 
-/// A result, perhaps with warnings.
+/// A successful result and any warnings that accompany it.
 #[derive(Clone, Debug)]
 pub struct Answer<T> {
     /// The result.

@@ -1,4 +1,4 @@
-//! An ephemeral resource: opened for one run, perhaps renewed, closed, and never stored.
+//! The trait for ephemeral resources, which are opened for one run, optionally renewed, then closed, and never stored.
 
 use std::future::Future;
 use std::time::SystemTime;
@@ -14,22 +14,22 @@ use crate::model::Model;
 pub trait Ephemeral: Send + Sync + Sized + 'static {
     /// The full type name: `ha_kubeconfig`.
     const NAME: &'static str;
-    /// The provider that serves it.
+    /// The provider that serves this ephemeral resource.
     type Provider: Provider;
-    /// Arguments and results.
+    /// The model that holds the arguments and the results.
     type Model: Model;
-    /// What renewing and closing need; it stays in the memory of Terraform.
+    /// The data needed to renew and close the resource. Terraform keeps it in memory only.
     type Lease: Serialize + DeserializeOwned + Send + Sync;
 
-    /// Checks the arguments beyond their schema; values may be unknown.
+    /// Validates the arguments beyond the schema's checks. Values may be unknown.
     fn validate(&self, _config: &Self::Model) -> Diagnostics {
         Diagnostics::new()
     }
 
-    /// Opens it; all arguments are known. Called in plan, and again in apply.
+    /// Opens the resource. All arguments are known. Terraform calls this during plan and again during apply.
     ///
     /// # Errors
-    /// It cannot be opened.
+    /// The resource could not be opened.
     fn open(
         &self,
         client: &Client<Self::Provider>,
@@ -37,11 +37,11 @@ pub trait Ephemeral: Send + Sync + Sized + 'static {
         context: &Context,
     ) -> impl Future<Output = Result<Opened<Self>, Diagnostics>> + Send;
 
-    /// Renews it. OpenTofu closes with the lease of the last renewal, Terraform with that of the
-    /// opening: both must be enough to close.
+    /// Renews the resource. OpenTofu passes the lease from the last renewal to `close`, while Terraform passes the lease from `open`, so
+    /// either lease must be sufficient to close the resource.
     ///
     /// # Errors
-    /// It cannot be renewed. Terraform up to 1.16 shows no diagnostics of renewals.
+    /// The resource could not be renewed. Terraform up to 1.16 does not show diagnostics from renewals.
     fn renew(
         &self,
         _client: &Client<Self::Provider>,
@@ -54,7 +54,7 @@ pub trait Ephemeral: Send + Sync + Sized + 'static {
         }
     }
 
-    /// Closes it.
+    /// Closes the resource.
     fn close(
         &self,
         _client: &Client<Self::Provider>,
@@ -67,21 +67,21 @@ pub trait Ephemeral: Send + Sync + Sized + 'static {
 
 /// An opened ephemeral resource.
 pub struct Opened<E: Ephemeral> {
-    /// Arguments and results.
+    /// The arguments and the results.
     pub value: E::Model,
-    /// What renewing and closing need.
+    /// The data needed to renew and close the resource.
     pub lease: E::Lease,
-    /// When it must be renewed; `None`: never.
+    /// The time at which the resource must be renewed, or `None` if it needs no renewal.
     pub renew_at: Option<SystemTime>,
     /// Warnings.
     pub diags: Diagnostics,
 }
 
-/// A renewal.
+/// The result of renewing an ephemeral resource.
 #[derive(Clone, Debug)]
 pub struct Renewed<L> {
-    /// What further renewals and closing need: the whole of it.
+    /// The complete data needed for later renewals and for closing. It replaces the previous lease.
     pub lease: L,
-    /// When it must be renewed again; `None`: never.
+    /// The time of the next renewal, or `None` if no further renewal is needed.
     pub renew_at: Option<SystemTime>,
 }

@@ -1,5 +1,5 @@
-//! What a provider implements: the provider itself, its resources, data sources and ephemeral
-//! resources, each with typed configuration, state and private data.
+//! The traits that a provider implements: the provider itself, resources, data sources and ephemeral resources. Each has typed
+//! configuration, state and private data.
 
 mod context;
 mod data_source;

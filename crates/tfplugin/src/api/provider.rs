@@ -1,4 +1,4 @@
-//! The provider block, and the list of everything the provider serves.
+//! The `Provider` trait and the registry of the types that a provider serves.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -12,22 +12,22 @@ use crate::diagnostics::Diagnostics;
 use crate::model::Model;
 use crate::schema::Flaw;
 
-/// What [`Provider::configure`] makes for the resources of a provider.
+/// The client that [`Provider::configure`] creates for the provider's resources.
 pub type Client<P> = <P as Provider>::Client;
 
-/// A provider: its configuration block, and what becomes of it.
+/// A provider, which turns its configuration block into a client.
 pub trait Provider: Send + Sync + Sized + 'static {
-    /// The provider block.
+    /// The model of the provider block.
     type Config: Model;
-    /// What the configuration becomes, handed to every operation.
+    /// The client that is built from the configuration and passed to every operation.
     type Client: Send + Sync + 'static;
 
-    /// Checks the block beyond its schema; values may be unknown.
+    /// Validates the provider block beyond the schema's checks. Values may be unknown.
     fn validate(&self, _config: &Self::Config) -> Diagnostics {
         Diagnostics::new()
     }
 
-    /// Makes the client. Values may be unknown in a plan; nothing is contacted here.
+    /// Creates the client, without contacting any remote system. Values may be unknown during a plan.
     ///
     /// # Errors
     /// The configuration cannot be used.
@@ -38,46 +38,46 @@ pub trait Provider: Send + Sync + Sized + 'static {
     ) -> impl Future<Output = Result<Self::Client, Diagnostics>> + Send;
 }
 
-/// A provider with everything that it serves. Types are looked up by their full name.
+/// A provider and all the types that it serves. Types are looked up by their full name.
 pub struct Registry<P: Provider> {
     pub(crate) provider: P,
-    /// The resources, without their types.
+    /// The type-erased resources, by type name.
     pub resources: BTreeMap<&'static str, Arc<dyn AnyResource<P::Client>>>,
     pub(crate) data_sources: BTreeMap<&'static str, Arc<dyn AnyDataSource<P::Client>>>,
     pub(crate) ephemerals: BTreeMap<&'static str, Arc<dyn AnyEphemeral<P::Client>>>,
 }
 
 impl<P: Provider> Registry<P> {
-    /// A provider that serves nothing yet.
+    /// Creates a registry with no types.
     pub fn new(provider: P) -> Self {
         let (resources, data_sources, ephemerals) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { provider, resources, data_sources, ephemerals }
     }
 
-    /// Also serves this resource.
+    /// Registers a resource.
     #[must_use]
     pub fn resource<R: Resource<Provider = P>>(mut self, resource: R) -> Self {
         self.resources.insert(R::NAME, erase_resource(resource));
         self
     }
 
-    /// Also serves this data source.
+    /// Registers a data source.
     #[must_use]
     pub fn data_source<D: DataSource<Provider = P>>(mut self, source: D) -> Self {
         self.data_sources.insert(D::NAME, erase_data_source(source));
         self
     }
 
-    /// Also serves this ephemeral resource.
+    /// Registers an ephemeral resource.
     #[must_use]
     pub fn ephemeral<E: Ephemeral<Provider = P>>(mut self, ephemeral: E) -> Self {
         self.ephemerals.insert(E::NAME, erase_ephemeral(ephemeral));
         self
     }
 
-    /// Every mistake in every schema, each with what it is in, such as `resource ha_dns_record`.
-    /// A test of a provider demands that there are none.
+    /// Returns all mistakes in all schemas, each with a label for its schema, such as `resource ha_dns_record`. A provider's tests
+    /// should assert that the list is empty.
     pub fn flaws(&self) -> Vec<(String, Flaw)> {
         let mut flaws = Vec::new();
         let mut found = |of: String, new: Vec<Flaw>| {

@@ -1,4 +1,4 @@
-//! A managed resource. The types of the results make it impossible to drop state on an error.
+//! The trait for managed resources. Its result types make it impossible to drop state on an error.
 
 use std::future::Future;
 
@@ -13,33 +13,33 @@ use crate::path::Path;
 /// A managed resource.
 ///
 /// # Guarantees
-/// - Every value given here has passed the schema and its checks, at apply with nothing unknown.
+/// - Every value passed to a method has passed the schema and its checks. At apply, nothing configured is unknown.
 /// - A change that the schema refuses never reaches `update`.
-/// - Create, update and delete run to their end in a task of their own, whatever the client does.
+/// - Create, update and delete run to completion in their own task, even if the client cancels or disconnects.
 /// - A panic becomes an error diagnostic, and the prior state is kept.
 pub trait Resource: Send + Sync + Sized + 'static {
     /// The full type name: `ha_etcd_cluster`.
     const NAME: &'static str;
-    /// The version of the stored object; grows when [`Resource::upgrade`] is needed.
+    /// The schema version of the stored object. Increase it when old states need [`Resource::upgrade`].
     const VERSION: i64 = 0;
     /// The version of the stored identity.
     const IDENTITY_VERSION: i64 = 0;
-    /// The provider that serves it.
+    /// The provider that serves this resource.
     type Provider: Provider;
-    /// Configuration and state.
+    /// The model of the configuration and the state.
     type Model: Model;
-    /// What identifies the object; [`Nothing`](crate::model::Nothing) for none.
+    /// The model of the resource identity, or [`Nothing`](crate::model::Nothing) if the resource has none.
     type Identity: Model;
-    /// Kept next to the state, never shown; no secret belongs here.
+    /// Private data that is stored with the state and never shown. It must not contain secrets.
     type Private: Serialize + DeserializeOwned + Clone + Default + Send + Sync;
 
-    /// Checks the configuration beyond its schema; values may be unknown. Nothing is contacted.
+    /// Validates the configuration beyond the schema's checks, without contacting any remote system. Values may be unknown.
     fn validate(&self, _config: &Self::Model) -> Diagnostics {
         Diagnostics::new()
     }
 
-    /// Completes the plan of a create or update, and reports its steps. What it plans may follow only
-    /// from configuration, prior state and private data: it is called again inside apply.
+    /// Completes the plan of a create or update and lists its steps. The plan must depend only on the configuration, prior state and
+    /// private data, because Terraform plans again during apply.
     fn plan(
         &self,
         _client: &Client<Self::Provider>,
@@ -49,8 +49,8 @@ pub trait Resource: Send + Sync + Sized + 'static {
         async { Diagnostics::new() }
     }
 
-    /// Errors that forbid to destroy the object, by its state alone. Asked in the plan of a
-    /// destroy or replacement, and again at apply, which is all that `-replace` and taint reach.
+    /// Returns errors if the object's state forbids destroying it. This is called when a destroy or replacement is planned, and again at
+    /// apply. With `-replace` or a tainted object, only the call at apply happens.
     fn protects(&self, _object: &Object<Self>) -> Diagnostics {
         Diagnostics::new()
     }
@@ -63,7 +63,7 @@ pub trait Resource: Send + Sync + Sized + 'static {
         context: &Context,
     ) -> impl Future<Output = Created<Self>> + Send;
 
-    /// Checks the object.
+    /// Refreshes the object's state.
     fn read(
         &self,
         client: &Client<Self::Provider>,
@@ -88,8 +88,8 @@ pub trait Resource: Send + Sync + Sized + 'static {
         context: &Context,
     ) -> impl Future<Output = Deleted<Self>> + Send;
 
-    /// What identifies an object with this state; `known` is the identity stored before, or the
-    /// one it was imported by. Without an answer the known one stays.
+    /// Returns the identity of an object with this state. `known` is the identity that was stored earlier or given to an import.
+    /// Returning `None` keeps `known`.
     fn identify(
         &self,
         _state: &Self::Model,
@@ -98,10 +98,10 @@ pub trait Resource: Send + Sync + Sized + 'static {
         None
     }
 
-    /// Finds an existing object. A read follows, so the state needs only what a read needs.
+    /// Finds an existing object to import. A read follows, so the state only has to contain the values that `read` needs.
     ///
     /// # Errors
-    /// There is no such object, or it cannot be determined.
+    /// The object does not exist, or the lookup failed.
     fn import(
         &self,
         _client: &Client<Self::Provider>,
@@ -114,11 +114,11 @@ pub trait Resource: Send + Sync + Sized + 'static {
         }
     }
 
-    /// Brings a stored object of version `from`, older than [`Resource::VERSION`], to the present
-    /// shape. Keys that are not in the schema are ignored, missing ones are null.
+    /// Upgrades a stored object from version `from`, which is older than [`Resource::VERSION`], to the current schema. In the result,
+    /// keys that are not in the schema are ignored and missing keys become null.
     ///
     /// # Errors
-    /// There is no way from that version.
+    /// There is no upgrade from that version.
     fn upgrade(
         &self,
         from: i64,
@@ -132,89 +132,89 @@ pub trait Resource: Send + Sync + Sized + 'static {
 
 /// A stored object.
 pub struct Object<R: Resource> {
-    /// As it was last seen.
+    /// The last observed state.
     pub state: R::Model,
-    /// What the provider keeps next to it.
+    /// The provider's private data for the object.
     pub private: R::Private,
-    /// What identifies it; not in states from before there was an identity.
+    /// The resource identity. It is `None` in states written before the resource had an identity.
     pub identity: Option<R::Identity>,
 }
 
-/// What apply is to reach.
+/// The desired state for a create or update.
 pub struct Wanted<R: Resource> {
-    /// The plan; computed values in it may still be unknown.
+    /// The planned state. Computed values in it may still be unknown.
     pub planned: R::Model,
-    /// The configuration, for its write-only values.
+    /// The configuration, which holds the write-only values.
     pub config: R::Model,
-    /// As the plan left it.
+    /// The private data that the plan produced.
     pub private: R::Private,
 }
 
-/// What was reached, and what stood in the way.
+/// The state that an operation reached, and any problems that it met.
 pub struct Applied<R: Resource> {
-    /// The object as it is now; what is not finished keeps its prior value.
+    /// The current state. Attributes whose change was not completed keep their prior value.
     pub state: R::Model,
-    /// What to keep next to it.
+    /// The private data to store with the state.
     pub private: R::Private,
-    /// An error shows that the object is not as planned.
+    /// Errors and warnings. An error means that the object differs from the plan.
     pub diags: Diagnostics,
 }
 
-/// The end of a create.
+/// The result of a create.
 pub enum Created<R: Resource> {
-    /// The object exists. With an error Terraform marks it as tainted, and will destroy it.
+    /// The object exists. If there is an error, Terraform marks the object as tainted and will destroy it.
     Made(Applied<R>),
-    /// Nothing is recorded; an apply starts again. The errors show what was done and what to do.
+    /// No state is recorded, so the next apply starts over. The errors explain what was done and what to do next.
     Nothing(Diagnostics),
 }
 
-/// The end of a read.
+/// The result of a read.
 pub enum Read<R: Resource> {
-    /// The object as it was seen.
+    /// The object exists and has this state.
     Present(Applied<R>),
-    /// It is proven that the object does not exist any more.
+    /// The object is confirmed to no longer exist.
     Gone,
-    /// It could not be seen; the stored object stays.
+    /// The object could not be read. The stored state is kept.
     Failed(Diagnostics),
 }
 
-/// The end of a delete.
+/// The result of a delete.
 pub enum Deleted<R: Resource> {
-    /// Nothing remains; warnings may report what was kept aside.
+    /// The object was deleted. Warnings may mention data that was set aside.
     Gone(Diagnostics),
-    /// This remains, for the reason reported.
+    /// The object still exists in this state. The diagnostics give the reason.
     Remains(Applied<R>),
 }
 
-/// How the user names an object to import.
+/// The key by which the user names an object to import.
 #[derive(Clone, Debug)]
 pub enum ImportKey<I> {
-    /// By the text of `terraform import` or `id = "…"`.
+    /// The ID given to `terraform import` or as `id = "…"` in an `import` block.
     Id(String),
-    /// By its identity.
+    /// The resource identity.
     Identity(I),
 }
 
 /// An object found by an import.
 pub struct Imported<R: Resource> {
-    /// At least what a read needs.
+    /// The object, with at least the values that `read` needs.
     pub object: Object<R>,
     /// Warnings.
     pub diags: Diagnostics,
 }
 
-/// A plan being made, of a create (`prior` is `None`) or of an update.
+/// A plan in progress, for a create (`prior` is `None`) or an update.
 pub struct Planning<R: Resource> {
     /// The configuration.
     pub config: R::Model,
     /// The stored object.
     pub prior: Option<Object<R>>,
-    /// The plan: defaults and computed values are in place.
+    /// The planned state, with defaults and computed values already filled in.
     pub planned: R::Model,
-    /// What apply will be given; it starts as it is stored.
+    /// The private data to pass to apply. It starts as the stored private data.
     pub private: R::Private,
-    /// Paths that demand replacement, beyond those that the schema names.
+    /// Attributes that force a replacement, in addition to those that the schema declares.
     pub replace: Vec<Path>,
-    /// What applying this plan will do, step by step, for the one warning that reports it.
+    /// The steps that applying this plan will perform. They are shown to the user in a single warning.
     pub steps: Vec<String>,
 }

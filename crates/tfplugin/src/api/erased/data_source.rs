@@ -1,4 +1,4 @@
-//! A data source without its types.
+//! Type-erased wrapper for data sources.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! An ephemeral resource without its types.
+//! Type-erased wrapper for ephemeral resources.
 
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ impl<E: Ephemeral> AnyEphemeral<Client<E::Provider>> for Erased<E> {
         lease: &Bytes,
         context: &Context,
     ) -> Leased {
-        // OpenTofu closes with what a renewal returns, also a failed one.
+        // OpenTofu closes the resource with the lease that a renewal returns, even if the renewal failed.
         let unchanged = |diags| Leased { lease: Some(lease.clone()), diags, ..Leased::default() };
         let held = or_return!(private(lease), unchanged);
         let renewed = or_return!(self.inner.renew(client, held, context).await, unchanged);

@@ -1,5 +1,5 @@
-//! The traits without their types: values as [`Datum`], private data as bytes. It is a thin
-//! translation, so that the service is compiled once and not once per resource.
+//! Type-erased versions of the API traits, with values as [`Datum`] and private data as bytes. This thin adapter lets the service be
+//! compiled once instead of once per resource.
 
 mod data_source;
 mod ephemeral;
@@ -18,40 +18,40 @@ use crate::path::Path;
 use crate::schema::Schema;
 use crate::value::Datum;
 
-/// A stored object without types. `identity` is null where there is none.
+/// A type-erased stored object. `identity` is null if the object has no identity.
 #[derive(Clone, Debug, Default)]
 pub struct Saved {
-    /// The object, as its schema describes it.
+    /// The object's state, in the shape of its schema.
     pub state: Datum,
-    /// What the provider keeps with it, as bytes.
+    /// The provider's private data for the object, serialised.
     pub private: Bytes,
-    /// What identifies it.
+    /// The resource identity.
     pub identity: Datum,
 }
 
-/// The end of a write: what there is now, if anything.
+/// The type-erased result of a create, read, update, delete or import.
 #[derive(Debug, Default)]
 pub struct Written {
-    /// The object, unless it is gone.
+    /// The object to store, or `None` if it does not exist.
     pub saved: Option<Saved>,
-    /// What the user is shown.
+    /// Errors and warnings for the user.
     pub diags: Diagnostics,
 }
 
-/// A plan without types.
+/// A type-erased plan.
 #[derive(Debug, Default)]
 pub struct Planned {
-    /// The object as it would be.
+    /// The object as it is expected to be after apply.
     pub saved: Saved,
-    /// Attributes that demand a replacement.
+    /// The attributes that force a replacement.
     pub replace: Vec<Path>,
-    /// What an apply would do, one line for each step.
+    /// The steps that an apply would perform, one line each.
     pub steps: Vec<String>,
-    /// What the user is shown.
+    /// Errors and warnings for the user.
     pub diags: Diagnostics,
 }
 
-/// An ephemeral result without types.
+/// The type-erased result of opening or renewing an ephemeral resource.
 #[derive(Debug, Default)]
 pub(crate) struct Leased {
     pub(crate) value: Datum,
@@ -67,7 +67,7 @@ struct Erased<T> {
     identity: Option<Schema>,
 }
 
-/// The value, or a return of what the diagnostics become.
+/// Unwraps an `Ok` value. On `Err`, returns `$otherwise(diags)` from the enclosing function.
 macro_rules! or_return {
     ($result:expr, $otherwise:expr) => {
         match $result {
@@ -80,7 +80,7 @@ use or_return;
 
 fn private<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<T, Diagnostics> {
     serde_json::from_slice(bytes).map_err(|err| {
-        // The text of the error quotes what it found, and a lease may be a secret.
+        // serde's error message quotes the input, and a lease may be secret, so the message is not shown.
         let error = match err.classify() {
             Category::Data => "no longer expected",
             Category::Syntax | Category::Eof | Category::Io => "not JSON",
@@ -94,7 +94,7 @@ fn private<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<T, Diagnosti
     })
 }
 
-/// Private data for a message; what was there before, and an error, when it cannot be written.
+/// Serialises private data for a response. On failure, adds an error to `diags` and returns `before`.
 fn private_bytes<T: serde::Serialize>(
     private: &T,
     before: &Bytes,
@@ -102,7 +102,7 @@ fn private_bytes<T: serde::Serialize>(
 ) -> Bytes {
     match serde_json::to_vec(private) {
         Ok(json) => json.into(),
-        // Only a type whose own `Serialize` fails, as a map with keys that are no strings.
+        // This happens only if the type's `Serialize` fails, for example for a map with non-string keys.
         Err(err) => {
             diags.push(
                 Diagnostic::error("The private data of the object cannot be written", &err)

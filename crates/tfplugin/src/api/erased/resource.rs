@@ -1,4 +1,4 @@
-//! A resource without its types.
+//! Type-erased wrapper for managed resources.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use crate::model::{Model, decode, encode_over};
 use crate::schema::Schema;
 use crate::value::Datum;
 
-/// A [`Resource`] without its types.
+/// A type-erased [`Resource`].
 #[tonic::async_trait]
 pub trait AnyResource<C>: Send + Sync {
-    /// The schema of its model.
+    /// Returns the schema of the resource's model.
     fn schema(&self) -> &Schema;
-    /// The schema of its identity, if it has one.
+    /// Returns the schema of the resource's identity, if it has one.
     fn identity(&self) -> Option<&Schema>;
-    /// Checks a configuration.
+    /// Validates a configuration.
     fn validate(&self, config: &Datum) -> Diagnostics;
-    /// Refuses a delete of an object that is protected.
+    /// Returns errors if the object is protected against deletion.
     fn protects(&self, saved: &Saved) -> Diagnostics;
-    /// Plans what becomes of an object.
+    /// Plans the creation or update of an object.
     async fn plan(
         &self,
         client: &C,
@@ -33,7 +33,7 @@ pub trait AnyResource<C>: Send + Sync {
         planned: &Datum,
         context: &Context,
     ) -> Planned;
-    /// Creates it.
+    /// Creates the object.
     async fn create(
         &self,
         client: &C,
@@ -41,9 +41,9 @@ pub trait AnyResource<C>: Send + Sync {
         planned: &Saved,
         context: &Context,
     ) -> Written;
-    /// Reads it again.
+    /// Refreshes the object's state.
     async fn read(&self, client: &C, saved: &Saved, context: &Context) -> Written;
-    /// Changes it in place.
+    /// Updates the object in place.
     async fn update(
         &self,
         client: &C,
@@ -52,19 +52,19 @@ pub trait AnyResource<C>: Send + Sync {
         planned: &Saved,
         context: &Context,
     ) -> Written;
-    /// Deletes it.
+    /// Deletes the object.
     async fn delete(&self, client: &C, saved: &Saved, context: &Context) -> Written;
-    /// Adopts what exists.
+    /// Imports an existing object.
     async fn import(&self, client: &C, key: ImportKey<Datum>, context: &Context) -> Written;
-    /// Brings the state of an older version to that of the schema.
+    /// Upgrades a state from schema version `from` to the current version.
     ///
     /// # Errors
-    /// The state is none of that version.
+    /// The state cannot be upgraded from that version.
     fn upgrade(&self, from: i64, state: serde_json::Value)
     -> Result<serde_json::Value, Diagnostic>;
 }
 
-/// Hides the types of a resource behind their schemas.
+/// Wraps a resource in the type-erased [`AnyResource`] interface.
 pub fn erase_resource<R: Resource>(inner: R) -> Arc<dyn AnyResource<Client<R::Provider>>> {
     let identity = R::Identity::schema(R::IDENTITY_VERSION);
     let identity = (!identity.attributes.is_empty()).then_some(identity);
@@ -152,7 +152,7 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
         planned: &Saved,
         context: &Context,
     ) -> Written {
-        // Of the private data only the planned is sent: it is what stays.
+        // Terraform sends only the planned private data, so the prior object uses it too.
         let before = Saved { state: prior.clone(), ..planned.clone() };
         let unchanged = |diags| Written { saved: Some(before.clone()), diags };
         let prior = or_return!(object::<R>(&before), unchanged);
@@ -174,7 +174,7 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
             return unchanged(protected);
         }
         match self.inner.delete(client, object, context).await {
-            // An error shows that something is left, whatever the kind of the answer.
+            // An error means that part of the object still exists, even though the result is `Gone`.
             Deleted::Gone(diags) if diags.has_errors() => unchanged(diags),
             Deleted::Gone(diags) => Written { saved: None, diags },
             Deleted::Remains(applied) => self.written(applied, saved),
@@ -212,9 +212,9 @@ impl<R: Resource> AnyResource<Client<R::Provider>> for Erased<R> {
 }
 
 impl<R: Resource> Erased<R> {
-    /// What was reached, over what it was read from or planned as.
+    /// Encodes the result of an operation on top of `over`, the stored or planned object that the operation started from.
     fn written(&self, applied: Applied<R>, over: &Saved) -> Written {
-        // An identity from another version of the provider may not fit: it is then made again.
+        // An identity written by another provider version may fail to decode. It is then derived again.
         let known = identity::<R>(over);
         self.stored(applied, known.as_ref(), over)
     }
@@ -247,7 +247,7 @@ fn identity<R: Resource>(saved: &Saved) -> Option<R::Identity> {
     saved.identity.entries().and_then(|_| decode(&saved.identity).ok())
 }
 
-/// Private data; none at all is the default, as after an import or from older versions.
+/// Decodes private data. Empty data, as after an import or from an older provider version, yields the default.
 fn stored_private<T: serde::de::DeserializeOwned + Default>(
     bytes: &Bytes,
 ) -> Result<T, Diagnostics> {
