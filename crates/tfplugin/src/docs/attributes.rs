@@ -1,5 +1,4 @@
-//! The argument reference: what can be set, what may be, what the provider sets, and the same for
-//! the objects inside, each in a section of its own.
+//! The argument reference of a page: required, optional and read-only attributes, with a separate section for each nested object.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::types::Type;
 
 const WRITE_ONLY: &str = "Write-only arguments need Terraform 1.11 or OpenTofu 1.11.";
 
-/// The reference of a block. Only where `has_changes` there is a stored object that can change.
+/// Renders the argument reference of a block. `has_changes` is true if the block has a stored object that can change.
 pub(super) fn reference(attributes: &[Attribute], has_changes: bool) -> String {
     let mut parts = Vec::new();
     if has_changes {
@@ -32,7 +31,7 @@ pub(super) fn reference(attributes: &[Attribute], has_changes: bool) -> String {
     parts.join("\n")
 }
 
-/// The reference of an identity: required or optional for an import.
+/// Renders the reference of an identity, grouped into attributes that are required and optional for an import.
 pub(super) fn identity_reference(attributes: &[Attribute]) -> String {
     let group = |title: &str, is_required: bool| {
         let wanted = |it: &&Attribute| (it.rules.presence == Presence::Required) == is_required;
@@ -52,20 +51,20 @@ fn any_write_only(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|it| it.rules.write_only || inside(it))
 }
 
-/// What attributes have from the attribute that holds them.
+/// The properties that nested attributes inherit from their parent attribute.
 #[derive(Clone, Copy)]
 struct Around {
-    /// What a change of it does; `None` where nothing is stored.
+    /// The effect of changing the parent, or `None` if the block has no stored state.
     change: Option<Change>,
-    /// Whether it is in a set, whose elements have no address, so that it changes as a whole.
+    /// True inside a set. Set elements have no address, so the set changes as a whole.
     in_set: bool,
-    /// Whether the provider sets all of it.
+    /// True if the provider sets the parent and everything in it.
     read_only: bool,
-    /// The defaults of the `timeouts` that it is.
+    /// The default timeouts, if the parent is the `timeouts` attribute.
     timeouts: Option<TimeoutDefaults>,
 }
 
-/// The attributes of one object in three groups, then the sections of the objects inside.
+/// Appends an object's attributes in three groups (required, optional, read-only), then the sections of its nested objects.
 fn groups(attributes: &[Attribute], path: &[&str], around: Around, parts: &mut Vec<String>) {
     let is_read_only = |it: &Attribute| around.read_only || !it.rules.is_configurable();
     let is_required = |it: &Attribute| it.rules.presence == Presence::Required;
@@ -115,7 +114,7 @@ fn anchor(path: &[&str]) -> String {
     format!("nestedatt--{}", path.join("--"))
 }
 
-/// The section of objects that have a type but no rules.
+/// Appends the section for a plain object type, whose attributes have types but no rules.
 fn plain_section(ty: &Type, path: &[&str], parts: &mut Vec<String>) {
     let Some(attributes) = object_in(ty) else { return };
     parts.push(section_heading(path));
@@ -129,7 +128,7 @@ fn plain_section(ty: &Type, path: &[&str], parts: &mut Vec<String>) {
     }
 }
 
-/// The object that a type holds at its end.
+/// Returns the attributes of the object type that `ty` is, or contains inside lists, sets and maps.
 pub(super) fn object_in(ty: &Type) -> Option<&BTreeMap<String, Type>> {
     match ty {
         Type::Object(attributes) => Some(attributes),
@@ -138,7 +137,7 @@ pub(super) fn object_in(ty: &Type) -> Option<&BTreeMap<String, Type>> {
     }
 }
 
-/// One attribute: what it is, and below it each of its rules.
+/// Renders the list item of one attribute: its type and description, then a sub-item for each rule.
 fn entry(attribute: &Attribute, path: &[&str], around: Around) -> String {
     let has_section = match &attribute.shape {
         Shape::Nested(..) => true,
@@ -153,7 +152,7 @@ fn entry(attribute: &Attribute, path: &[&str], around: Around) -> String {
     let space = if first.is_empty() { "" } else { " " };
     let kind = kind(attribute, around);
     let mut text = format!("{} ({kind}){space}{first}{below}{more}\n", code(attribute.name));
-    // The rules must not continue with a list that the description ends with.
+    // If the description contains a list, use another bullet so that the rules do not continue that list.
     let mark = if description.lines().any(|it| it.starts_with("- ")) { '*' } else { '-' };
     for fact in facts(attribute, around) {
         text.push_str(&item(mark, &fact));
@@ -165,7 +164,7 @@ fn see_below(path: &[&str]) -> String {
     format!(" (see [below for nested schema](#{}))", anchor(path))
 }
 
-/// What stands in brackets behind the name.
+/// Returns the text in parentheses after an attribute's name: its type, default and flags.
 fn kind(attribute: &Attribute, around: Around) -> String {
     let rules = &attribute.rules;
     let mut parts = vec![shape_text(&attribute.shape)];
@@ -185,7 +184,7 @@ fn kind(attribute: &Attribute, around: Around) -> String {
     parts.join(", ")
 }
 
-/// The default of an operation, as it would be written.
+/// Returns the default timeout of an operation as an HCL string.
 fn timeout(defaults: TimeoutDefaults, operation: &str) -> Option<String> {
     let limit = match operation {
         "create" => defaults.create,
@@ -197,7 +196,7 @@ fn timeout(defaults: TimeoutDefaults, operation: &str) -> Option<String> {
     Some(quoted(&format_duration(limit)))
 }
 
-/// The rules that are worth a line each.
+/// Returns one line of text for each of the attribute's rules that is worth documenting.
 fn facts(attribute: &Attribute, around: Around) -> Vec<String> {
     let rules = &attribute.rules;
     let mut facts = Vec::new();

@@ -1,10 +1,10 @@
-//! What a change does, in the words of the rules, and what these words mean.
+//! Documentation of the effect of changing an attribute, and the legend that explains the keywords.
 
 use super::literal::literal;
 use super::markdown::{code, inline, item, listed, sentence};
 use crate::schema::{Attribute, Change, DEFAULT_ALTERNATIVE, Follows, Nesting, Rules};
 
-/// What a change of an attribute does, when one of the object around it does `around`.
+/// Returns the effect of changing an attribute: its `own` rule, or the parent's effect `around` if the rule is inherited.
 pub(super) fn effective(own: Change, around: Change) -> Change {
     match own {
         Change::Inherited => around,
@@ -12,7 +12,7 @@ pub(super) fn effective(own: Change, around: Change) -> Change {
     }
 }
 
-/// The sentence of one attribute; `change` is the effective one.
+/// Returns the "Change:" sentence of an attribute. `change` is the result of [`effective`].
 pub(super) fn reported(change: Change, rules: &Rules) -> String {
     let word = match change {
         Change::Described(text) => inline(text),
@@ -24,12 +24,12 @@ pub(super) fn reported(change: Change, rules: &Rules) -> String {
     format!("Change: {}{}", sentence(&word), alternative.unwrap_or_default())
 }
 
-/// When the provider changes a value that it sets.
+/// Returns the sentence that says when a computed value changes, if it ever does.
 pub(super) fn followed(follows: &Follows) -> Option<String> {
     match follows {
         Follows::Attributes(names) => Some(format!("May change with {}.", listed(names))),
         Follows::EveryUpdate => Some("May change with every update.".to_owned()),
-        // What is planned as a constant shows in a plan only when something else was read.
+        // A value that is planned as a constant appears in a plan only if the read returned a different value.
         Follows::Constant(value) => {
             let value = code(&literal(value));
             Some(format!("Planned as {value}; another value is what a read found."))
@@ -38,7 +38,7 @@ pub(super) fn followed(follows: &Follows) -> Option<String> {
     }
 }
 
-/// The words that these attributes use, each with its meaning; nothing when they use none.
+/// Renders the legend of the change keywords that these attributes use. It is empty if they use none.
 pub(super) fn legend(attributes: &[Attribute]) -> String {
     let mut used = Used::default();
     used.walk(attributes, Change::Online, false);
@@ -69,7 +69,7 @@ const LEGEND: &str = "Each argument shows under *Change* what an apply does when
 const NESTED: &str = "For an argument that holds objects this is what adding or removing one does; \
                       the arguments inside state it for themselves.";
 
-/// Which words occur, and whether there are objects inside of arguments.
+/// The change keywords that occur in a schema, and a flag for arguments that contain nested objects.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "one for each word")]
 struct Used {

@@ -1,5 +1,5 @@
-//! What users may rely on, one line for each attribute and silently of explanation, so that a change of it is
-//! seen on its own.
+//! The schema contract that users may rely on. It has one line per attribute and no descriptions, so a change to the contract stands out
+//! in a diff.
 
 use super::attributes::{object_in, shape_text, type_text};
 use super::changes::followed;
@@ -8,7 +8,7 @@ use crate::model::format_duration;
 use crate::schema::{Attribute, Change, Nesting, Presence, Rules, Schema, Shape};
 use crate::types::Type;
 
-/// The lines of a schema, and those of the identity of its objects.
+/// Renders the contract of a schema, followed by that of its identity.
 pub(super) fn text(schema: &Schema, identity: Option<&Schema>) -> String {
     let mut lines = vec![format!("version {}", schema.version)];
     walk(&schema.attributes, "", &mut lines);
@@ -19,7 +19,7 @@ pub(super) fn text(schema: &Schema, identity: Option<&Schema>) -> String {
     lines.join("\n") + "\n"
 }
 
-/// The attributes of an object, each followed by those of the objects inside it.
+/// Appends a line for each attribute, followed by the lines of its nested attributes.
 fn walk(attributes: &[Attribute], path: &str, lines: &mut Vec<String>) {
     for it in attributes {
         let path = format!("{path}{}", it.name);
@@ -33,7 +33,7 @@ fn walk(attributes: &[Attribute], path: &str, lines: &mut Vec<String>) {
     }
 }
 
-/// The attributes of objects that have types and no rules.
+/// Appends the lines for a plain object type, whose attributes have types but no rules.
 fn plain(ty: &Type, path: &str, lines: &mut Vec<String>) {
     for (name, ty) in object_in(ty).into_iter().flatten() {
         let path = format!("{path}[].{name}");
@@ -42,7 +42,7 @@ fn plain(ty: &Type, path: &str, lines: &mut Vec<String>) {
     }
 }
 
-/// How one object of many is named.
+/// Returns the path suffix that stands for one element of a nested collection.
 fn mark(nesting: Nesting) -> &'static str {
     match nesting {
         Nesting::Single => "",
@@ -67,7 +67,7 @@ fn facts(attribute: &Attribute) -> Vec<String> {
         format!("create {create}, update {update}, read {read}, delete {delete}")
     }));
     facts.extend(rules.checks.iter().map(|it| format!("must be {}", it.wanted())));
-    // Of one that reports nothing a change does what one of the object around it does.
+    // An attribute without its own change rule inherits the parent's, so nothing is listed for it.
     if rules.change != Change::Inherited {
         facts.push(format!("change: {}", rules.change));
     }

@@ -1,10 +1,10 @@
-//! Values as they are written in HCL.
+//! Rendering of values as HCL literals.
 
 use std::fmt::Write;
 
 use crate::value::{Datum, Set};
 
-/// The value in HCL, on one line.
+/// Renders a value as HCL on one line.
 pub(super) fn literal(datum: &Datum) -> String {
     match datum {
         Datum::Null => "null".to_owned(),
@@ -27,14 +27,14 @@ pub(super) fn literal(datum: &Datum) -> String {
     }
 }
 
-/// A key: bare when HCL can read it so.
+/// Renders a map key, quoting it unless it is a valid HCL identifier.
 fn name(key: &str) -> String {
     let starts = key.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
     let is_bare = |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '-';
     if starts && key.chars().all(is_bare) { key.to_owned() } else { quoted(key) }
 }
 
-/// A quoted string; what would begin a template is doubled.
+/// Renders a quoted HCL string. The template markers `${` and `%{` are escaped by doubling their first character.
 pub(super) fn quoted(text: &str) -> String {
     let mut out = String::from("\"");
     let mut rest = text.chars().peekable();

@@ -1,6 +1,6 @@
-//! Markdown that renders as its author meant it.
+//! Helpers that format and escape Markdown.
 
-/// A code span, whatever is in it.
+/// Wraps text in a code span. The text may contain backticks.
 pub(super) fn code(text: &str) -> String {
     let fence = "`".repeat(longest_run(text) + 1);
     let touches = text.starts_with('`') || text.ends_with('`');
@@ -8,7 +8,7 @@ pub(super) fn code(text: &str) -> String {
     format!("{fence}{pad}{text}{pad}{fence}")
 }
 
-/// A code block in this language, whatever is in it.
+/// Wraps text in a fenced code block for `language`. The text may contain backticks.
 pub(super) fn block(language: &str, text: &str) -> String {
     let fence = "`".repeat((longest_run(text) + 1).max(3));
     format!("{fence}{language}\n{}\n{fence}\n", text.trim_end())
@@ -18,19 +18,19 @@ fn longest_run(text: &str) -> usize {
     text.split(|it| it != '`').map(str::len).max().unwrap_or(0)
 }
 
-/// Markdown in which `<name>` is text and no HTML. Links in `<…>` and code are kept.
+/// Escapes Markdown so that `<name>` renders as text instead of HTML. Links in `<…>` and code are left unchanged.
 pub(super) fn clean(markdown: &str) -> String {
     let lines = markdown.trim().lines().map(str::trim_end);
     outside_code(&lines.collect::<Vec<_>>().join("\n"), is_html)
 }
 
-/// A text of a rule, which is shown in diagnostics too, as Markdown on one line: its code spans are
-/// code, everything else means itself.
+/// Converts the text of a rule, which also appears in diagnostics, to one line of Markdown. Code spans are kept, and everything else is
+/// escaped to render literally.
 pub(super) fn inline(text: &str) -> String {
     let words: Vec<_> = text.split_whitespace().collect();
     outside_code(&words.join(" "), |before, it, after| match it {
         '*' | '|' | '\\' => true,
-        // Inside of a word it is no emphasis.
+        // An underscore inside a word does not start emphasis.
         '_' => !is_word(before) || !is_word(after.chars().next()),
         '[' => after.contains("]("),
         it => is_html(before, it, after),
@@ -41,15 +41,15 @@ fn is_word(it: Option<char>) -> bool {
     it.is_some_and(char::is_alphanumeric)
 }
 
-/// Whether `it` would start an HTML tag.
+/// Returns true if the character `it` would start an HTML tag.
 fn is_html(before: Option<char>, it: char, after: &str) -> bool {
     let starts = after.starts_with(|it: char| it.is_ascii_alphabetic() || "/!?".contains(it));
     let is_link = ["http://", "https://", "mailto:"].iter().any(|it| after.starts_with(it));
     it == '<' && starts && !is_link && before != Some('\\')
 }
 
-/// Puts a backslash before each character outside of code for which `escapes` is true, by the
-/// character before it and the text after it.
+/// Puts a backslash before each character outside code for which `escapes` returns true. `escapes` receives the previous character, the
+/// character itself and the remaining text.
 fn outside_code(text: &str, escapes: impl Fn(Option<char>, char, &str) -> bool) -> String {
     let mut out = String::with_capacity(text.len());
     let (mut rest, mut before) = (text, None);
@@ -70,7 +70,7 @@ fn outside_code(text: &str, escapes: impl Fn(Option<char>, char, &str) -> bool) 
     out
 }
 
-/// How long the code is that the text starts with: a span or a block in backticks, with its marks.
+/// Returns the length of the code span or block at the start of `text`, including its backticks, or 0 if there is none.
 fn code_length(text: &str) -> usize {
     let run = |text: &str| text.len() - text.trim_start_matches('`').len();
     let mark = run(text);
@@ -84,11 +84,11 @@ fn code_length(text: &str) -> usize {
             return at;
         }
     }
-    // Without a closing mark the backticks are text.
+    // Backticks that are never closed are plain text.
     mark
 }
 
-/// The first paragraph on one line without marks, for the front matter.
+/// Returns the first paragraph as one line without markup, for the front matter.
 pub(super) fn summary(markdown: &str) -> String {
     let first = markdown.trim().split("\n\n").next().unwrap_or_default();
     let words: Vec<_> = first.split_whitespace().collect();
@@ -96,7 +96,7 @@ pub(super) fn summary(markdown: &str) -> String {
     without_links(&text)
 }
 
-/// `[text](target)` becomes `text`.
+/// Replaces each `[text](target)` with `text`.
 fn without_links(text: &str) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, opened)) = rest.split_once('[') {
@@ -112,13 +112,13 @@ fn without_links(text: &str) -> String {
     out + rest
 }
 
-/// A sentence: with a mark at its end.
+/// Appends a full stop unless the text already ends with punctuation.
 pub(super) fn sentence(text: &str) -> String {
     let ends = text.ends_with(['.', '!', '?', ':']);
     format!("{text}{}", if ends { "" } else { "." })
 }
 
-/// `a`, `b` and `c`.
+/// Joins names as code spans in a phrase: `a`, `b` and `c`.
 pub(super) fn listed(names: &[&str]) -> String {
     let names: Vec<_> = names.iter().map(|it| code(it)).collect();
     match names.as_slice() {
@@ -127,8 +127,8 @@ pub(super) fn listed(names: &[&str]) -> String {
     }
 }
 
-/// The text as a list item: its further lines are moved in by as much as the mark takes. Items with
-/// another `mark` than those before them begin a list of their own.
+/// Formats text as a list item with the bullet `mark`, indenting its continuation lines. An item whose bullet differs from the previous
+/// item's starts a new list.
 pub(super) fn item(mark: char, text: &str) -> String {
     let mut out = format!("{mark} ");
     for (index, line) in text.lines().enumerate() {

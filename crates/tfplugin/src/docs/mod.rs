@@ -1,7 +1,7 @@
-//! Reference documentation in the layout of the registries, made of schemas and examples.
+//! Reference documentation in the layout that the registries expect, generated from schemas and examples.
 //!
-//! It is pure: [`pages`] is given the texts of the examples and returns the texts of the pages. A
-//! test of the provider compares them with its tree.
+//! This module does no I/O: [`pages`] receives the text of the examples and returns the text of the pages. A test in the provider
+//! compares the pages with the files in its repository.
 
 mod attributes;
 mod changes;
@@ -16,25 +16,23 @@ use super::api::{Provider, Registry};
 use super::model::Model;
 use super::schema::Schema;
 
-/// A page must be smaller than this: the registries refuse others.
+/// The size limit of a page. The registries accept only smaller pages.
 pub const PAGE_LIMIT: usize = 500_000;
 
-/// One page.
+/// A generated page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Where it belongs, from the directory `docs`: `resources/etcd_cluster.md`.
+    /// The path relative to the `docs` directory, such as `resources/etcd_cluster.md`.
     pub path: String,
     /// Markdown with front matter.
     pub text: String,
 }
 
-/// All pages of a provider: its index first, then resources, data sources and ephemeral resources,
-/// each by name.
+/// Generates all pages of a provider: the index, then resources, data sources and ephemeral resources, each sorted by name.
 ///
-/// `provider` is its short name, which the names of all types begin with: `ha`. `example` is asked
-/// for the text of each file that may be shown, as `examples/provider/provider.tf` and, for a
-/// resource, `resource.tf`, `import-by-identity.tf`, `import-by-string-id.tf` and `import.sh` of
-/// `examples/resources/ha_etcd_cluster`.
+/// `provider` is the short name that prefixes all type names, such as `ha`. `example` is called with the path of each example file that
+/// a page can include, and returns its text. The paths include `examples/provider/provider.tf` and, for a resource, `resource.tf`,
+/// `import-by-identity.tf`, `import-by-string-id.tf` and `import.sh` in a directory such as `examples/resources/ha_etcd_cluster`.
 pub fn pages<P: Provider>(
     registry: &Registry<P>,
     provider: &str,
@@ -47,9 +45,11 @@ pub fn pages<P: Provider>(
     pages
 }
 
-/// What users may rely on: a file for the provider block and one for each type that it serves, as
-/// `resources/ha_etcd_cluster.txt`. A line for each attribute specifies what it holds, who sets it, its default, what it must
-/// be, and what a change does; `{}` and `[]` stand for one object of many.
+/// Generates the schema contract that users may rely on.
+///
+/// There is one file for the provider block and one for each type, such as `resources/ha_etcd_cluster.txt`. Each attribute has a line
+/// with its type, who sets it, its default, its checks and the effect of changing it. In paths, `{}` and `[]` stand for one element of a
+/// collection.
 pub fn contract<P: Provider>(registry: &Registry<P>, provider: &str) -> Vec<Page> {
     let block = P::Config::schema(0);
     let served = served(registry);
@@ -60,7 +60,7 @@ fn index<'a>(provider: &'a str, block: &'a Schema) -> Subject<'a> {
     Subject { kind: Kind::Provider, name: provider, schema: block, identity: None }
 }
 
-/// All types: resources first, then data sources and ephemeral resources, each by name.
+/// Lists the provider's types: resources, then data sources and ephemeral resources, each sorted by name.
 fn served<P: Provider>(registry: &Registry<P>) -> Vec<Subject<'_>> {
     let resources = registry.resources.iter().map(|(name, it)| Subject {
         kind: Kind::Resource,

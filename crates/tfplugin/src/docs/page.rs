@@ -1,4 +1,4 @@
-//! A page as a whole: front matter, title, description, example, reference, import.
+//! The layout of a page: front matter, title, description, example, argument reference and import.
 
 use super::Page;
 use super::attributes::{identity_reference, reference};
@@ -6,7 +6,7 @@ use super::contract;
 use super::markdown::{block, clean, code, item, sentence, summary};
 use crate::schema::Schema;
 
-/// What a page is about.
+/// The kind of block that a page documents.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Provider,
@@ -15,10 +15,10 @@ pub(super) enum Kind {
     Ephemeral,
 }
 
-/// One thing that has a page.
+/// The provider or type that a page documents.
 pub(super) struct Subject<'a> {
     pub(super) kind: Kind,
-    /// The full name: `ha_etcd_cluster`; of a provider its short name.
+    /// The full type name, such as `ha_etcd_cluster`, or the provider's short name.
     pub(super) name: &'a str,
     pub(super) schema: &'a Schema,
     pub(super) identity: Option<&'a Schema>,
@@ -56,7 +56,7 @@ impl Kind {
 }
 
 impl Subject<'_> {
-    /// The page of a resource, data source or ephemeral resource.
+    /// Renders the page of a resource, data source or ephemeral resource.
     pub(super) fn page(&self, provider: &str, example: Example<'_>) -> Page {
         let (name, title) = (self.name, self.kind.title());
         let stem = name.strip_prefix(provider).and_then(|it| it.strip_prefix('_')).unwrap_or(name);
@@ -77,7 +77,7 @@ impl Subject<'_> {
         Page { path: format!("{dir}/{stem}.md"), text: joined(parts) }
     }
 
-    /// The page of the provider, which also lists what it serves.
+    /// Renders the provider's index page, which also lists the types in `served`.
     pub(super) fn index_page(&self, served: &[Subject<'_>], example: Example<'_>) -> Page {
         let name = self.name;
         let shown = example(&format!("examples/{}/{}", self.kind.dir(), self.kind.example()));
@@ -149,12 +149,12 @@ const BY_COMMAND: &str = "So does the command, which writes to the state at once
 const BY_IDENTITY: &str = "From Terraform 1.12 and OpenTofu 1.12 on an `import` block may name it \
                            by its identity instead:";
 
-/// Parts with an empty line between them.
+/// Joins the non-empty parts with a blank line between them.
 fn joined(parts: Vec<String>) -> String {
     parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// An index page may have no subcategory, every other page needs one.
+/// Renders the front matter. An index page must not have a subcategory, and every other page needs one.
 fn front_matter(page_title: &str, has_subcategory: bool, description: &str) -> String {
     let subcategory = if has_subcategory { "subcategory: \"\"\n" } else { "" };
     format!(
@@ -172,7 +172,7 @@ fn usage(example: &str) -> String {
     format!("## Example Usage\n\n{}", block("terraform", example))
 }
 
-/// What the provider serves, each with the first sentence of its description.
+/// Renders the list of the provider's types, each with the first sentence of its description.
 fn contents(served: &[Subject<'_>]) -> String {
     let mut text = String::from("## Contents\n\n");
     if served.is_empty() {
