@@ -1,5 +1,4 @@
-//! The rules of what an apply returns (`AssertObjectCompatible` in Terraform's
-//! `internal/plans/objchange`): what was planned is kept.
+//! The rules for the result of an apply, which must match the plan (`AssertObjectCompatible` in Terraform's `internal/plans/objchange`).
 
 use std::collections::HashSet;
 
@@ -7,7 +6,7 @@ use super::{Findings, Rule, Violation};
 use crate::model::Trail;
 use crate::value::{Datum, Refinements, Set};
 
-/// What Terraform would refuse in an object after apply, given the plan for it.
+/// Returns the violations that Terraform would find when comparing the applied object with its plan.
 pub fn outcome_breaks(planned: &Datum, actual: &Datum) -> Vec<Violation> {
     let mut findings = Findings::default();
     compatible(planned, actual, &Trail::Root, &mut findings);
@@ -35,7 +34,7 @@ fn compatible(planned: &Datum, actual: &Datum, at: &Trail<'_>, findings: &mut Fi
             }
             for (key, planned) in planned {
                 if let Some(actual) = actual.get(key) {
-                    // Whether it is a map or an object is the same to the reader of the path.
+                    // Map keys are reported as attributes too, because the difference does not matter to the reader of the path.
                     compatible(planned, actual, &Trail::Attribute(at, key), findings);
                 }
             }
@@ -56,8 +55,8 @@ fn compatible(planned: &Datum, actual: &Datum, at: &Trail<'_>, findings: &mut Fi
     }
 }
 
-/// Whether each element of either set fits one of the other. Unknown values that turn out to be
-/// equal fall into one element, so that the set may shrink.
+/// Returns true if every element of each set matches an element of the other. The set may shrink, because unknown values that turn out
+/// to be equal merge into one element.
 fn correlate(planned: &Set, actual: &Set) -> bool {
     if planned == actual {
         return true;
@@ -67,7 +66,7 @@ fn correlate(planned: &Set, actual: &Set) -> bool {
         compatible(planned, actual, &Trail::Root, &mut findings);
         findings.0.is_empty()
     };
-    // What was planned as known fits itself alone, which is found without a search.
+    // A fully known planned element matches only an equal element, so a hash lookup replaces the search.
     let (known, open): (Vec<_>, Vec<_>) = planned.0.iter().partition(|it| it.is_wholly_known());
     let made: HashSet<_> = actual.0.iter().collect();
     let retained: HashSet<_> = known.iter().copied().collect();
@@ -79,7 +78,7 @@ fn correlate(planned: &Set, actual: &Set) -> bool {
 }
 
 impl Refinements {
-    /// Whether an unknown value with these limits may become `actual`.
+    /// Returns true if an unknown value with these refinements may become `actual`.
     fn admits(&self, actual: &Datum) -> bool {
         let null = self.null.is_none_or(|null| null == actual.is_null());
         let fits = match actual {

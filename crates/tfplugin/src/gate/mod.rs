@@ -1,7 +1,7 @@
-//! The gate: each response is held against the rules that Terraform enforces, before it is sent.
+//! Checks of each response against the rules that Terraform enforces, made before the response is sent.
 //!
-//! Terraform answers a violation with an error of its own, and in the worst case does not save the
-//! state. Here a violation becomes a diagnostic, and what can be saved is.
+//! Terraform reacts to a violation with its own error, and in the worst case does not save the state. This module turns a violation into
+//! a diagnostic and saves as much of the state as possible.
 
 mod apply;
 mod plan;
@@ -19,21 +19,21 @@ pub use state::{repair, stored_breaks};
 use super::diagnostics::{Diagnostic, Diagnostics};
 use super::path::Path;
 
-/// A rule of Terraform that a response breaks: always a bug of the provider.
+/// A violation of one of Terraform's rules by a response. It is always a bug in the provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The value at fault.
+    /// The path of the offending value.
     pub path: Path,
-    /// What it breaks.
+    /// The rule that is violated.
     pub rule: Rule,
 }
 
-/// The rules, by what they demand.
+/// A rule that Terraform enforces on responses. Each variant's description states the requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// A plan has an object exactly when the configuration has one.
     PlanFollowsConfig,
-    /// A planned value is the configured or the stored one, unless the provider may set it.
+    /// A planned value equals the configured or the stored value, unless the attribute is computed.
     PlannedValue,
     /// A planned collection has the elements of the configuration.
     PlannedElements,
@@ -41,15 +41,15 @@ pub enum Rule {
     PlannedUnknown,
     /// A write-only value is never stored.
     WriteOnly,
-    /// A path that demands replacement exists.
+    /// A path that forces replacement exists in the prior or the planned object.
     ReplacePath,
     /// A stored object has no unknown values.
     Known,
     /// An identity has no unknown values.
     KnownIdentity,
-    /// What was planned as known is what it becomes.
+    /// A value that was known in the plan is the same after apply.
     KeepsPlan,
-    /// What was planned as unknown becomes what its refinements allow.
+    /// A value that was unknown in the plan satisfies its refinements after apply.
     KeepsRefinements,
     /// A collection keeps the elements that were planned.
     KeepsElements,
@@ -76,7 +76,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// One error for all violations of a response; values are not shown, for they may be secret.
+/// Returns a single error that lists all violations of a response. Values are omitted because they may be secret.
 pub fn explain(violations: &[Violation]) -> Diagnostics {
     let Some(first) = violations.first() else { return Diagnostics::new() };
     let line = |it: &Violation| {
@@ -93,7 +93,7 @@ pub fn explain(violations: &[Violation]) -> Diagnostics {
         .into()
 }
 
-/// Collects violations while values are walked.
+/// The violations collected while traversing a value.
 #[derive(Default)]
 struct Findings(Vec<Violation>);
 

@@ -6,7 +6,7 @@ use crate::path::{Path, Step};
 use crate::schema::{Attribute, Nesting, Presence};
 use crate::value::{Datum, Set};
 
-/// What Terraform would refuse in a planned object. All three have the type of the schema.
+/// Returns the violations that Terraform would find in a planned object. All three values must have the schema's type.
 pub fn plan_breaks(
     attributes: &[Attribute],
     config: &Datum,
@@ -20,19 +20,19 @@ pub fn plan_breaks(
     if !planned.is_null() {
         object(attributes, config, prior, planned, &Trail::Root, &mut findings);
     }
-    // Where a whole object is as configured, nothing checks what is write-only inside it.
+    // The comparison stops at an object that equals its configuration, so write-only values need a separate check.
     let stored = stored_breaks(attributes, planned).into_iter();
     findings.0.extend(stored.filter(|it| it.rule == Rule::WriteOnly));
     findings.0
 }
 
-/// Paths that demand replacement but lead to nothing, neither before nor after.
+/// Returns a violation for each replacement path that exists in neither the prior nor the planned object.
 pub fn paths_break(paths: &[Path], prior: &Datum, planned: &Datum) -> Vec<Violation> {
     let exists = |path: &Path, datum: &Datum| {
         let mut here = Some(datum);
         for step in path.steps() {
             here = match (here, step) {
-                // An unknown value hides what may be inside it; there is nothing inside null.
+                // An unknown value may contain any path, whereas null contains none.
                 (Some(Datum::Unknown(_)), _) => return true,
                 (Some(datum), Step::Attribute(key) | Step::Key(key)) => datum.get(key),
                 // An element of a set has no address.
@@ -99,7 +99,7 @@ fn value(
     }
 }
 
-/// The objects of a nested attribute; config, prior and planned, of which planned is known.
+/// Checks the objects of a nested attribute. `planned` must be known.
 fn elements(
     nesting: Nesting,
     attributes: &[Attribute],
@@ -129,14 +129,14 @@ fn elements(
                 object(attributes, config, prior, planned, &at, findings);
             }
         }
-        // Elements of a set cannot be distinguished, but counted.
+        // Set elements have no address, so only their number can be compared.
         (Nesting::Set, Datum::Set(config), Datum::Set(planned)) if may_count(config, planned) => {}
         _ => findings.add(at, Rule::PlannedElements),
     }
 }
 
-/// Whether a planned set may have as many elements as the configured one. Elements that are not
-/// known may turn out to be equal and fall into one.
+/// Returns true if the planned set may have as many elements as the configured set. Unknown elements may turn out to be equal and merge
+/// into one.
 fn may_count(Set(config): &Set, Set(planned): &Set) -> bool {
     if !config.iter().all(Datum::is_wholly_known) {
         return true;
@@ -148,7 +148,7 @@ fn may_count(Set(config): &Set, Set(planned): &Set) -> bool {
     }
 }
 
-/// Equality that does not look at the refinements of unknown values, as Terraform's here.
+/// Compares two values while ignoring the refinements of unknown values, as Terraform does in this check.
 fn alike(a: &Datum, b: &Datum) -> bool {
     match (a, b) {
         (Datum::Unknown(_), Datum::Unknown(_)) => true,

@@ -1,4 +1,4 @@
-//! The rules of every stored object, and what can be repaired in one.
+//! The rules for stored objects, and the repair of objects that violate them.
 
 use super::{Findings, Rule, Violation};
 use crate::model::Trail;
@@ -6,7 +6,7 @@ use crate::schema::{Attribute, Nesting, Shape};
 use crate::value::{Datum, Set};
 use crate::wire;
 
-/// What Terraform would refuse in an object that is to be stored: unknown and write-only values.
+/// Returns the violations in an object that is about to be stored: unknown values and write-only values.
 pub fn stored_breaks(attributes: &[Attribute], object: &Datum) -> Vec<Violation> {
     let mut findings = Findings::default();
     stored(attributes, object, &Trail::Root, &mut findings);
@@ -53,13 +53,13 @@ fn element(attributes: &[Attribute], object: &Datum, at: &Trail<'_>, findings: &
     }
 }
 
-/// The object as it can be stored: a value that is still unknown, or is not of the type of the
-/// schema, is what it was before, or null, and write-only values are gone.
+/// Returns a version of the object that can be stored. A value that is unknown or has the wrong type is replaced with its prior value,
+/// or with null. Write-only values become null.
 pub fn repair(attributes: &[Attribute], object: &Datum, prior: &Datum) -> Datum {
     let Datum::Map(entries) = object else {
         return match (object, prior) {
             (Datum::Null, _) | (_, Datum::Null) => Datum::Null,
-            // What was stored may be write-only by now.
+            // The prior state is repaired too, because a stored attribute may since have become write-only.
             (_, prior) => repair(attributes, prior, &Datum::Null),
         };
     };
@@ -99,7 +99,7 @@ fn repair_value(attribute: &Attribute, value: &Datum, prior: &Datum) -> Datum {
         (Nesting::Set, Datum::Set(Set(items))) => {
             Datum::Set(Set(items.iter().map(|it| repair(nested, it, &Datum::Null)).collect()))
         }
-        // No collection of objects at all, or one that is not known: the prior one, repaired too.
+        // The value is unknown or is not a collection of objects. Fall back to the prior value, also repaired.
         (_, value) if value == prior => Datum::Null,
         _ => repair_value(attribute, prior, prior),
     }

@@ -1,4 +1,4 @@
-//! For each rule a response that breaks it, and its neighbour that does not.
+//! Tests for each rule, with a response that violates it and a similar response that does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ fn ty() -> Type {
     Thing::schema(0).ty().clone()
 }
 
-/// An object of this schema; `null` is none.
+/// Builds a `Thing` object from JSON. `null` means that there is no object.
 fn thing(json: &Json) -> Datum {
     datum(json, &ty())
 }
@@ -91,9 +91,9 @@ fn allows_configured_or_stored_value() {
     plan(&config, &prior, &json!({"name": "b"}), &wrong("name"));
     plan(&config, &NONE, &json!({"name": "?"}), &wrong("name"));
     plan(&json!({"name": "?"}), &NONE, &json!({"name": "a"}), &wrong("name"));
-    // What is not configured and not computed is null, whatever is stored.
+    // An attribute that is neither configured nor computed must be null, whatever is stored.
     plan(&config, &prior, &json!({"name": "a", "label": "old"}), &wrong("label"));
-    // Computed values are free, also those with a default.
+    // Computed attributes may have any value, including those with a default.
     plan(&config, &prior, &json!({"name": "a", "id": "?", "size": 7}), &[]);
     plan(&config, &prior, &json!({"name": "a", "made": {"key": "k"}, "either": "?"}), &[]);
     let config = json!({"name": "a", "size": 5});
@@ -339,7 +339,7 @@ fn completes_stored_object() {
     let prior = json!({"map": {"x": {"made": "m"}, "z": {"key": "z"}}, "one": {"secret": "s"}});
     let repaired = json!({"map": {"x": {"key": "k", "made": "m"}, "y": null}, "one": {}});
     check(object, prior, repaired);
-    // What is not of its type is left out, and so is what the schema does not have.
+    // Values of the wrong type are dropped, and so are attributes that are not in the schema.
     let Datum::Map(mut entries) = thing(&json!({"name": "a"})) else { unreachable!() };
     entries.extend([("free".to_owned(), "a bare string".into()), ("list".to_owned(), 1.into())]);
     entries.extend([("id".to_owned(), true.into()), ("more".to_owned(), Datum::Null)]);
