@@ -1,4 +1,4 @@
-//! The log of an apply, for its user: a line for each step, in a file that is written meanwhile.
+//! The apply log for the user: a file with one line per step, written while the apply runs.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -14,26 +14,27 @@ use super::directory::LogDirectory;
 use super::filter::Filter;
 use super::line::{Line, timestamp_in_seconds};
 
-/// How many lines wait for a slow disk. More are dropped: a log never holds up an apply.
+/// The maximum number of lines queued for a slow disk. Further lines are dropped, so logging never delays an apply.
 const MOST_WAITING: usize = 1024;
-/// How large a file becomes. An apply has some hundred lines of some hundred bytes.
+/// The maximum size of a log file. A typical apply has a few hundred lines of a few hundred bytes each.
 const MOST_BYTES: usize = 1 << 20;
-/// In characters.
+/// The maximum length of a line, in characters.
 const LONGEST_LINE: usize = 4 << 10;
 const FULL: &str = "The rest is left out: this log has reached its limit of 1 MiB.\n";
 
-/// The log of what this process applies.
+/// The apply log of this process.
 #[derive(Debug)]
 pub(super) struct ApplyLog {
     directory: LogDirectory,
-    /// Made with the first line, since most processes of an engine apply nothing. None: there is no thread to write.
+    /// The channel to the writer thread. The thread starts with the first line, because most provider processes apply nothing. `None`
+    /// means that it could not be started.
     writer: OnceLock<Option<SyncSender<Entry>>>,
 }
 
 #[derive(Debug)]
 enum Entry {
     Line(String),
-    /// Dropped once all lines before it are written.
+    /// A flush request. The writer drops the sender once all earlier lines are written.
     Flush(SyncSender<()>),
 }
 
@@ -42,7 +43,7 @@ impl ApplyLog {
         Self { directory, writer: OnceLock::new() }
     }
 
-    /// Whether events or spans of this kind are for it: what `TF_LOG=INFO` shows of the provider.
+    /// Returns true if this event or span belongs in the apply log, which takes the provider's output at `TF_LOG=INFO`.
     pub(super) fn wants(filter: Filter, metadata: &Metadata<'_>) -> bool {
         *metadata.level() <= Level::INFO && filter.is_ours(metadata.target())
     }
@@ -53,17 +54,17 @@ impl ApplyLog {
             return;
         }
         if let Some(writer) = self.writer.get_or_init(|| self.start(line.at)) {
-            // It fails when the disk is too slow or the file cannot be written.
+            // Sending fails if the disk is too slow or the file cannot be written. The line is then dropped.
             let _ = writer.try_send(Entry::Line(render(line)));
         }
     }
 
-    /// Waits until all lines are written, or for `limit`.
+    /// Waits until all lines are written, but no longer than `limit`.
     pub(super) fn flush(&self, limit: Duration) {
         let Some(Some(writer)) = self.writer.get() else { return };
         let (written, all_written) = sync_channel(0);
         if writer.try_send(Entry::Flush(written)).is_ok() {
-            // The other end is dropped without a message.
+            // The writer signals completion by dropping the sender, so no message arrives.
             let _ = all_written.recv_timeout(limit);
         }
     }
@@ -82,7 +83,7 @@ impl ApplyLog {
     }
 }
 
-/// Writes until there is no sender any more.
+/// Writes entries to the file until all senders are dropped.
 fn write(file: &mut File, entries: &Receiver<Entry>) -> io::Result<()> {
     let mut left = MOST_BYTES;
     for entry in entries {
@@ -102,7 +103,7 @@ fn write(file: &mut File, entries: &Receiver<Entry>) -> io::Result<()> {
     Ok(())
 }
 
-/// `2026-12-21T12:30:25Z ha_etcd_cluster prod: start etcd on a: done (hosts=a, took=1.2s)`
+/// Formats a line such as `2026-12-21T12:30:25Z ha_etcd_cluster prod: start etcd on a: done (hosts=a, took=1.2s)`.
 fn render(line: &Line) -> String {
     let text = |key: &str| line.fields.get(key).map(shown).unwrap_or_default();
     let object = format!("{} {}", text("tf_resource_type"), text("tf_resource_name"));
@@ -115,7 +116,7 @@ fn render(line: &Line) -> String {
     if !details.is_empty() {
         whole = format!("{whole} ({})", details.join(", "));
     }
-    // Errors may quote what a service has printed, which must not reach a terminal as it is.
+    // Errors may quote a service's output, whose control characters must not reach a terminal.
     let clean = whole.chars().map(|it| if it.is_control() { ' ' } else { it });
     clean.take(LONGEST_LINE).chain(['\n']).collect()
 }
@@ -164,7 +165,7 @@ mod tests {
         line(message, &fields)
     }
 
-    /// What its only file has.
+    /// Flushes the log and returns the content of its only file.
     fn written(log: &ApplyLog) -> String {
         log.flush(Duration::from_secs(20));
         let logs = log.directory.logs().unwrap();

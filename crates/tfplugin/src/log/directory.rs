@@ -1,4 +1,4 @@
-//! The files with the logs of applies: where they are, who may read them, and how many are kept.
+//! The directory of apply logs: its location, permissions and retention.
 #![expect(clippy::disallowed_methods, reason = "lists, adds and removes log files")]
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -9,18 +9,18 @@ use std::time::SystemTime;
 
 use super::line::timestamp_in_seconds;
 
-/// How many logs are kept; the oldest are removed when one is added.
+/// The number of logs to keep. The oldest are removed when a log is added.
 const MOST_FILES: usize = 20;
 
 /// The directory with one log for each process that has applied something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LogDirectory {
     path: PathBuf,
-    /// The beginning of each name, as in `terraform-provider-ha-20261221T123025Z-4242.log`.
+    /// The prefix of each file name, as in `terraform-provider-ha-20261221T123025Z-4242.log`.
     program: String,
 }
 
-/// Why applies are not logged.
+/// The reason why applies are not logged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NoDirectory {
     #[error("applies are not logged, because {0} is `off`")]
@@ -30,7 +30,7 @@ pub(super) enum NoDirectory {
 }
 
 impl LogDirectory {
-    /// The one of this user, unless `<NAME>_LOG_DIRECTORY` names another.
+    /// Locates the log directory in the user's state directory, unless `<NAME>_LOG_DIRECTORY` overrides it.
     pub(super) fn new(
         name: &str,
         environment: impl Fn(&str) -> Option<String>,
@@ -38,7 +38,7 @@ impl LogDirectory {
         let program = format!("terraform-provider-{name}");
         let variable = format!("{}_LOG_DIRECTORY", name.to_uppercase().replace('-', "_"));
         let read = |name: &str| environment(name).filter(|it| !it.is_empty());
-        // A relative path would mean another directory to `watch`, which is started elsewhere.
+        // Relative paths are not accepted, because `watch` runs in a different working directory.
         let absolute = |name: &str| read(name).map(PathBuf::from).filter(|it| it.is_absolute());
         let path = match read(&variable) {
             Some(it) if it.eq_ignore_ascii_case("off") => return Err(NoDirectory::Off(variable)),
@@ -54,10 +54,10 @@ impl LogDirectory {
         &self.path
     }
 
-    /// Adds a log that begins at this time. It is locked until its process ends, however it ends.
+    /// Creates the log of an apply that starts at `at`. The file stays locked until the process exits, even by a crash.
     pub(super) fn create(&self, at: SystemTime, process: u32) -> io::Result<File> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
-        // `20261221T123025Z`: the names are in the order of time.
+        // With a timestamp like `20261221T123025Z`, the names sort chronologically.
         let begin = timestamp_in_seconds(at).replace(['-', ':'], "");
         let name = format!("{}-{begin}-{process}.log", self.program);
         let path = self.path.join(name);
@@ -71,7 +71,7 @@ impl LogDirectory {
         Ok(file)
     }
 
-    /// All logs, oldest first.
+    /// Returns the paths of all logs, oldest first.
     pub(super) fn logs(&self) -> io::Result<Vec<PathBuf>> {
         let entries = match fs::read_dir(&self.path) {
             Ok(entries) => entries,
@@ -89,7 +89,7 @@ impl LogDirectory {
         Ok(found)
     }
 
-    /// Whether it is the name of a log. Other files in the directory are never read or removed.
+    /// Returns true if `name` is the file name of a log. Other files in the directory are never read or removed.
     fn is_log(&self, name: &str) -> bool {
         let rest = name.strip_prefix(self.program.as_str()).and_then(|it| it.strip_suffix(".log"));
         rest.is_some_and(|it| {

@@ -1,15 +1,14 @@
-//! Which events are logged. Pure.
+//! The filter that selects the events to log. It does no I/O.
 
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata};
 
 use crate::serve::About;
 
-/// This crate, which logs as those of the provider do.
+/// The name of this crate, whose events are filtered like the provider's own.
 const LIBRARY: &str = env!("CARGO_CRATE_NAME");
 
-/// A level, for events of the provider. Of other crates only warnings and errors are logged: an HTTP/2 library has a lot
-/// to trace.
+/// The log level for the provider's events. Other crates log only warnings and errors, because the HTTP/2 library traces very verbosely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Filter {
     pub(super) level: LevelFilter,
@@ -18,7 +17,7 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// The most specific variable that is set and not empty decides.
+    /// Reads the level from the most specific environment variable that is set and not empty.
     pub(super) fn new(about: &About, environment: impl Fn(&str) -> Option<String>) -> Self {
         let own = format!("TF_LOG_PROVIDER_{}", about.name.to_uppercase().replace('-', "_"));
         let level = [own.as_str(), "TF_LOG_PROVIDER", "TF_LOG"]
@@ -36,14 +35,14 @@ impl Filter {
         level <= self.level && (self.is_ours(target) || level <= Level::WARN)
     }
 
-    /// Whether a target is a crate of the provider, or a module of it.
+    /// Returns true if `target` is this library, one of the provider's crates, or a module in one of them.
     pub(super) fn is_ours(self, target: &str) -> bool {
         let name = target.split("::").next().unwrap_or(target);
         name == LIBRARY || self.crates.contains(&name)
     }
 }
 
-/// `JSON` means everything, and so does what Terraform does not know: it warns of it, and then logs all.
+/// Parses a log level. `JSON` means trace. So does an unrecognised value, as in Terraform, which warns and then logs everything.
 fn level(text: &str) -> LevelFilter {
     match text.to_uppercase().as_str() {
         "OFF" => LevelFilter::OFF,

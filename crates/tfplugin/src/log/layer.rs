@@ -1,4 +1,4 @@
-//! Turns events and their spans into lines.
+//! The tracing layer that turns events and their spans into log lines.
 #![expect(clippy::disallowed_methods, reason = "a log line has the time")]
 
 use std::fmt;
@@ -20,7 +20,7 @@ use super::filter::Filter;
 use super::line::Line;
 use super::queue::Queue;
 
-/// A subscriber's layer that writes as hclog does, and what is applied into a log of its own.
+/// A tracing layer that writes lines in hclog's format and copies the events of an apply to the apply log.
 pub(super) struct Hclog {
     pub(super) filter: Filter,
     pub(super) name: String,
@@ -39,7 +39,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Hclog {
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         let of_applies = self.apply_log.as_ref().map_or(LevelFilter::OFF, |_| LevelFilter::INFO);
-        // The greater one lets more pass.
+        // The greater filter is the more verbose one.
         Some(self.filter.level.max(of_applies))
     }
 
@@ -59,7 +59,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Hclog {
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let metadata = event.metadata();
-        // From the outermost span to the event: the nearest value of a name wins.
+        // Merge fields from the outermost span to the event, so that the innermost value of each name wins.
         let mut fields = Fields::default();
         for span in context.event_scope(event).into_iter().flat_map(Scope::from_root) {
             if let Some(outer) = span.extensions().get::<Fields>() {
@@ -95,8 +95,8 @@ impl Hclog {
             || (self.apply_log.is_some() && ApplyLog::wants(self.filter, metadata))
     }
 
-    /// `ha.engine` for a module of the provider's own crate, `ha.tfplugin.serve` for one of its libraries; other crates
-    /// keep their name.
+    /// Returns the `@module` value for a target: `ha.engine` for a module of the provider's own crate, and `ha.tfplugin.serve` for a
+    /// module of one of its libraries. Other crates get no prefix.
     fn module(&self, target: &str) -> String {
         let own = self.filter.crates.first().and_then(|it| target.strip_prefix(it));
         let path = match own {
@@ -110,7 +110,7 @@ impl Hclog {
     }
 }
 
-/// The message and the free keys of an event or a span.
+/// The message and the other fields of an event or a span.
 #[derive(Debug, Default)]
 struct Fields {
     message: String,

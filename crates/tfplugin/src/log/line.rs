@@ -1,4 +1,4 @@
-//! The text of one log line. Pure.
+//! Formatting of a log line. It does no I/O.
 
 use std::time::SystemTime;
 
@@ -6,29 +6,29 @@ use serde_json::{Map, Value};
 use time::OffsetDateTime;
 use tracing::Level;
 
-/// go-plugin cuts a line at 64 KiB, and what is cut is no JSON and loses its level.
+/// The maximum size of a line. go-plugin cuts lines at 64 KiB, and a cut line is invalid JSON and loses its level.
 pub(super) const LIMIT: usize = 60 << 10;
-/// How much of a long field stays when a line is too long.
+/// The size to which each string field is truncated when a line is too long.
 const FIELD_LIMIT: usize = 1 << 10;
 const CUT: &str = "… (cut)";
 
-/// What is logged.
+/// One log record.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
     pub(super) at: SystemTime,
     pub(super) level: Level,
     pub(super) module: String,
-    /// `file:line`.
+    /// The source location, as `file:line`.
     pub(super) caller: Option<String>,
     pub(super) message: String,
     pub(super) fields: Map<String, Value>,
 }
 
 impl Line {
-    /// One JSON object and a line feed, at most [`LIMIT`] bytes.
+    /// Renders the record as a JSON object followed by a line feed, in at most [`LIMIT`] bytes.
     ///
-    /// Message, level and timestamp are always strings, and the timestamp has six digits of a second: go-plugin
-    /// panics on the former and takes the whole line for raw text on the latter.
+    /// The message, level and timestamp are always strings, because go-plugin panics otherwise. The timestamp always has six fractional
+    /// digits, because go-plugin otherwise treats the whole line as raw text.
     pub(super) fn render(mut self) -> String {
         let text = self.object();
         if text.len() < LIMIT {
@@ -44,7 +44,7 @@ impl Line {
     }
 
     fn object(&self) -> String {
-        // A name with an `@` is hclog's, and so is never a field's.
+        // Names that start with `@` are reserved for hclog, so such fields are dropped.
         let fields = self.fields.iter().filter(|(name, _)| !name.starts_with('@'));
         let mut all: Map<_, _> = fields.map(|(name, it)| (name.clone(), it.clone())).collect();
         all.insert("@level".to_owned(), level(self.level).into());
@@ -76,7 +76,7 @@ fn timestamp(at: SystemTime) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{micro:06}Z")
 }
 
-/// The same without the fraction, for people.
+/// Formats a timestamp without fractional seconds, for human readers.
 pub(super) fn timestamp_in_seconds(at: SystemTime) -> String {
     format!("{}Z", &timestamp(at)[.."2026-12-21T12:30:25".len()])
 }
@@ -89,7 +89,7 @@ fn shorten(fields: &mut Map<String, Value>) {
     }
 }
 
-/// The longest beginning of `text` that takes at most `limit` bytes inside of a JSON string, mark included.
+/// Truncates `text` so that it takes at most `limit` bytes inside a JSON string, including the truncation marker.
 fn cut(text: &str, limit: usize) -> String {
     let mut left = limit.saturating_sub(CUT.len());
     let mut whole = limit;

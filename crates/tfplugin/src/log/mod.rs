@@ -1,10 +1,10 @@
-//! Logs as Terraform reads them: one JSON object a line on stderr, in the form of hclog.
+//! Logging in the format that Terraform reads: one hclog JSON object per line on stderr.
 //!
-//! The level comes from `TF_LOG_PROVIDER_<NAME>`, `TF_LOG_PROVIDER` or `TF_LOG`. Lines are written by a thread of their
-//! own, and dropped when stderr is full: a log never holds up a call.
+//! The level comes from `TF_LOG_PROVIDER_<NAME>`, `TF_LOG_PROVIDER` or `TF_LOG`. A dedicated thread writes the lines, and lines are
+//! dropped when stderr is full, so logging never delays a call.
 //!
-//! Whatever the level is, what an apply does is also logged into a file for its user, which [`watch()`] follows. Without
-//! both there is no subscriber, and an event costs one comparison.
+//! Regardless of the level, the steps of an apply are also logged to a file for the user, which [`watch()`] follows. If both logs are
+//! off, no subscriber is installed and an event costs one comparison.
 
 mod apply_log;
 mod directory;
@@ -34,10 +34,10 @@ pub(super) use self::panics::catch_panics;
 use self::queue::Queue;
 use crate::serve::About;
 
-/// How often a log is checked that is followed.
+/// The interval at which `watch` polls the log.
 const WATCH_PAUSE: Duration = Duration::from_millis(250);
 
-/// Whether applies are logged, and no plan has shown yet how to follow one.
+/// True if applies are logged and no plan has shown the `watch` command yet.
 static SHOWS_WATCH: AtomicBool = AtomicBool::new(false);
 
 /// The logs of this process, if there are any.
@@ -47,7 +47,7 @@ pub(super) struct Logs {
     apply_log: Option<Arc<ApplyLog>>,
 }
 
-/// Starts to log what the environment asks for.
+/// Starts logging as configured by the environment.
 pub(super) fn start(about: &About, environment: impl Fn(&str) -> Option<String>) -> Logs {
     let filter = Filter::new(about, &environment);
     let directory = LogDirectory::new(about.name, &environment).ok();
@@ -56,23 +56,23 @@ pub(super) fn start(about: &About, environment: impl Fn(&str) -> Option<String>)
         if apply_log.is_none() {
             return Logs::default();
         }
-        // Nothing passes the filter, so nothing is ever in it.
+        // No event passes the filter, so this queue stays empty and needs no writer thread.
         Arc::default()
     } else {
-        // Without a thread there is no process to write, and a provider without logs is better than none.
+        // If the writer thread cannot start, run without logs instead of failing.
         let Ok(queue) = Queue::start(about.name) else { return Logs::default() };
         queue
     };
     SHOWS_WATCH.store(apply_log.is_some(), Ordering::Relaxed);
     let logs = Logs { queue: Some(Arc::clone(&queue)), apply_log: apply_log.clone() };
     let layer = Hclog { filter, name: about.name.to_owned(), queue, apply_log };
-    // It fails when there is a subscriber already, which then gets the events.
+    // This fails if a subscriber is already installed. That subscriber then receives the events.
     let _ = tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer));
     logs
 }
 
-/// How to follow an apply, for the first who asks: one plan shows the steps of many resources. An engine installs providers
-/// where no shell looks for binaries, so the command has the whole path.
+/// Returns the command that follows an apply, but only to the first caller, because one plan shows the steps of many resources. The
+/// command has the full path, because Terraform and OpenTofu install providers outside `PATH`.
 pub(super) fn take_watch_command() -> Option<String> {
     if !SHOWS_WATCH.swap(false, Ordering::Relaxed) {
         return None;
@@ -83,7 +83,7 @@ pub(super) fn take_watch_command() -> Option<String> {
     Some(format!("{quote}{program}{quote} watch"))
 }
 
-/// Where the logs of applies are, and room for what else is noted for the user.
+/// Returns the directory of the apply logs, which may also hold other files for the user.
 pub(super) fn directory(
     name: &str,
     environment: impl Fn(&str) -> Option<String>,
@@ -92,7 +92,7 @@ pub(super) fn directory(
     Ok(directory.path().to_owned())
 }
 
-/// The logs of applies, oldest first.
+/// Returns the paths of the apply logs, oldest first.
 pub(super) fn apply_logs(
     name: &str,
     environment: impl Fn(&str) -> Option<String>,
@@ -100,10 +100,10 @@ pub(super) fn apply_logs(
     LogDirectory::new(name, environment).map_err(io::Error::other)?.logs()
 }
 
-/// Shows the steps of the apply that runs, or of the next one, until it ends.
+/// Prints the steps of the running apply, or of the next one, until that apply ends.
 ///
 /// # Errors
-/// Applies are not logged, or a log cannot be read or shown.
+/// Applies are not logged, a log cannot be read, or `out` cannot be written.
 pub(super) fn watch(
     name: &str,
     environment: impl Fn(&str) -> Option<String>,
@@ -114,7 +114,7 @@ pub(super) fn watch(
 }
 
 impl Logs {
-    /// Waits until all lines are written, or for `limit` if no process reads them.
+    /// Waits until all lines are written. The wait for each log ends after `limit`, in case nothing reads the output.
     pub(super) fn flush(&self, limit: Duration) {
         if let Some(queue) = &self.queue {
             queue.flush(limit);

@@ -1,4 +1,4 @@
-//! Reports a panic in the form that Terraform shows to its user.
+//! The panic hook, which reports panics in a format that Terraform shows to the user.
 
 use std::backtrace::Backtrace;
 use std::io::{self, Write as _};
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use crate::isolate;
 
-/// go-plugin keeps a hundred lines of a crash.
+/// The maximum number of backtrace lines. go-plugin keeps only 100 lines of a crash report.
 const BACKTRACE_LINES: usize = 60;
-/// Stderr may be full, and then a panic must not become a hang.
+/// The timeout for writing a report, so that a panic does not hang when stderr is full.
 const LIMIT: Duration = Duration::from_millis(500);
 
 /// Replaces the panic hook.
 ///
-/// A panic inside of [`isolate::isolate`] becomes an error of that call. All others go to stderr behind `panic: `,
-/// which makes Terraform show them as a crash even where nothing is logged; Rust's own text would stay invisible.
+/// A panic inside [`isolate::isolate`] becomes an error of that call. Any other panic is written to stderr with the prefix `panic: `,
+/// which makes Terraform show it as a crash even when logging is off. Terraform would not show Rust's default message.
 pub(crate) fn catch_panics() {
     panic::set_hook(Box::new(|info| {
         let report = report(info, &Backtrace::force_capture());
@@ -38,7 +38,7 @@ fn report(info: &PanicHookInfo<'_>, backtrace: &Backtrace) -> String {
     report
 }
 
-/// The frames between the panic and the runtime. None in a stripped binary, whose frames have no names.
+/// Returns the frames between the panic and the runtime. A stripped binary yields none, because its frames have no names.
 fn frames(backtrace: &str) -> impl Iterator<Item = &str> {
     backtrace
         .lines()
@@ -48,11 +48,11 @@ fn frames(backtrace: &str) -> impl Iterator<Item = &str> {
         .take(BACKTRACE_LINES)
 }
 
-/// Writes from a thread of its own, and does not wait longer than [`LIMIT`] for it.
+/// Writes `text` to stderr from a separate thread, and waits at most [`LIMIT`] for the write.
 fn write(text: String) {
     let (done, wait) = mpsc::channel();
     let writer = thread::Builder::new().spawn(move || {
-        // What cannot be written cannot be determined either.
+        // If stderr cannot be written, there is nowhere to report the failure.
         let _ = io::stderr().write_all(text.as_bytes());
         let _ = done.send(());
     });

@@ -1,4 +1,4 @@
-//! Lines on their way to stderr, which may be full. Has a thread of its own.
+//! The queue of log lines for stderr. A dedicated thread writes them, because a full stderr blocks.
 #![expect(clippy::disallowed_methods, reason = "a log line has the time")]
 
 use std::io;
@@ -13,10 +13,10 @@ use tracing::Level;
 
 use super::line::Line;
 
-/// Some ten thousand lines. Who is further behind does not read at all.
+/// The queue's capacity in bytes, about ten thousand lines. A reader that falls further behind is assumed not to read at all.
 const CAPACITY: usize = 2 << 20;
 
-/// A bounded queue. What does not fit is dropped and counted.
+/// A bounded queue of log lines. Lines that do not fit are dropped and counted.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
@@ -37,7 +37,7 @@ impl Queue {
         let (queue, module) = (Arc::new(Self::default()), name.to_owned());
         let writer = Arc::clone(&queue);
         thread::Builder::new().name("log".to_owned()).spawn(move || {
-            // Not through a lock on stderr: a panic hook must not have to wait for it.
+            // Write without locking stderr, so that the panic hook never has to wait for the lock.
             while write_all(&io::stderr(), writer.next(&module).as_bytes()).is_ok() {}
             writer.lock().broken = true;
         })?;
@@ -58,16 +58,16 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Waits until nothing is left, or for `limit`.
+    /// Waits until all queued lines are written, but no longer than `limit`.
     pub(super) fn flush(&self, limit: Duration) {
         let busy = |state: &mut State| {
             !state.broken && (state.writing || !state.waiting.is_empty() || state.dropped != 0)
         };
-        // Whether the time was over makes no difference to the process, which ends.
+        // A timeout is ignored, because the process is about to exit either way.
         let _ = self.changed.wait_timeout_while(self.lock(), limit, busy);
     }
 
-    /// Waits for lines and takes them all. The previous ones are written by then.
+    /// Marks the previous batch as written, then waits for lines and takes all of them.
     fn next(&self, module: &str) -> String {
         let mut state = self.lock();
         state.writing = false;

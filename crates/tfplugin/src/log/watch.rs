@@ -1,4 +1,4 @@
-//! Shows the log of an apply while it is written.
+//! The `watch` command, which prints the log of an apply as it is written.
 #![expect(clippy::disallowed_methods, reason = "opens logs")]
 
 use std::fs::{self, File, TryLockError};
@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use super::directory::LogDirectory;
 
-/// Follows the newest apply that runs, or else the next one, until it ends. `pause` comes between two looks.
+/// Prints the log of the newest running apply, or else of the next one, until that apply ends. Calls `pause` between polls.
 pub(super) fn watch(
     directory: &LogDirectory,
     out: &mut impl Write,
     mut pause: impl FnMut(),
 ) -> io::Result<()> {
     let mut known = directory.logs()?;
-    // Without a line it has just been added, and is not locked yet.
+    // An empty log has only just been created and may not be locked yet.
     known.retain(|it| has_lines(it));
     let mut found = known.iter().rfind(|it| is_running(it)).cloned();
     if found.is_none() {
@@ -38,7 +38,7 @@ pub(super) fn watch(
 fn follow(log: &Path, out: &mut impl Write, mut pause: impl FnMut()) -> io::Result<()> {
     let mut file = File::open(log)?;
     loop {
-        // Asked before reading: the last line is written by the time that the lock is free.
+        // Check the lock before reading: once the lock is free, the last line has been written.
         let has_ended = !is_locked(&file);
         let mut text = Vec::new();
         file.read_to_end(&mut text)?;
@@ -59,7 +59,7 @@ fn is_running(log: &Path) -> bool {
     File::open(log).is_ok_and(|it| is_locked(&it))
 }
 
-/// Whether the process that writes it still runs.
+/// Returns true if the file is locked, which means that the process that writes it is still running.
 fn is_locked(file: &File) -> bool {
     matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
 }
@@ -76,7 +76,7 @@ mod tests {
         LogDirectory::new("ha", read).unwrap()
     }
 
-    /// A log as an apply begins it.
+    /// Creates a log with one line, as a starting apply would.
     fn begin(directory: &LogDirectory, second: u64) -> File {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000 + second);
         let mut file = directory.create(at, 7).unwrap();
