@@ -21,7 +21,7 @@ impl<T: PartialEq> PartialEq for Unordered<T> {
     }
 }
 
-/// The shape of a collection; objects in it keep the rules of their attributes.
+/// Returns the shape of a collection of `T`. Objects in the collection keep the rules of their attributes.
 fn collection<T: Typed>(nesting: Nesting, ty: fn(Box<Type>) -> Type) -> Shape {
     match T::shape() {
         Shape::Nested(Nesting::Single, attributes) => Shape::Nested(nesting, attributes),
@@ -30,7 +30,7 @@ fn collection<T: Typed>(nesting: Nesting, ty: fn(Box<Type>) -> Type) -> Shape {
     }
 }
 
-/// Reads all elements, so that each error is reported, then gives up at the first unknown or error.
+/// Decodes all elements first, so that every error is reported. Fails if any element failed, and returns `None` if any is unknown.
 fn elements<T>(read: impl Iterator<Item = Read<T>>) -> Result<Option<Vec<T>>, Faulty> {
     let read: Vec<_> = read.collect();
     let mut values = Vec::with_capacity(read.len());

@@ -1,4 +1,4 @@
-//! An object that was remembered elsewhere than in the state.
+//! Decoding of a configuration that was saved outside the Terraform state.
 
 use super::{Model, decode};
 use crate::diagnostics::{Diagnostic, Diagnostics};
@@ -6,11 +6,11 @@ use crate::plan;
 use crate::value::Datum;
 use crate::wire::decode_state;
 
-/// The model of what was configured once, as it would be planned again: what is not there is its default, and what is
-/// computed is unknown. Attributes that the model does not have are ignored.
+/// Decodes a saved configuration into a model, as if it were planned again. Missing attributes get their defaults, and computed
+/// attributes are unknown. Attributes that the model does not have are ignored.
 ///
 /// # Errors
-/// A value is of another type, or fails a check.
+/// A value has the wrong type or fails a check.
 pub fn configured<M: Model>(json: &serde_json::Value) -> Result<M, Diagnostics> {
     let schema = M::schema(0);
     let config = decode_state(json, schema.ty()).map_err(|err| {

@@ -4,7 +4,7 @@
 ///
 /// Each field is `name: Type = rules`; its doc comment is the description of the attribute. The
 /// rules are those of [`tfplugin::schema`](crate::schema): `required()`, `optional()`,
-/// `computed()` and what can be stated of them. `Type` is nearly always a `Value<T>`.
+/// `computed()` and their modifiers. `Type` is nearly always a `Value<T>`.
 #[macro_export]
 macro_rules! model {
     (
@@ -54,7 +54,7 @@ macro_rules! model {
                 errors: &mut $crate::diagnostics::Diagnostics,
             ) -> Result<Self, $crate::model::Faulty> {
                 use $crate::model::decode_attribute;
-                // All attributes are read before the first error ends it, so that all are reported.
+                // Decode all attributes before returning the first error, so that every error is reported.
                 $( let $field = decode_attribute(object, stringify!($field), at, errors); )*
                 Ok(Self { $( $field: $field?, )* })
             }

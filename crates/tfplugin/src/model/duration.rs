@@ -1,20 +1,20 @@
-//! Durations in the notation of Go, which Terraform users write: `"250ms"`, `"1h30m"`, `"1.5h"`. Unlike Go, they may also have
-//! days of 24 hours and weeks of 7 days: `"90d"`, `"2w"`.
+//! Durations in Go's notation, which Terraform users know: `"250ms"`, `"1h30m"`, `"1.5h"`. Unlike in Go, they may also use days of 24
+//! hours and weeks of 7 days: `"90d"`, `"2w"`.
 
 use std::time::Duration;
 
 use crate::value::Datum;
 
-/// Why a text is no duration.
+/// An error from parsing a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
-    /// Empty, or without digits where a number belongs.
+    /// The text is empty, or has no digits where a number is expected.
     #[error("a number is missing")]
     NoNumber,
-    /// A number without a unit, or with one that is not known.
+    /// A number has no unit, or an unknown unit.
     #[error("a number needs one of the units ns, us, ms, s, m, h, d, w")]
     NoUnit,
-    /// More than Rust or Go can hold.
+    /// The duration is longer than Rust or Go can represent.
     #[error("it is too long")]
     TooLong,
 }
@@ -22,7 +22,7 @@ pub enum DurationError {
 /// The longest duration that Go can hold: 2^63 - 1 nanoseconds, about 292 years.
 const LONGEST_NANOS: u128 = i64::MAX as u128;
 
-/// Reads a duration that is not negative.
+/// Parses a non-negative duration.
 ///
 /// # Errors
 /// The text is not a sequence of numbers with units, or the sum is above 292 years.
@@ -65,13 +65,13 @@ fn unit_nanos(number: &str, unit: &str) -> Result<u128, DurationError> {
     }
 }
 
-/// `number` units; what is below a nanosecond is cut off, as in Go.
+/// Converts `number` units of `unit` nanoseconds each to nanoseconds. Fractions of a nanosecond are truncated, as in Go.
 fn nanoseconds(number: &str, unit: u128) -> Result<u128, DurationError> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if whole.len() + fraction.len() == 0 || fraction.contains('.') {
         return Err(DurationError::NoNumber);
     }
-    // 19 digits are beyond the longest duration in every unit, and cannot overflow.
+    // More than 19 digits exceed the longest duration in every unit. Up to 19 digits cannot overflow.
     if 19 < whole.len() {
         return Err(DurationError::TooLong);
     }
@@ -100,7 +100,7 @@ pub fn format_duration(duration: Duration) -> String {
     parts.map(|(count, unit)| format!("{count}{unit}")).collect::<Vec<_>>().concat()
 }
 
-/// Whether two texts are the same duration, for `same_when`.
+/// Returns true if two strings denote the same duration. Intended for `same_when`.
 pub fn same_duration(one: &Datum, other: &Datum) -> bool {
     let read = |it: &Datum| it.as_str().and_then(|it| parse_duration(it).ok());
     one == other || read(one).is_some_and(|it| Some(it) == read(other))

@@ -42,66 +42,66 @@ use super::diagnostics::{Diagnostic, Diagnostics};
 use super::schema::{Attribute, Nesting, Rules, Schema, Shape, paragraph};
 use super::value::{Datum, Value};
 
-/// What a value of the wire became.
+/// The result of decoding a wire value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Got<T> {
     /// A value of the Rust type.
     Known(T),
-    /// It, or something inside it that the Rust type cannot leave open, is not known yet.
+    /// The value is unknown, or contains an unknown part that the Rust type cannot represent.
     Unknown,
 }
 
-/// An error was pushed to the diagnostics.
+/// A marker that decoding failed. The error itself was added to the diagnostics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Faulty;
 
-/// A Rust type that values of one shape become.
+/// A Rust type that can be converted to and from Terraform values of one shape.
 pub trait Typed: Sized {
-    /// The shape of the values.
+    /// Returns the shape of the values.
     fn shape() -> Shape;
 
-    /// Reads a value; every error inside it is reported at its own path.
+    /// Decodes a value. Each error inside the value is reported at its own path.
     ///
     /// # Errors
-    /// The value is no `Self`, and `errors` explains why.
+    /// The value is not a valid `Self`. The reasons are added to `errors`.
     fn decode(datum: &Datum, at: &Trail<'_>, errors: &mut Diagnostics)
     -> Result<Got<Self>, Faulty>;
 
-    /// The value for the wire.
+    /// Encodes the value for the wire.
     fn encode(&self) -> Datum;
 }
 
 /// A struct declared by [`model!`](crate::model).
 pub trait Model: Clone + fmt::Debug + Default + Send + Sync + 'static {
-    /// The lines of the doc comment.
+    /// The lines of the struct's doc comment.
     const DOCS: &'static [&'static str];
 
-    /// The attributes in the order of declaration.
+    /// Returns the attributes in declaration order.
     fn attributes() -> Vec<Attribute>;
 
-    /// Reads an object; every error inside it is reported at its own path.
+    /// Decodes an object. Each error inside the object is reported at its own path.
     ///
     /// # Errors
-    /// A value in the object does not fit, and `errors` shows which.
+    /// A value in the object is invalid. The details are added to `errors`.
     fn decode_object(
         object: &BTreeMap<String, Datum>,
         at: &Trail<'_>,
         errors: &mut Diagnostics,
     ) -> Result<Self, Faulty>;
 
-    /// The object for the wire.
+    /// Encodes the object for the wire.
     fn encode_object(&self) -> BTreeMap<String, Datum>;
 
-    /// Takes from another object those attributes whose rules are asked for.
+    /// Copies from `from` each attribute whose rules satisfy `is_taken`.
     fn take(&mut self, from: &Self, is_taken: impl Fn(&Rules) -> bool);
 
-    /// The schema of a block of this model.
+    /// Returns the schema of a block with this model.
     fn schema(version: i64) -> Schema {
         Schema::new(version, paragraph(Self::DOCS), Self::attributes())
     }
 }
 
-/// A model without attributes, for blocks and identities that there are none of.
+/// A model without attributes, for an empty block or a resource without an identity.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Nothing;
 
@@ -127,10 +127,10 @@ impl Model for Nothing {
     fn take(&mut self, _: &Self, _: impl Fn(&Rules) -> bool) {}
 }
 
-/// A whole block as a model.
+/// Decodes a whole block into a model.
 ///
 /// # Errors
-/// The block holds a value that does not fit; the diagnostics show where and why.
+/// The block contains an invalid value. The diagnostics give the path and the reason.
 pub fn decode<M: Model>(block: &Datum) -> Result<M, Diagnostics> {
     let mut errors = Diagnostics::new();
     let none = BTreeMap::new();
@@ -138,17 +138,17 @@ pub fn decode<M: Model>(block: &Datum) -> Result<M, Diagnostics> {
     M::decode_object(object, &Trail::Root, &mut errors).map_err(|Faulty| errors)
 }
 
-/// The model for the wire, where it differs from what `original` became when it was read.
+/// Encodes a model, reusing the parts of `original` that have not changed since the model was decoded from it.
 ///
-/// A Rust type may be unable to leave a part open (an unknown element makes a `Vec<String>` unknown
-/// as a whole). So what the author did not touch goes back exactly as it came.
+/// Decoding can lose information: for example, one unknown element makes a whole `Vec<String>` unknown. Values that the provider did not
+/// modify are therefore returned exactly as they were received.
 pub fn encode_over<M: Model>(model: &M, original: &Datum) -> Datum {
     let after = Datum::Map(model.encode_object());
     match decode::<M>(original) {
         Ok(before) if !original.is_null() => {
             merge(Datum::Map(before.encode_object()), after, original)
         }
-        // An object without a single value is still an object.
+        // Never merge with a null original: an object whose attributes are all null must stay an object.
         _ => after,
     }
 }
@@ -178,7 +178,7 @@ fn merge(before: Datum, after: Datum, original: &Datum) -> Datum {
     }
 }
 
-/// One attribute of an object, for the code that [`model!`](crate::model) writes.
+/// Decodes one attribute of an object. Used by the code that [`model!`](crate::model) generates.
 #[doc(hidden)]
 pub fn decode_attribute<T: Typed + Default>(
     object: &BTreeMap<String, Datum>,
@@ -190,7 +190,7 @@ pub fn decode_attribute<T: Typed + Default>(
     let at = Trail::Attribute(at, name);
     match T::decode(object.get(name).unwrap_or(&Datum::Null), &at, errors)? {
         Got::Known(value) => Ok(value),
-        // Only a `Value` reaches this line as `Known`; a bare type that is unknown is its default.
+        // A `Value` always decodes as `Known`. Any other type cannot represent unknown and gets its default.
         Got::Unknown => Ok(T::default()),
     }
 }
@@ -245,7 +245,7 @@ impl<M: Model> Typed for M {
     }
 }
 
-/// What a value becomes that is not of the kind that a type reads.
+/// Handles a value that is not of the `wanted` kind. An unknown value yields `Got::Unknown`, and any other is an error.
 pub(super) fn mismatch<T>(
     datum: &Datum,
     wanted: &str,
@@ -266,7 +266,7 @@ pub(super) fn mismatch<T>(
     error(format!("This must be {wanted}, and is {found}."), at, errors)
 }
 
-/// Reports an error at its path. The value is not in the text, for it may be a secret.
+/// Reports an error at the path `at`. The message omits the value, because it may be secret.
 pub(super) fn error<T>(
     detail: String,
     at: &Trail<'_>,

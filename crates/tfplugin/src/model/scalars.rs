@@ -29,8 +29,8 @@ impl Typed for String {
     }
 }
 
-/// The text in Unicode's normal form C, which Terraform gives each string that it reads. A text that
-/// is not in it would differ from what was planned, though it looks the same.
+/// Normalises text to Unicode NFC, as Terraform does with every string that it reads. Text in another form would differ from the planned
+/// value while looking the same.
 pub(super) fn composed(text: &str) -> String {
     if is_nfc(text) { text.to_owned() } else { text.nfc().collect() }
 }
@@ -69,7 +69,7 @@ impl Typed for Number {
     }
 }
 
-/// Whole numbers of a Rust type, through the wider one that [`Number`] converts to.
+/// Implements `Typed` for integer types, by way of the wider type that [`Number`] converts to.
 macro_rules! whole_number {
     ($($ty:ty, $wide:ty, $as_wide:ident;)*) => { $(
         impl Typed for $ty {
@@ -149,7 +149,7 @@ impl<T: Typed> Typed for Secret<T> {
     }
 }
 
-/// A value whose type is decided at run time; it goes back as it came.
+/// A value whose type is determined at run time. It passes through unchanged.
 impl Typed for Datum {
     fn shape() -> Shape {
         Shape::Plain(Type::Dynamic)

@@ -1,4 +1,4 @@
-//! Values into models and back.
+//! Tests of decoding values into models and encoding them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -151,7 +151,7 @@ fn keeps_partly_unknown_value() {
     assert_eq!(model.labels, Value::Unknown);
     assert_eq!(model.books, Value::Unknown);
     assert_eq!(encode_over(&model, &original), original);
-    // What the author sets is what goes back, and only that.
+    // Only the attribute that the provider modified changes in the encoded value.
     model.name = "b".into();
     let Datum::Map(mut expected) = original.clone() else { unreachable!() };
     expected.insert("name".to_owned(), "b".into());
@@ -197,7 +197,7 @@ fn defaults_object_from_attributes() {
     let none = json!({"name": "a"});
     let new = json!({"depth": 7, "found": "?", "inner": {"mode": "soft"}});
     assert_eq!(plan(none.clone(), Json::Null), limits(new));
-    // What was found stays, so that the next plan is empty.
+    // The computed value is kept, so the next plan is empty.
     let stored = json!({"depth": 7, "found": "x", "inner": {"mode": "soft"}});
     assert_eq!(plan(none, json!({"name": "a", "limits": stored})), limits(stored));
     let config = json!({"name": "a", "limits": {"width": 1, "inner": {}}});

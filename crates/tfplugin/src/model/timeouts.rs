@@ -21,8 +21,8 @@ model! {
     }
 }
 
-/// A read without time always fails, and with it each plan that could set another limit.
+/// Rejects a zero timeout. With it every read would fail, and so would every plan that could correct the timeout.
 fn not_zero() -> Check {
-    // What is no duration at all is reported when the model is read.
+    // Text that is not a duration is reported when the model is decoded.
     text("longer than `0s`", |it| parse_duration(it) != Ok(Duration::ZERO))
 }

@@ -1,8 +1,8 @@
-//! A path that is built only when something is wrong with it.
+//! A lazy attribute path, converted to a `Path` only when an error is reported.
 
 use crate::path::Path;
 
-/// The way from the root to the value at hand, kept on the stack while values are walked.
+/// The path from the root to the current value, kept on the stack during a traversal.
 #[derive(Clone, Copy, Debug)]
 pub enum Trail<'a> {
     /// The block itself.
@@ -16,7 +16,7 @@ pub enum Trail<'a> {
 }
 
 impl Trail<'_> {
-    /// The path; of an element of a set the path of the set, for such an element has no address.
+    /// Builds the path. A set element has no address, so it gets the path of its set.
     pub fn path(&self) -> Path {
         match self {
             Self::Root => Path::default(),
