@@ -1,4 +1,4 @@
-//! What differs between the prior and the planned object, and what each difference does.
+//! The differences between the prior and the planned object, and the effect of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use crate::value::Datum;
 /// One difference, at the deepest attribute that has it.
 pub struct Changed<'a> {
     pub path: Path,
-    /// What it does; never [`Change::Inherited`].
+    /// The effect of the change. It is never [`Change::Inherited`].
     pub change: Change,
     pub rules: &'a Rules,
     pub before: &'a Datum,
     pub after: &'a Datum,
-    /// Whether it or an attribute around it is hidden in plans.
+    /// True if the attribute or one of its parents is sensitive.
     pub sensitive: bool,
 }
 
-/// All differences between two objects, both known as a whole.
+/// Returns all differences between two objects. Neither object may itself be unknown.
 pub fn changes<'a>(
     attributes: &'a [Attribute],
     before: &'a Datum,
@@ -32,7 +32,7 @@ pub fn changes<'a>(
     found
 }
 
-/// What the attributes of an object inherit from the attribute that holds it.
+/// The properties that nested attributes inherit from their parent attribute.
 #[derive(Clone, Copy)]
 struct Around {
     change: Change,
@@ -48,7 +48,7 @@ fn walk<'a>(
     found: &mut Vec<Changed<'a>>,
 ) {
     for attribute in attributes {
-        // Of an object that is not there every attribute is null.
+        // Every attribute of an absent object counts as null.
         let [before, after] =
             [before, after].map(|it| it.get(attribute.name).unwrap_or(&Datum::Null));
         if before == after {
@@ -73,7 +73,7 @@ fn walk<'a>(
             (Some((Nesting::Single, nested)), Datum::Map(_), Datum::Map(_)) => {
                 walk(nested, before, after, &at, here, found);
             }
-            // An object that comes or goes: its own rule counts, and so do those inside.
+            // When an object is added or removed, its own rule applies, and so do the rules of its attributes.
             (
                 Some((Nesting::Single, nested)),
                 Datum::Map(_) | Datum::Null,
@@ -123,10 +123,10 @@ fn keys<'a>(
     old.keys().chain(new.keys()).collect()
 }
 
-/// An error for each change that is refused. A value that is still unknown is asked again at apply.
+/// Returns an error for each refused change. A value that is still unknown is checked again at apply.
 pub fn refusals(changes: &[Changed<'_>]) -> Diagnostics {
     let refused = |it: &&Changed<'_>| {
-        // A state from before the attribute existed takes its default silently.
+        // A state written before the attribute existed may take the default without an error.
         let is_new_default = it.before.is_null() && it.rules.default.as_ref() == Some(it.after);
         it.change == Change::Refuse && it.after.is_wholly_known() && !is_new_default
     };
@@ -144,13 +144,13 @@ fn refusal(changed: &Changed<'_>) -> Diagnostic {
         .hint(changed.rules.alternative.unwrap_or(DEFAULT_ALTERNATIVE))
 }
 
-/// The paths whose change means that the object is destroyed and created.
+/// Returns the paths of the changes that force the object to be replaced.
 pub fn replacements(changes: &[Changed<'_>]) -> Vec<Path> {
     let replaces = |it: &&Changed<'_>| it.change == Change::Replace;
     changes.iter().filter(replaces).map(|it| it.path.clone()).collect()
 }
 
-/// A sentence for each part that the changes restart.
+/// Returns a plan step for each component that the changes restart.
 pub fn restarts(changes: &[Changed<'_>]) -> Vec<String> {
     let mut parts: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for changed in changes {
@@ -164,7 +164,7 @@ pub fn restarts(changes: &[Changed<'_>]) -> Vec<String> {
     parts.into_iter().map(sentence).collect()
 }
 
-/// A value in a sentence: short ones as they are, others by their kind.
+/// Formats a value for a message. Short values are shown in full, and others are only described.
 fn show(datum: &Datum) -> String {
     match datum {
         Datum::Null => "not set".to_owned(),
@@ -210,7 +210,7 @@ mod tests {
         }
     }
 
-    /// What the changes between two objects refuse and restart.
+    /// Asserts the refusals and restarts that result from changing `before` to `after`.
     fn check(before: serde_json::Value, after: serde_json::Value, reported: &[&str]) {
         let schema = Cluster::schema(0);
         let [before, after] = [before, after].map(|mut it| {
@@ -235,7 +235,7 @@ mod tests {
         let ec = json!({"certificates": {"algorithm": "ec", "validity": "1h"}});
         check(rsa.clone(), ec, refused);
         check(rsa.clone(), json!({"certificates": {"algorithm": "rsa", "validity": "2h"}}), &[]);
-        // Also when the object around it comes or goes.
+        // The change is also refused when the parent object is added or removed.
         check(json!({}), rsa.clone(), refused);
         check(rsa, json!({}), refused);
         check(json!({}), json!({"certificates": {"algorithm": null, "validity": "1h"}}), &[]);

@@ -1,15 +1,15 @@
-//! The checks of a schema on every known value of an object.
+//! Validation of an object's known values against the checks in its schema.
 
 use crate::diagnostics::{Diagnostic, Diagnostics};
 use crate::model::Trail;
 use crate::schema::{Attribute, Nesting, Rules};
 use crate::value::Datum;
 
-/// One error for each check that a known value fails; unknown values are checked when known.
+/// Returns an error for each check that a known value fails. Unknown values are checked later, once they are known.
 pub fn check(attributes: &[Attribute], object: &Datum) -> Diagnostics {
     let mut errors = Diagnostics::new();
     walk(attributes, object, &Trail::Root, false, &mut |rules, value, at, hidden| {
-        // A check of a value that is unknown in part is made at apply.
+        // A partly unknown value is checked at apply.
         if !value.is_wholly_known() {
             return;
         }
@@ -23,8 +23,7 @@ pub fn check(attributes: &[Attribute], object: &Datum) -> Diagnostics {
     errors
 }
 
-/// A warning for each attribute that is set and deprecated: the engines leave it to the provider
-/// to report.
+/// Returns a warning for each deprecated attribute that is set. Terraform and OpenTofu leave these warnings to the provider.
 pub fn deprecations(attributes: &[Attribute], config: &Datum) -> Diagnostics {
     let mut warnings = Diagnostics::new();
     walk(attributes, config, &Trail::Root, false, &mut |rules, _, at, _| {
@@ -36,12 +35,12 @@ pub fn deprecations(attributes: &[Attribute], config: &Datum) -> Diagnostics {
     warnings
 }
 
-/// The configuration with unknown values in place of those that a mocked resource may have made up.
+/// Returns the configuration with every value that a mocked resource may have generated replaced by an unknown value.
 pub fn without_mocked(attributes: &[Attribute], mut config: Datum) -> Datum {
     let Datum::Map(values) = &mut config else { return config };
     for attribute in attributes.iter().filter(|it| it.rules.from_resource) {
         match values.get_mut(attribute.name) {
-            // The object itself stays: whether it is set is known.
+            // Only the fields become unknown, because it is known that the object itself is set.
             Some(Datum::Map(fields)) if !fields.is_empty() => {
                 for field in fields.values_mut() {
                     *field = Datum::UNKNOWN;
@@ -58,8 +57,8 @@ pub fn without_mocked(attributes: &[Attribute], mut config: Datum) -> Datum {
     config
 }
 
-/// Checks every attribute that is not null, from the outside to the inside. With it: whether
-/// it or an attribute around it is hidden.
+/// Calls `visit` for every non-null attribute, parents before children. The last argument of `visit` is true if the attribute or one of
+/// its parents is sensitive or write-only.
 fn walk(
     attributes: &[Attribute],
     object: &Datum,

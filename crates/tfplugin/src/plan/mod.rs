@@ -1,5 +1,5 @@
-//! The plan of a resource, from configuration and prior state alone: pure, so that the second plan
-//! inside apply gives the same answer.
+//! Planning of a resource from its configuration and prior state alone. The functions are pure, so Terraform's second plan during apply
+//! gives the same result.
 
 mod changes;
 mod checks;

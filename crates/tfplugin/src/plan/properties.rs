@@ -1,4 +1,4 @@
-//! What holds for the plan, and for what the gate reports of it, under every schema.
+//! Property tests of planning and of the gate's checks, over random schemas.
 
 use std::collections::BTreeMap;
 
@@ -22,24 +22,24 @@ fn presence(in_set: bool) -> BoxedStrategy<Rules> {
     let free = prop_oneof![
         1 => Just(required()),
         1 => Just(optional()),
-        // Defaults are of this kind, and most can go wrong with them.
+        // Weighted highest, because attributes with defaults are of this kind and are the most error-prone.
         4 => Just(optional().or_computed()),
         2 => Just(computed()),
         1 => Just(optional().write_only()),
         1 => Just(optional().or_computed().changes_always()),
         1 => Just(computed().changes_with(NAMES)),
     ];
-    // An element of a set has no address, so a schema has nothing else there.
+    // Set elements have no address, so their attributes can only be required or optional.
     if in_set { prop_oneof![Just(required()), Just(optional())].boxed() } else { free.boxed() }
 }
 
-/// A schema without flaws, as deep as `depth`.
+/// Generates a valid schema with up to `depth` levels of nesting.
 fn schema(depth: u32, in_set: bool) -> BoxedStrategy<Vec<Attribute>> {
     let names = subsequence(NAMES, 1..=NAMES.len());
     let attributes = names.prop_flat_map(move |names| {
         names.into_iter().map(|name| attribute(name, depth, in_set)).collect::<Vec<_>>()
     });
-    // What is followed must exist.
+    // Make each `changes_with` rule refer to an attribute that exists.
     attributes
         .prop_map(|mut attributes| {
             let there: Vec<_> = attributes.iter().map(|it| it.name).collect();
@@ -99,8 +99,8 @@ fn attribute(name: &'static str, depth: u32, in_set: bool) -> BoxedStrategy<Attr
     prop_oneof![1 => plain, 1 => nested].boxed()
 }
 
-/// A configuration that Terraform would send: what is only computed is null, what is required is
-/// not. With `unknowns`, anything may be unknown.
+/// Generates a configuration that Terraform could send: computed-only attributes are null, and required attributes are not. With
+/// `unknowns`, any value may be unknown.
 fn config(attributes: &[Attribute], unknowns: bool) -> BoxedStrategy<Datum> {
     let one = |it: &Attribute| {
         let value = match &it.shape {
@@ -131,7 +131,7 @@ fn objects(nesting: Nesting, object: BoxedStrategy<Datum>, unknowns: bool) -> Bo
     if unknowns { prop_oneof![1 => Just(Datum::UNKNOWN), 5 => known].boxed() } else { known }
 }
 
-/// Any stored object of the schema, or none.
+/// Generates a stored object for the schema, or null.
 fn prior(attributes: &[Attribute]) -> impl Strategy<Value = Datum> + use<> {
     let schema = unnamed(attributes.to_vec());
     known(schema.ty()).prop_map(move |it| repair(&schema.attributes, &it, &Datum::Null))
@@ -152,7 +152,7 @@ fn encodes(attributes: &[Attribute], object: &Datum) -> bool {
     wire::encode(object, unnamed(attributes.to_vec()).ty()).is_ok()
 }
 
-/// Leaves unknown values only those limits for which a value is quickly found.
+/// Reduces the refinements of unknown values to those for which a matching value is cheap to generate.
 fn soften(datum: Datum) -> Datum {
     match datum {
         Datum::Unknown(Some(it)) => {
@@ -169,7 +169,7 @@ fn soften(datum: Datum) -> Datum {
     }
 }
 
-/// The planned object with each unknown value replaced by one that its limits allow.
+/// Generates the planned object with each unknown value replaced by a value that satisfies its refinements.
 fn fill(planned: &Datum, ty: &Type) -> BoxedStrategy<Datum> {
     let all = |items: &[Datum], types: Vec<&Type>| -> BoxedStrategy<Vec<Datum>> {
         items.iter().zip(types).map(|(it, ty)| fill(it, ty)).collect::<Vec<_>>().boxed()
@@ -213,7 +213,7 @@ fn fill(planned: &Datum, ty: &Type) -> BoxedStrategy<Datum> {
     }
 }
 
-/// All known leaves outside of sets, to be changed one at a time.
+/// Collects all known leaf values outside sets, so that a test can change one at a time.
 fn leaves<'a>(datum: &'a mut Datum, found: &mut Vec<&'a mut Datum>) {
     match datum {
         Datum::Unknown(_) | Datum::Set(_) | Datum::Dynamic(_) => (),
@@ -280,7 +280,7 @@ proptest! {
 }
 
 proptest! {
-    // Values to fill in make these the slow ones.
+    // These tests run fewer cases, because generating values for the unknowns is slow.
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
@@ -296,7 +296,7 @@ proptest! {
         let mut known = Vec::new();
         leaves(&mut planned, &mut known);
         prop_assume!(!known.is_empty());
-        // That the plan and not the outcome is changed is the same to the comparison.
+        // Changing the plan instead of the outcome makes no difference to the comparison.
         let leaf = known.swap_remove(at.index(known.len()));
         *leaf = match &*leaf {
             Datum::String(text) => Datum::String(format!("{text}!")),

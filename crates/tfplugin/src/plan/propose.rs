@@ -1,4 +1,4 @@
-//! Defaults, computed values and kept spellings: what the object will be.
+//! Construction of the planned object from the configuration, defaults, computed values and stored spellings.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use crate::value::{Datum, Set};
 
 type Object = BTreeMap<String, Datum>;
 
-/// The planned object: the configuration, completed.
+/// Returns the planned object, which is the configuration with its missing values filled in.
 ///
 /// - A write-only attribute is null.
-/// - A configured value is planned as it is, or as it is stored when both mean the same.
-/// - A missing one is its default; computed, it is unknown at create, and later what it was unless
-///   it follows something that changes.
+/// - A configured value is planned as written, or as stored if the two are equivalent.
+/// - An omitted attribute gets its default. If it is computed, it is unknown at create. Later it keeps its prior value, unless an
+///   attribute that it depends on changes.
 pub fn propose(attributes: &[Attribute], config: &Datum, prior: &Datum) -> Datum {
     let Datum::Map(config) = config else { return config.clone() };
     let prior = prior.entries();
@@ -28,7 +28,7 @@ pub fn propose(attributes: &[Attribute], config: &Datum, prior: &Datum) -> Datum
     Datum::Map(planned)
 }
 
-/// One attribute; `prior` is `None` when the object around it is new.
+/// Plans one attribute. `prior` is `None` if the parent object is new.
 fn attribute(attribute: &Attribute, config: &Datum, prior: Option<&Datum>) -> Datum {
     let rules = &attribute.rules;
     if rules.write_only {
@@ -57,7 +57,7 @@ fn attribute(attribute: &Attribute, config: &Datum, prior: Option<&Datum>) -> Da
     }
 }
 
-/// The objects of a nested attribute, each next to the prior one with the same key or index.
+/// Plans the objects of a nested attribute, pairing each with the prior object that has the same key or index.
 fn nested(nesting: Nesting, attributes: &[Attribute], config: &Datum, prior: &Datum) -> Datum {
     match (nesting, config) {
         (Nesting::Single, Datum::Map(_)) => propose(attributes, config, prior),
@@ -75,7 +75,7 @@ fn nested(nesting: Nesting, attributes: &[Attribute], config: &Datum, prior: &Da
                 |(key, it): (&String, _)| (key.clone(), element(attributes, it, prior.get(key)));
             Datum::Map(entries.iter().map(one).collect())
         }
-        // Unknown as a whole: it goes back as it came.
+        // The whole value is unknown, so it is returned unchanged.
         _ => config.clone(),
     }
 }
@@ -84,8 +84,7 @@ fn element(attributes: &[Attribute], config: &Datum, prior: Option<&Datum>) -> D
     propose(attributes, config, prior.unwrap_or(&Datum::Null))
 }
 
-/// The default of an attribute, as if it were configured; of a nested object the empty map stands
-/// for its own defaults.
+/// Plans an attribute's default as if it were configured. For a nested object, an empty map stands for the defaults of its attributes.
 fn complete(at: &Attribute, default: &Datum, prior: Option<&Datum>) -> Datum {
     match at.nested() {
         Some((nesting, attributes)) => {
@@ -95,13 +94,13 @@ fn complete(at: &Attribute, default: &Datum, prior: Option<&Datum>) -> Datum {
     }
 }
 
-/// Makes unknown what follows a change in this object, also through other computed values.
+/// Marks as unknown each computed value that depends on a change in this object, directly or through other computed values.
 fn follow(attributes: &[Attribute], config: &Object, prior: &Object, planned: &mut Object) {
     let differs = |planned: &Object, name: &str| planned.get(name) != prior.get(name);
     let is_left_to_us =
         |it: &&Attribute| it.rules.is_computed() && config.get(it.name).is_none_or(Datum::is_null);
     loop {
-        // What is planned as a constant, such as "no drift", is brought about as what is configured.
+        // A difference from a planned constant, such as "no drift", causes an update just as a configuration change does.
         let makes_update = |it: &&Attribute| {
             it.rules.presence != Presence::Computed
                 || matches!(it.rules.follows, Follows::Constant(_))
@@ -111,7 +110,7 @@ fn follow(attributes: &[Attribute], config: &Object, prior: &Object, planned: &m
             let follows = match &it.rules.follows {
                 Follows::Attributes(names) => names.iter().any(|name| differs(planned, name)),
                 Follows::EveryUpdate => is_update,
-                // A state from before the attribute existed: an update may fill it in.
+                // The value is null in a state written before the attribute existed, and an update may fill it in.
                 Follows::Nothing => {
                     is_update && it.rules.default.is_none() && planned[it.name].is_null()
                 }
@@ -152,7 +151,7 @@ mod tests {
         }
     }
 
-    /// What becomes of a configured note, given what is stored.
+    /// Asserts the plan that results from the configured `note` and the `prior` state.
     fn check(note: &Json, prior: &Json, planned: &Json) {
         let schema = Thing::schema(0);
         let config = json!({
@@ -179,12 +178,12 @@ mod tests {
             "note": "b", "size": 1, "id": "1", "print": "?", "serial": "?", "drift": []
         });
         check(&json!("b"), &same, &changed);
-        // Repairing drift is an update too, but not one of what follows the note.
+        // Repairing drift is an update too, but it leaves the value that depends on `note` unchanged.
         let repaired = json!({
             "note": "a", "size": 1, "id": "1", "print": "p", "serial": "?", "drift": []
         });
         check(&json!("a"), &stored("a", json!("1"), json!(["edited"])), &repaired);
-        // Of a state from before the attribute existed only an update may fill it in.
+        // In a state written before the attribute existed, only an update may fill the attribute in.
         let old = stored("a", Json::Null, json!([]));
         check(&json!("a"), &old, &old);
         let complete = json!({
