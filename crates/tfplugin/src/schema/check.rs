@@ -1,5 +1,5 @@
-//! Checks of single values: each states in the documentation what it wants, and in a diagnostic
-//! what it got.
+//! Validation checks for single values. A check's requirement appears in the documentation, and in the diagnostic for a value that fails
+//! it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ type Test = Arc<dyn Fn(&Datum) -> bool + Send + Sync>;
 /// A rule that a known, non-null value must meet.
 #[derive(Clone)]
 pub struct Check {
-    /// What is wanted, as the end of "must be …".
+    /// The requirement, worded to complete "must be …".
     wanted: String,
     test: Test,
 }
 
 impl Check {
-    /// A rule; `wanted` ends the sentence "must be …".
+    /// Creates a check. `wanted` completes the sentence "must be …".
     pub fn new(
         wanted: impl Into<String>,
         test: impl Fn(&Datum) -> bool + Send + Sync + 'static,
@@ -25,12 +25,12 @@ impl Check {
         Self { wanted: wanted.into(), test: Arc::new(test) }
     }
 
-    /// What is wanted, as the end of "must be …".
+    /// Returns the requirement, worded to complete "must be …".
     pub fn wanted(&self) -> &str {
         &self.wanted
     }
 
-    /// Whether the value meets it. Null and unknown values are not for checks.
+    /// Returns true if the value passes the check. The value must be known and not null.
     pub fn accepts(&self, value: &Datum) -> bool {
         (self.test)(value)
     }
@@ -42,14 +42,14 @@ impl fmt::Debug for Check {
     }
 }
 
-/// One of these strings.
+/// Requires one of these strings.
 pub fn one_of(words: &'static [&'static str]) -> Check {
     let quoted: Vec<_> = words.iter().map(|it| format!("`{it}`")).collect();
     let wanted = format!("one of {}", quoted.join(", "));
     Check::new(wanted, move |value| value.as_str().is_some_and(|it| words.contains(&it)))
 }
 
-/// A number from `low` to `high`, both included.
+/// Requires a number from `low` to `high`, inclusive.
 pub fn between(low: i64, high: i64) -> Check {
     let (first, last) = (Number::from(low), Number::from(high));
     Check::new(format!("from {low} to {high}"), move |value| match value {
@@ -58,7 +58,7 @@ pub fn between(low: i64, high: i64) -> Check {
     })
 }
 
-/// A number that is not below `low`.
+/// Requires a number of at least `low`.
 pub fn at_least(low: i64) -> Check {
     let first = Number::from(low);
     Check::new(format!("at least {low}"), move |value| match value {
@@ -67,18 +67,18 @@ pub fn at_least(low: i64) -> Check {
     })
 }
 
-/// A string or collection that is not empty.
+/// Requires a non-empty string or collection.
 pub fn not_empty() -> Check {
     Check::new("not empty", |value| size(value).is_some_and(|it| it > 0))
 }
 
-/// A string or collection of `low` to `high` characters or elements, both included.
+/// Requires a string or collection of `low` to `high` characters or elements, inclusive.
 pub fn length(low: usize, high: usize) -> Check {
     let wanted = format!("{low} to {high} characters or elements long");
     Check::new(wanted, move |value| size(value).is_some_and(|it| low <= it && it <= high))
 }
 
-/// A string for which `test` holds; `wanted` ends the sentence "must be …".
+/// Requires a string for which `test` returns true. `wanted` completes the sentence "must be …".
 pub fn text(wanted: &'static str, test: fn(&str) -> bool) -> Check {
     Check::new(wanted, move |value| value.as_str().is_some_and(test))
 }

@@ -1,4 +1,4 @@
-//! The shape of a configuration, and everything that is declared about its attributes.
+//! Schemas: the attributes of a block, with their types and rules.
 
 mod check;
 mod proto;
@@ -18,33 +18,33 @@ pub use verify::Flaw;
 
 use super::types::Type;
 
-/// A resource, data source, ephemeral resource, identity or provider block.
+/// The schema of a resource, data source, ephemeral resource, identity or provider block.
 #[derive(Clone, Debug)]
 pub struct Schema {
-    /// Grows with each change that old stored objects must be upgraded for; from 0.
+    /// The schema version. It starts at 0 and increases with each change that requires upgrading stored objects.
     pub version: i64,
-    /// Markdown.
+    /// The description, in Markdown.
     pub description: String,
-    /// In the order of declaration.
+    /// The attributes, in declaration order.
     pub attributes: Vec<Attribute>,
-    /// Worked out once: every message of every call needs it.
+    /// The object type, cached because every message of every call needs it.
     ty: Type,
 }
 
-/// One attribute: its name, what it may hold, and its rules.
+/// An attribute with its name, shape and rules.
 #[derive(Clone, Debug)]
 pub struct Attribute {
-    /// As in HCL.
+    /// The name as written in HCL.
     pub name: &'static str,
-    /// Markdown.
+    /// The description, in Markdown.
     pub description: String,
-    /// What it may hold.
+    /// The type of the value, or the nested attributes.
     pub shape: Shape,
-    /// Presence, default, what a change does, and so on.
+    /// The rules, such as presence, default and the effect of a change.
     pub rules: Rules,
 }
 
-/// What an attribute may hold.
+/// The structure of an attribute's value.
 #[derive(Clone, Debug)]
 pub enum Shape {
     /// Values of one type.
@@ -53,53 +53,52 @@ pub enum Shape {
     Nested(Nesting, Vec<Attribute>),
 }
 
-/// How many objects a nested attribute holds, and how they are distinguished.
+/// The way in which a nested attribute holds its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nesting {
-    /// One.
+    /// A single object.
     Single,
-    /// Any number, in order.
+    /// An ordered list of objects.
     List,
-    /// Any number, distinct, without order and so without address.
+    /// An unordered set of distinct objects, which therefore have no address.
     Set,
-    /// Any number, by a key.
+    /// A map of objects by key.
     Map,
 }
 
 impl Schema {
-    /// A schema with these attributes.
+    /// Creates a schema with these attributes.
     pub fn new(version: i64, description: String, attributes: Vec<Attribute>) -> Self {
         let ty = object(&attributes);
         Self { version, description, attributes, ty }
     }
 
-    /// The type of the object that this schema describes.
+    /// Returns the type of the object that this schema describes.
     pub fn ty(&self) -> &Type {
         &self.ty
     }
 
-    /// The attribute of this name.
+    /// Returns the attribute with this name.
     pub fn attribute(&self, name: &str) -> Option<&Attribute> {
         self.attributes.iter().find(|it| it.name == name)
     }
 }
 
 impl Attribute {
-    /// An attribute as [`model!`](crate::model) declares it: the lines of its doc comment are its
-    /// description.
+    /// Creates an attribute as declared in [`model!`](crate::model). `docs`, the lines of its doc comment, become the description.
     pub fn new(name: &'static str, docs: &[&str], shape: Shape, rules: Rules) -> Self {
-        // `stringify!` keeps the mark of an identifier that is a Rust keyword.
+        // `stringify!` keeps the `r#` prefix of a raw identifier.
         let name = name.strip_prefix("r#").unwrap_or(name);
         let shape = if rules.is_configurable() { shape } else { shape.computed() };
         Self { name, description: paragraph(docs), shape, rules }
     }
 
-    /// The type of its value.
+    /// Returns the type of the attribute's value.
     pub fn ty(&self) -> Type {
         self.shape.ty()
     }
 
-    /// The attributes of the objects inside; none when it holds plain values.
+    /// Returns the nesting mode and the nested attributes, or `None` for a plain attribute.
     pub fn nested(&self) -> Option<(Nesting, &[Self])> {
         match &self.shape {
             Shape::Plain(_) => None,
@@ -109,7 +108,7 @@ impl Attribute {
 }
 
 impl Shape {
-    /// The type of a value of this shape.
+    /// Returns the type of a value of this shape.
     pub fn ty(&self) -> Type {
         match self {
             Self::Plain(ty) => ty.clone(),
@@ -120,15 +119,15 @@ impl Shape {
         }
     }
 
-    /// The same where the provider sets all of it: what one resource hands out with `computed()` another takes with
-    /// `required()`, by one model.
+    /// Marks all nested attributes as computed. This lets one model serve both as a `computed()` output of one resource and as a
+    /// `required()` input of another.
     fn computed(self) -> Self {
         let inside = |it: Attribute| {
             let sensitive = it.rules.sensitive;
             Attribute { rules: Rules { sensitive, ..computed() }, shape: it.shape.computed(), ..it }
         };
         match self {
-            // An element of a set has no address, so that only the set as a whole is computed.
+            // Set elements have no address, so only the set as a whole is computed.
             Self::Plain(_) | Self::Nested(Nesting::Set, _) => self,
             Self::Nested(nesting, attributes) => {
                 Self::Nested(nesting, attributes.into_iter().map(inside).collect())

@@ -1,4 +1,4 @@
-//! A schema as Terraform reads it.
+//! Conversion of schemas to protocol messages.
 
 use super::{Attribute, Nesting, Presence, Schema, Shape};
 use crate::proto::tfplugin6::schema as wire;

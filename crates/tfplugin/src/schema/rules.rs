@@ -6,113 +6,114 @@ use std::time::Duration;
 use super::Check;
 use crate::value::Datum;
 
-/// Everything declared about an attribute but its name, description and shape.
+/// All properties of an attribute other than its name, description and shape.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// Who sets it.
+    /// The source of the value: the configuration, the provider or either.
     pub presence: Presence,
-    /// Stored and shown when the configuration leaves it out.
+    /// The value that is planned and stored when the configuration omits the attribute.
     pub default: Option<Datum>,
-    /// Hidden in plans. It still is in the state.
+    /// True if the value is hidden in plans. It is still stored in the state.
     pub sensitive: bool,
-    /// Sent with a configuration, never stored.
+    /// True if the value is sent with the configuration but never stored.
     pub write_only: bool,
-    /// What to use instead.
+    /// The deprecation message, which says what to use instead.
     pub deprecated: Option<&'static str>,
-    /// What happens when its value changes.
+    /// The effect of changing the value.
     pub change: Change,
-    /// What to do instead of a change that is refused; a full sentence.
+    /// A full sentence that says what to do instead of a refused change.
     pub alternative: Option<&'static str>,
-    /// What a computed value follows.
+    /// The condition under which a computed value changes.
     pub follows: Follows,
-    /// Checked at validate and plan, and before apply, on every known value.
+    /// The checks that run on every known value at validate, at plan and before apply.
     pub checks: Vec<Check>,
-    /// Whether two spellings mean the same, so that the stored one is kept.
+    /// A function that returns true if two spellings are equivalent, in which case the stored spelling is kept.
     pub same: Option<fn(&Datum, &Datum) -> bool>,
     /// The defaults of a `timeouts` attribute.
     pub timeouts: Option<TimeoutDefaults>,
-    /// Usually set to what another resource has computed.
+    /// True if the value usually comes from a computed attribute of another resource.
     pub from_resource: bool,
 }
 
-/// Who sets an attribute.
+/// The source of an attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// The configuration, always.
+    /// The configuration must set the attribute.
     Required,
-    /// The configuration, if at all.
+    /// The configuration may set the attribute.
     Optional,
-    /// The configuration, or the provider.
+    /// The configuration may set the attribute. Otherwise the provider sets it.
     OptionalComputed,
-    /// The provider.
+    /// Only the provider sets the attribute.
     Computed,
 }
 
-/// What a change of a value does. The words are those of the documentation.
+/// The effect of changing an attribute's value. The generated documentation uses the same keywords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// What a change of the object around it does; at the top level: [`Change::Online`].
+    /// The same effect as changing the parent object. At the top level this is [`Change::Online`].
     Inherited,
-    /// Recorded; nothing is contacted.
+    /// The change is only recorded in the state. No remote system is contacted.
     State,
-    /// Applied without a restart.
+    /// The change is applied without a restart.
     Online,
-    /// The named part is restarted, one host at a time, each step gated by health.
+    /// The named component is restarted one host at a time, with a health check gating each step.
     Restart(&'static str),
-    /// An error at plan, with the way out.
+    /// The plan fails with an error that suggests an alternative.
     Refuse,
-    /// Destroyed and created.
+    /// The object is destroyed and created again.
     Replace,
-    /// As the text describes; decided by the resource.
+    /// The resource decides the effect, and the text describes it.
     Described(&'static str),
 }
 
-/// What to do instead of a refused change when the attribute offers nothing better.
+/// The advice for a refused change when the attribute does not declare its own alternative.
 pub const DEFAULT_ALTERNATIVE: &str =
     "Set it back, or create a second resource next to this one and move over.";
 
-/// When a computed value becomes unknown in the plan of an update. At create it always is.
+/// The condition under which a computed value becomes unknown in the plan of an update. At create it is unknown, unless it is a
+/// constant.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Follows {
-    /// Never: it stays what it was.
+    /// The value never becomes unknown and keeps its prior value.
     Nothing,
-    /// When one of these attributes of the same object changes.
+    /// The value becomes unknown when one of these attributes of the same object changes.
     Attributes(&'static [&'static str]),
-    /// Whenever the object changes at all.
+    /// The value becomes unknown on every update of the object.
     EveryUpdate,
-    /// It is planned as this, at create too.
+    /// The value is always planned as this constant, including at create.
     Constant(Datum),
 }
 
-/// How long each operation may take unless the configuration specifies otherwise.
+/// The default timeout of each operation, used unless the configuration sets another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeoutDefaults {
-    /// For create.
+    /// The timeout of a create.
     pub create: Duration,
-    /// For update.
+    /// The timeout of an update.
     pub update: Duration,
-    /// For read, and for the checks of a plan.
+    /// The timeout of a read, and of the checks during a plan.
     pub read: Duration,
-    /// For delete.
+    /// The timeout of a delete.
     pub delete: Duration,
 }
 
-/// Must be set.
+/// Declares an attribute that the configuration must set.
 pub fn required() -> Rules {
     Rules::new(Presence::Required)
 }
 
-/// May be left out.
+/// Declares an attribute that the configuration may omit.
 pub fn optional() -> Rules {
     Rules::new(Presence::Optional)
 }
 
-/// Set by the provider.
+/// Declares an attribute that only the provider sets.
 pub fn computed() -> Rules {
     Rules::new(Presence::Computed)
 }
 
-/// The rules of a `timeouts` attribute, with the default of each operation in seconds.
+/// Declares a `timeouts` attribute, with the default timeout of each operation in seconds.
 pub fn timeouts(create: u64, update: u64, read: u64, delete: u64) -> Rules {
     let [create, update, read, delete] = [create, update, read, delete].map(Duration::from_secs);
     let defaults = TimeoutDefaults { create, update, read, delete };
@@ -137,134 +138,136 @@ impl Rules {
         }
     }
 
-    /// Stored and shown when it is left out. For nested objects an empty [`Datum::Map`] stands for
-    /// the object of their own defaults.
+    /// Sets the value that is planned and stored when the attribute is omitted. For a nested object, an empty [`Datum::Map`] stands for
+    /// the defaults of its attributes.
     #[must_use]
     pub fn default(self, value: impl Into<Datum>) -> Self {
         Self { default: Some(value.into()), presence: Presence::OptionalComputed, ..self }
     }
 
-    /// Set by the provider when it is left out.
+    /// Lets the provider set the attribute when the configuration omits it.
     #[must_use]
     pub fn or_computed(self) -> Self {
         Self { presence: Presence::OptionalComputed, ..self }
     }
 
-    /// Hidden in plans.
+    /// Hides the value in plans.
     #[must_use]
     pub fn sensitive(self) -> Self {
         Self { sensitive: true, ..self }
     }
 
-    /// Sent with a configuration, never stored.
+    /// Makes the attribute write-only: its value is sent with the configuration but never stored.
     #[must_use]
     pub fn write_only(self) -> Self {
         Self { write_only: true, ..self }
     }
 
-    /// Still works; the text states what to use instead.
+    /// Marks the attribute as deprecated. It still works, and `instead` says what to use in its place.
     #[must_use]
     pub fn deprecated(self, instead: &'static str) -> Self {
         Self { deprecated: Some(instead), ..self }
     }
 
-    /// A change is recorded; nothing is contacted.
+    /// Declares that a change is only recorded in the state, without contacting any remote system.
     #[must_use]
     pub fn records_change(self) -> Self {
         Self { change: Change::State, ..self }
     }
 
-    /// A change is applied without a restart.
+    /// Declares that a change is applied without a restart.
     #[must_use]
     pub fn changes_online(self) -> Self {
         Self { change: Change::Online, ..self }
     }
 
-    /// A change restarts the named part.
+    /// Declares that a change restarts the component named `part`.
     #[must_use]
     pub fn restarts(self, part: &'static str) -> Self {
         Self { change: Change::Restart(part), ..self }
     }
 
-    /// A change is refused at plan.
+    /// Declares that a change is refused with an error at plan time.
     #[must_use]
     pub fn refuses_change(self) -> Self {
         Self { change: Change::Refuse, ..self }
     }
 
-    /// A change destroys and creates.
+    /// Declares that a change destroys the object and creates it again.
     #[must_use]
     pub fn replaces(self) -> Self {
         Self { change: Change::Replace, ..self }
     }
 
-    /// A change does what the text contains, and the resource decides it.
+    /// Declares that the resource decides the effect of a change. `text` describes the effect in the documentation.
     #[must_use]
     pub fn changes(self, text: &'static str) -> Self {
         Self { change: Change::Described(text), ..self }
     }
 
-    /// What to do instead of a refused change; a full sentence.
+    /// Sets the advice, a full sentence, that is shown when a change is refused.
     #[must_use]
     pub fn alternative(self, sentence: &'static str) -> Self {
         Self { alternative: Some(sentence), ..self }
     }
 
-    /// A computed value that may change when one of these attributes of the same object does.
+    /// Declares that the computed value may change when one of these attributes of the same object changes.
     #[must_use]
     pub fn changes_with(self, attributes: &'static [&'static str]) -> Self {
         Self { follows: Follows::Attributes(attributes), ..self }
     }
 
-    /// A computed value that may change with every update.
+    /// Declares that the computed value may change with every update.
     #[must_use]
     pub fn changes_always(self) -> Self {
         Self { follows: Follows::EveryUpdate, ..self }
     }
 
-    /// A computed value that is planned as this constant, whatever was read.
+    /// Plans the computed value as this constant, whatever the last read returned.
     #[must_use]
     pub fn planned_as(self, value: impl Into<Datum>) -> Self {
         Self { follows: Follows::Constant(value.into()), ..self }
     }
 
-    /// One more check of a known value.
+    /// Adds a check that known values must pass.
     #[must_use]
     pub fn check(mut self, check: Check) -> Self {
         self.checks.push(check);
         self
     }
 
-    /// Two spellings for which this holds mean the same: the stored one is kept.
+    /// Treats two spellings as equivalent when `same` returns true. The stored spelling is then kept.
     #[must_use]
     pub fn same_when(self, same: fn(&Datum, &Datum) -> bool) -> Self {
         Self { same: Some(same), ..self }
     }
 
-    /// Usually set to what another resource has computed, which `terraform test` makes up for a mocked one: an object with
-    /// random texts, or an empty collection. Such a value is checked by the plan, which mocks never reach, and not at validate.
+    /// Declares that the value usually comes from a computed attribute of another resource.
+    ///
+    /// If that resource is mocked, `terraform test` generates the value: an object with random strings, or an empty collection. Such a
+    /// value is therefore not checked at validate but at plan, which a mocked provider never reaches.
     #[must_use]
     pub fn from_resource(self) -> Self {
         Self { from_resource: true, ..self }
     }
 
-    /// Whether its value is shown nowhere.
+    /// Returns true if the value must never be shown, because it is sensitive or write-only.
     pub fn is_hidden(&self) -> bool {
         self.sensitive || self.write_only
     }
 
-    /// Whether the configuration may set it.
+    /// Returns true if the configuration may set the attribute.
     pub fn is_configurable(&self) -> bool {
         self.presence != Presence::Computed
     }
 
-    /// Whether the provider may set it.
+    /// Returns true if the provider may set the attribute.
     pub fn is_computed(&self) -> bool {
         matches!(self.presence, Presence::Computed | Presence::OptionalComputed)
     }
 }
 
-/// The word or sentence of the documentation.
+/// Formats the keyword or sentence that the documentation uses.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

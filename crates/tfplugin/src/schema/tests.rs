@@ -1,4 +1,4 @@
-//! Each flaw of a schema, and its neighbour that is none.
+//! Tests for each schema flaw, with a similar schema that is valid.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +60,7 @@ fn validates_presence() {
         vec![plain("a", Type::String, checked)],
         &["a: only a configurable attribute is checked"],
     );
-    // No rules give required and computed, or required and optional: presence is one word.
+    // Presence is a single enum, so an attribute cannot be both required and computed, or required and optional.
     assert!(!required().is_computed() && required().is_configurable());
 }
 

@@ -1,4 +1,4 @@
-//! What Terraform refuses in a schema, found in a unit test of the provider instead.
+//! Schema verification, which lets a provider's unit test find the mistakes that Terraform would reject.
 
 use std::fmt;
 
@@ -8,16 +8,16 @@ use crate::types::Type;
 use crate::value::{Datum, Set};
 use crate::wire;
 
-/// Names that Terraform keeps for itself in every resource block.
+/// Names that Terraform reserves in every resource block.
 const RESERVED: [&str; 7] =
     ["count", "for_each", "depends_on", "lifecycle", "provider", "provisioner", "connection"];
 
 /// A mistake in a schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// The attribute.
+    /// The path of the offending attribute.
     pub path: Path,
-    /// What is wrong with it.
+    /// A description of the mistake.
     pub text: String,
 }
 
@@ -28,7 +28,7 @@ impl fmt::Display for Flaw {
 }
 
 impl Schema {
-    /// Everything in this schema that Terraform would refuse, or that this library does not allow.
+    /// Returns every mistake in this schema that Terraform would reject or that this library does not allow.
     pub fn flaws(&self) -> Vec<Flaw> {
         let mut flaws = self.flaws_of_any();
         for attribute in &self.attributes {
@@ -49,8 +49,8 @@ impl Schema {
         flaws
     }
 
-    /// As [`Schema::flaws`] for an identity: primitives or lists, required or optional. It is written as a value, so
-    /// no name is reserved.
+    /// Returns the mistakes in an identity schema, like [`Schema::flaws`]. Attributes must be primitives or lists of primitives, and
+    /// required or optional. No name is reserved, because an identity is written as a value and not as a block.
     pub fn identity_flaws(&self) -> Vec<Flaw> {
         let mut flaws = self.flaws_of_any();
         for attribute in &self.attributes {
@@ -121,7 +121,7 @@ fn verify(attributes: &[Attribute], at: &Path, in_set: bool, flaws: &mut Vec<Fla
     }
 }
 
-/// Whether values of it may bring their own type.
+/// Returns true if the type is dynamic or contains a dynamic type.
 fn is_open(ty: &Type) -> bool {
     match ty {
         Type::Dynamic => true,
@@ -132,7 +132,7 @@ fn is_open(ty: &Type) -> bool {
     }
 }
 
-/// Whether a default has the type of its attribute, once its objects are completed.
+/// Returns true if a default has the type of its attribute. Nested objects in the default may omit attributes.
 fn is_typed(attribute: &Attribute, default: &Datum) -> bool {
     let given = |object: &Datum, nested: &[Attribute]| match object {
         Datum::Map(entries) => entries
