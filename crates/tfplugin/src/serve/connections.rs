@@ -1,6 +1,6 @@
-//! Accepts connections and speaks HTTP/2 on them.
+//! The accept loop and the HTTP/2 server for each connection.
 //!
-//! hyper does it directly: tonic's own transport can neither pin a client certificate nor drain with a bound.
+//! This uses hyper directly, because tonic's transport can neither pin a client certificate nor drain with a timeout.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -19,25 +19,25 @@ use super::running::{Entered, Running};
 use super::services::Services;
 use crate::proto::tfplugin6::provider_server::Provider;
 
-/// A client on the same machine needs milliseconds.
+/// The timeout of a TLS handshake. A client on the same machine needs only milliseconds.
 const TLS_HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// So that a lack of file descriptors does not become a busy loop.
+/// The pause after a failed accept, so that running out of file descriptors does not cause a busy loop.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
-/// What a client may send before it hears that we have read it. A state of 16 MiB then takes a few round trips; the
-/// default of HTTP/2, 64 KiB, would take hundreds.
+/// The HTTP/2 flow-control window of a stream. With it, a state of 16 MiB takes a few round trips. The default of 64 KiB would take
+/// hundreds.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Terraform runs 10 calls at a time unless set otherwise, and Go servers know no limit.
+/// The maximum number of concurrent calls. Terraform makes 10 at a time by default, and Go servers have no limit.
 const CALLS_AT_A_TIME: u32 = 10_000;
 
-/// How many calls the client may give up before we have checked them. With more the connection ends, and with it
-/// the answers of all applies; the default of 20 is meant against attackers, and there is but one trusted client.
+/// The maximum number of streams that the client may reset before the server has accepted them. Exceeding it closes the connection and
+/// loses the responses of all applies. The default of 20 guards against attackers, but the only client here is trusted.
 const GIVEN_UP_AT_A_TIME: usize = 10_000;
 
-/// What all connections share.
+/// The state that all connections share.
 pub(super) struct Connections<P> {
     pub(super) services: Services<P>,
-    /// Absent: plaintext, as the client or the human in debug mode wants it.
+    /// The TLS acceptor. `None` means plaintext, which is used in debug mode or when the client has disabled TLS.
     pub(super) tls: Option<TlsAcceptor>,
     pub(super) open: Running,
     pub(super) draining: CancellationToken,
@@ -55,7 +55,7 @@ impl<P> Clone for Connections<P> {
 }
 
 impl<P: Provider> Connections<P> {
-    /// Accepts permanently. Each connection has a task of its own, so none holds up the next.
+    /// Accepts connections forever. Each connection runs in its own task, so it cannot block the next.
     pub(super) async fn accept(self, listener: UnixListener) {
         loop {
             match listener.accept().await {

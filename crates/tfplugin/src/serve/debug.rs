@@ -1,4 +1,4 @@
-//! What `--debug` prints: how Terraform attaches to a process that it did not start.
+//! The output of `--debug`: instructions for attaching Terraform to a provider process that it did not start.
 
 use std::path::Path;
 
@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::{About, handshake};
 
-/// The variable to set, ready for a shell, and what to do with it.
+/// Returns instructions with the shell-quoted `TF_REATTACH_PROVIDERS` assignment.
 ///
-/// `Test` informs Terraform that the process is not its own: it never ends it, and one process serves many runs.
+/// `Test` tells Terraform that it does not own the process. Terraform then never stops it, so one process serves many runs.
 pub(super) fn reattach(about: &About, process: u32, socket: &Path) -> String {
     let providers = json!({
         about.source(): {

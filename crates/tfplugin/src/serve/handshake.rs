@@ -1,4 +1,4 @@
-//! The handshake of go-plugin: the client's environment in, one line out. Pure.
+//! The go-plugin handshake: parsing of the environment that the client sets, and formatting of the reply line. It does no I/O.
 
 use std::path::{Path, PathBuf};
 
@@ -15,37 +15,37 @@ pub(super) const PROTOCOL: u32 = 6;
 const COOKIE: (&str, &str) =
     ("TF_PLUGIN_MAGIC_COOKIE", "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2");
 
-/// What the client wants, as far as there is a choice.
+/// The connection options that the client passes in the environment.
 ///
-/// `PLUGIN_PROTOCOL_VERSIONS` is none: this is a server of protocol 6, and a client that does not speak it words the
-/// error better than we could, once it has read the 6. Neither are `PLUGIN_MIN_PORT` and `PLUGIN_MAX_PORT`, which are
-/// for systems without unix sockets.
+/// `PLUGIN_PROTOCOL_VERSIONS` is ignored: this server speaks only protocol 6, and a client that lacks it reports the mismatch more
+/// clearly itself after reading the handshake. `PLUGIN_MIN_PORT` and `PLUGIN_MAX_PORT` are ignored too, because they apply only to
+/// systems without Unix sockets.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Offer {
-    /// The one certificate that may call. Absent when the user switched TLS off.
+    /// The only client certificate to accept, or `None` if the user has disabled TLS.
     pub(super) client_certificate: Option<CertificateDer<'static>>,
-    /// Where the socket is to be, if the client cares.
+    /// The directory for the socket, if the client specifies one.
     pub(super) socket_dir: Option<PathBuf>,
-    /// Name or number of a group that may call too.
+    /// The name or ID of a group that may also connect to the socket.
     pub(super) socket_group: Option<String>,
-    /// The client knows the seventh field. One that does not would glue it to the certificate.
+    /// True if the client understands the seventh handshake field. Other clients would read it as part of the certificate.
     pub(super) knows_multiplexing: bool,
 }
 
-/// Why there is no handshake.
+/// The reason for refusing the handshake.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    /// The cookie, which is no secret, shows that a client started us, and not a human.
+    /// The magic cookie is missing or wrong. It is not a secret, and only shows that a client started the process, not a person.
     #[error("not started by Terraform or OpenTofu")]
     StartedByHand,
-    /// Serving without TLS instead would let in what the client wanted to keep out.
+    /// The client certificate is not PEM. Falling back to plaintext would admit callers that the client wants to keep out.
     #[error("PLUGIN_CLIENT_CERT is not a certificate in PEM form")]
     NotPem(#[source] pem::Error),
     #[error("PLUGIN_CLIENT_CERT is not an X.509 certificate")]
     NotACertificate(#[source] rustls::Error),
 }
 
-/// Reads the offer from an environment. An empty variable is an absent one, as in go-plugin.
+/// Reads the offer from the environment. An empty variable counts as unset, as in go-plugin.
 pub(super) fn offer(environment: impl Fn(&str) -> Option<String>) -> Result<Offer, Refusal> {
     let given = |name: &str| environment(name).filter(|it| !it.is_empty());
     if given(COOKIE.0).as_deref() != Some(COOKIE.1) {
@@ -59,7 +59,7 @@ pub(super) fn offer(environment: impl Fn(&str) -> Option<String>) -> Result<Offe
     })
 }
 
-/// The line that shows the client where and how to call. `certificate` is the server's own, in DER form.
+/// Formats the handshake line, which tells the client where and how to connect. `certificate` is the server's, in DER form.
 pub(super) fn line(offer: &Offer, socket: &Path, certificate: Option<&[u8]>) -> String {
     let certificate = certificate.map(|der| STANDARD_NO_PAD.encode(der)).unwrap_or_default();
     let socket = socket.display();

@@ -1,4 +1,4 @@
-//! What a call must know of the process that it runs in: is it to stop, and is its end waited for.
+//! Process state shared with calls: cancellation, and the mutations that the process waits for before it exits.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -6,11 +6,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::running::{Entered, Running};
 
-/// A handle that all calls share.
+/// A handle for cancellation and shutdown that all calls share.
 ///
 /// # Guarantees
-/// A process in reattach mode outlives many runs, so a stop ends the calls that run and no later one. Only when the
-/// process itself ends do later calls begin cancelled.
+/// A stop cancels only the calls that are running, because a process in reattach mode serves many runs. Later calls start out cancelled
+/// only when the process itself is shutting down.
 #[derive(Clone, Debug, Default)]
 pub struct Lifecycle(Arc<Shared>);
 
@@ -21,41 +21,41 @@ struct Shared {
 }
 
 impl Lifecycle {
-    /// The token of the calls that begin now. A call takes it once, when it starts, and keeps it.
+    /// Returns the cancellation token for calls that start now. A call takes the token once, at its start, and keeps it.
     pub fn token(&self) -> CancellationToken {
         self.0.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Asks the calls that run to return at their next safe point, as `StopProvider` wants. Answers at once.
+    /// Asks the running calls to return at their next safe point, as `StopProvider` requires. Does not wait for them.
     pub fn stop(&self) {
         let mut current = self.0.current.lock().unwrap_or_else(PoisonError::into_inner);
-        // Cancelled already: the process ends, and no call is to get a fresh token.
+        // An already cancelled token means that the process is shutting down, so no call may get a fresh one.
         if !current.is_cancelled() {
             current.cancel();
             *current = CancellationToken::new();
         }
     }
 
-    /// Marks a call as one that changes something: the process waits for it before it exits.
+    /// Marks a call as a mutation, which the process waits for before it exits.
     ///
-    /// The guard belongs into the task that does the work, not into the call that a client may drop.
+    /// Keep the guard in the task that does the work, not in the handler, which is dropped if the client cancels.
     pub fn begin_mutation(&self) -> Mutation {
         Mutation { _running: self.0.mutations.enter() }
     }
 
-    /// Waits until no mutation runs.
+    /// Waits until no mutation is running.
     pub async fn idle(&self) {
         self.0.mutations.none().await;
     }
 
-    /// Cancels the calls that run and all that may still come, because the process ends.
+    /// Cancels all running and future calls, because the process is shutting down.
     pub(super) fn end(&self) {
-        // Under the lock: a stop in between would put a fresh token in the place of this one.
+        // Cancel while holding the lock, or a concurrent stop could replace this token with a fresh one.
         self.0.current.lock().unwrap_or_else(PoisonError::into_inner).cancel();
     }
 }
 
-/// A mutation that runs until this is dropped.
+/// A guard that marks a mutation as running until it is dropped.
 #[must_use]
 #[derive(Debug)]
 pub struct Mutation {

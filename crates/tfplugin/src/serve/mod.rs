@@ -1,16 +1,16 @@
 //! The process contract of a plugin: how Terraform and OpenTofu start it, call it and end it.
 //!
-//! [`run`] is all that a binary needs. The client sets a cookie and its one-time certificate in the environment; the
-//! plugin binds a unix socket, prints one line about it to stdout, and serves gRPC until it is asked to shut down.
+//! A provider binary only needs to call [`run`]. The client passes a cookie and its one-time certificate in the environment. The plugin
+//! binds a Unix socket, prints the handshake line to stdout, and serves gRPC until it is asked to shut down.
 //!
 //! # Guarantees
-//! - No client but the client that started the process can call it, unless that client switched TLS off.
+//! - Only the client that started the process can call it, unless that client disabled TLS.
 //! - Nothing is written to stdout after the handshake line, and a full stderr blocks nothing.
-//! - Ctrl-C does not end the process in the middle of an operation: the client reports by `StopProvider`.
+//! - Ctrl-C does not end the process in the middle of an operation. The client forwards the interrupt as `StopProvider`.
 //! - The process does not outlive its parent, except to let running mutations reach a safe point.
 //!
 //! # Caveats
-//! Only unix: elsewhere go-plugin wants a TCP port, which every local user can reach.
+//! Only Unix is supported. On other systems go-plugin uses a TCP port, which every local user can reach.
 
 #[cfg(not(unix))]
 compile_error!("a plugin is served on a unix socket; TCP, for other systems, is not written yet");
@@ -50,12 +50,12 @@ use self::usage::Wanted;
 use crate::log;
 use crate::proto::tfplugin6::provider_server::Provider;
 
-/// One call may compute while others are answered. Waiting needs no thread.
+/// The number of runtime threads. With two, one call can compute while others are answered. Calls that wait need no thread.
 const WORKERS: usize = 2;
-/// How long the last log lines may take. A client that still wants them reads without pause.
+/// The timeout for flushing the logs at exit. It is short, because a client that still wants the logs reads them continuously.
 const LOG_FLUSH: Duration = Duration::from_millis(50);
 
-/// Who the provider is.
+/// The provider's address, name and version, and the crates that it logs from.
 #[derive(Clone, Copy, Debug)]
 pub struct About {
     /// The full source address with its host, as in `example.com/terraform-ha/ha`.
@@ -64,41 +64,42 @@ pub struct About {
     pub name: &'static str,
     /// The version, without a `v`.
     pub version: &'static str,
-    /// The crates whose events are logged as `TF_LOG_PROVIDER` asks, the provider's own first. Of others, only warnings and
-    /// errors are.
+    /// The crates whose events are logged at the level of `TF_LOG_PROVIDER`, with the provider's own crate first. Other crates log only
+    /// warnings and errors.
     pub crates: &'static [&'static str],
 }
 
-/// What a provider does for a person who starts it with this argument. Nothing is served then, so stdout is free.
+/// A subcommand of the provider binary that a user runs by hand. The plugin is not served then, so the command may use stdout.
 #[derive(Clone, Copy, Debug)]
 pub struct Command {
-    /// The argument, as in `support`.
+    /// The argument that selects the command, such as `support`.
     pub name: &'static str,
-    /// A line of `--help`.
+    /// The one-line description for `--help`.
     pub help: &'static str,
-    /// Does it, and answers with the exit code of the process.
+    /// The function that runs the command and returns the process's exit code.
     pub run: fn() -> ExitCode,
 }
 
 impl About {
-    /// The address as written in a configuration. Without a host, each engine puts that of its own registry in front.
+    /// Returns the source address as written in a configuration. If it has no host, Terraform and OpenTofu each assume their own
+    /// registry.
     fn source(&self) -> &'static str {
         self.address.strip_prefix("registry.terraform.io/").unwrap_or(self.address)
     }
 }
 
-/// Does what arguments and environment ask for, and answers with the exit code of the process.
+/// Serves the plugin, or runs the command that the arguments select, and returns the process's exit code.
 ///
-/// `make` builds the provider. It runs before the client is informed where to call, so it must be quick and must not
-/// touch the network: Terraform starts a process several times per run.
+/// `make` builds the provider. It runs before the handshake, and Terraform starts the process several times per run, so it must be fast
+/// and must not use the network.
 ///
 /// # Errors
-/// A failed start is reported in the first line of stdout, which the client shows to the user, and on stderr.
+/// A failure to start is reported on stderr and in the first line of stdout, which the client shows to the user.
 pub fn run<P: Provider>(about: &About, make: impl FnOnce(Lifecycle) -> P) -> ExitCode {
     run_with_commands(about, &[], make)
 }
 
-/// As [`run`], for a provider that has commands of its own.
+/// Works like [`run`], for a provider that has its own subcommands.
 pub fn run_with_commands<P: Provider>(
     about: &About,
     commands: &[Command],
@@ -129,13 +130,13 @@ pub fn run_with_commands<P: Provider>(
     ended.map_or_else(|error| cannot_start(&error), |()| ExitCode::SUCCESS)
 }
 
-/// Who calls.
+/// The serving mode: as a plugin started by a client, or standalone for debugging.
 enum Mode {
     Plugin(Offer),
     Debug,
 }
 
-/// Why serving did not begin.
+/// An error that prevents the server from starting.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
     #[error("cannot start the threads of the provider")]
@@ -164,7 +165,7 @@ fn served<P: Provider>(
         .build()
         .map_err(StartError::Runtime)?;
     let ended = runtime.block_on(serve(about, mode, make));
-    // A task that blocks must not keep the process.
+    // A blocked task must not keep the process alive.
     runtime.shutdown_background();
     ended
 }
@@ -211,24 +212,24 @@ async fn serve<P: Provider>(
     Ok(())
 }
 
-/// The first and last time that stdout is written to: a client may stop reading it, and then a write would block.
+/// Writes `text` to stdout. This must be the only write, because the client may stop reading and a later write would block.
 fn announce(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
     stdout.flush()
 }
 
-/// Shows what another process of this provider does. Nothing is served, so stdout is free.
+/// Runs the `watch` command, which prints the apply log of another provider process. The plugin is not served, so stdout is free.
 fn watch(about: &About) -> ExitCode {
     match log::watch(about.name, environment, &mut io::stdout()) {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader has seen enough, as in `watch | head`.
+        // The reader closed the pipe, as in `watch | head`.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => failure(&[], &format!("{error}\n")),
     }
 }
 
-/// The directory of the logs of applies of the provider `name`, as in `ha`. It may be missing.
+/// Returns the apply log directory of the provider `name`, such as `ha`. The directory may not exist.
 ///
 /// # Errors
 /// Applies are not logged.
@@ -236,7 +237,7 @@ pub fn log_directory(name: &str) -> io::Result<PathBuf> {
     log::directory(name, environment)
 }
 
-/// The logs of applies of the provider `name`, oldest first.
+/// Returns the paths of the apply logs of the provider `name`, oldest first.
 ///
 /// # Errors
 /// Applies are not logged, or their directory cannot be read.
@@ -252,7 +253,7 @@ fn success(text: &str) -> ExitCode {
     announce(text).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-/// A client shows the first line of stdout to its user; stderr goes to its log.
+/// Reports a start-up error on stdout, whose first line the client shows to the user, and on stderr, which the client logs.
 fn cannot_start(error: &dyn Error) -> ExitCode {
     let causes = iter::successors(Some(error), |&it| it.source());
     let chain: Vec<_> = causes.map(ToString::to_string).collect();
@@ -261,7 +262,7 @@ fn cannot_start(error: &dyn Error) -> ExitCode {
 }
 
 fn failure(stdout: &[u8], stderr: &str) -> ExitCode {
-    // No process is left to report errors.
+    // If these writes fail, there is nowhere left to report the failure.
     let _ = io::stdout().write_all(stdout).and_then(|()| io::stdout().flush());
     let _ = io::stderr().write_all(stderr.as_bytes());
     ExitCode::FAILURE

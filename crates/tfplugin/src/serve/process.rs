@@ -1,4 +1,4 @@
-//! Why and how the process ends. Listens to signals and watches the parent process.
+//! Process shutdown, triggered by the client, by a signal or by the exit of the parent process.
 #![expect(clippy::disallowed_methods, reason = "measures how long the end may take")]
 
 use std::future::pending;
@@ -17,35 +17,35 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Lifecycle;
 
-/// How often the parent is looked for where the kernel cannot report its end.
+/// The interval for polling the parent process when the kernel cannot report its exit.
 const PARENT_POLL: Duration = Duration::from_millis(500);
-/// The thread that watches only waits.
+/// The stack size of the thread that watches the parent. It is small because the thread only waits.
 const WATCH_STACK: usize = 64 << 10;
 
-/// A reason to end.
+/// A reason to shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     /// The client has no more calls.
     Shutdown,
     /// SIGTERM.
     Terminated,
-    /// The parent is gone: no client will call again, and no process will end us.
+    /// The parent process has exited, so no client will call or stop this process again.
     Orphaned,
     /// Ctrl-C in debug mode.
     Interrupted,
 }
 
 impl Ending {
-    /// How long mutations may take to reach their next safe point.
+    /// Returns how long running mutations get to reach their next safe point.
     fn wait_policy(self) -> Duration {
         match self {
-            // The client kills two seconds after it has closed the connection.
+            // The client kills the process two seconds after closing the connection.
             Self::Shutdown => Duration::from_millis(1500),
             Self::Terminated | Self::Orphaned | Self::Interrupted => Duration::from_mins(1),
         }
     }
 
-    /// How long the answers that are on their way may take afterwards.
+    /// Returns how long in-flight responses get to reach the client after the wait for mutations.
     pub(super) fn answer_limit(self) -> Duration {
         match self {
             Self::Shutdown | Self::Orphaned => Duration::from_millis(50),
@@ -54,11 +54,11 @@ impl Ending {
     }
 }
 
-/// Where reasons to end are reported.
+/// The sender for shutdown reasons.
 #[derive(Clone, Debug)]
 pub(super) struct Endings(mpsc::UnboundedSender<Ending>);
 
-/// Where they are heard.
+/// The receiver for shutdown reasons.
 #[derive(Debug)]
 pub(super) struct Reported(mpsc::UnboundedReceiver<Ending>);
 
@@ -69,13 +69,13 @@ pub(super) fn endings() -> (Endings, Reported) {
 
 impl Endings {
     pub(super) fn report(&self, ending: Ending) {
-        // No process hears it when the end has come already.
+        // Sending fails only if shutdown has already finished and the receiver is gone.
         let _ = self.0.send(ending);
     }
 }
 
 impl Reported {
-    /// Waits for a reason to end.
+    /// Waits for a reason to shut down.
     pub(super) async fn next(&mut self) -> Ending {
         match self.0.recv().await {
             Some(ending) => ending,
@@ -83,7 +83,7 @@ impl Reported {
         }
     }
 
-    /// Cancels all calls and waits, with a bound, until no mutation runs. A further reason may shorten the wait, and a
+    /// Cancels all calls and waits, with a timeout, until no mutation is running. A further shutdown reason may shorten the wait, and a
     /// second Ctrl-C ends it.
     pub(super) async fn advance(&mut self, first: Ending, lifecycle: &Lifecycle) {
         lifecycle.end();
@@ -106,25 +106,25 @@ impl Reported {
     }
 }
 
-/// What Ctrl-C does. It reaches the whole process group, so a plugin gets it together with its client.
+/// The reaction to Ctrl-C. The signal goes to the whole process group, so the plugin receives it together with its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CtrlC {
-    /// The client decides, and informs us by `StopProvider`.
+    /// The signal is ignored. The client decides whether to stop, and then calls `StopProvider`.
     Ignored,
-    /// There is nothing but the human at the keyboard.
+    /// The signal shuts the process down. This is for debug mode, where only the user controls the process.
     Ends,
 }
 
-/// Listens to signals from now on.
+/// Installs the signal handlers.
 ///
-/// Handlers, and not the disposition "ignore": the latter would be inherited by every child. SIGPIPE needs none: Rust
-/// ignores it in this process and restores it in children. A hangup means nothing new: if it ends the client, the
-/// watch of the parent notices, and under nohup no process is to end.
+/// Signals are ignored with handlers instead of `SIG_IGN`, which every child process would inherit. SIGPIPE needs no handler, because
+/// Rust ignores it in this process and restores it in children. A plugin ignores SIGHUP: if the signal ends the client, the parent
+/// watcher notices, and under nohup neither process should exit.
 pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     if ctrl_c == CtrlC::Ignored {
-        // The handler stays in place although nothing checks it.
+        // The handler stays installed after the stream is dropped.
         drop(signal(SignalKind::hangup())?);
     }
     tokio::spawn(async move {
@@ -140,12 +140,12 @@ pub(super) fn listen(ctrl_c: CtrlC, endings: Endings) -> io::Result<()> {
     Ok(())
 }
 
-/// Reports when the parent process is gone. A client that was killed cannot end its plugins.
+/// Reports a shutdown when the parent process exits, because a killed client cannot stop its plugins.
 ///
-/// Not `PR_SET_PDEATHSIG`: its signal comes when the *thread* that started us ends, and the threads of a Go binary
-/// come and go. A thread of ours does the waiting, since tokio has no safe way to wait for such a descriptor.
+/// `PR_SET_PDEATHSIG` is unsuitable: it fires when the *thread* that started this process exits, and the threads of a Go binary come and
+/// go. A dedicated thread waits instead, because tokio has no safe way to wait on a pidfd.
 pub(super) fn watch_parent(endings: Endings) -> io::Result<()> {
-    // None: the parent lives in another pid namespace and cannot be checked.
+    // `None` means that the parent is in another PID namespace and cannot be watched.
     let Some(parent) = getppid() else { return Ok(()) };
     let wait = move || {
         wait_for_exit(parent);
@@ -155,12 +155,12 @@ pub(super) fn watch_parent(endings: Endings) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits on a descriptor that becomes readable when the process ends, and falls back to looking now and then: kernels
-/// before 5.3, some container runtimes and other systems have no such descriptor.
+/// Blocks until the parent `process` exits. Uses a pidfd where possible and otherwise polls, because kernels before 5.3, some container
+/// runtimes and other operating systems have no pidfd.
 fn wait_for_exit(process: Pid) {
     #[cfg(target_os = "linux")]
     if let Ok(exit) = pidfd_open(process, PidfdFlags::empty()) {
-        // Asked in every round: it may have ended before the descriptor was opened, and a wait may be interrupted.
+        // Check on every iteration: the parent may have exited before the pidfd was opened, and `poll` may be interrupted.
         while getppid() == Some(process) {
             let waited = poll(&mut [PollFd::new(&exit, PollFlags::IN)], None);
             if waited.is_err_and(|it| it != rustix::io::Errno::INTR) {

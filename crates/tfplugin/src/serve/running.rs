@@ -1,4 +1,4 @@
-//! Counts what runs, and waits until nothing does.
+//! A counter of running activities, with a way to wait until it reaches zero.
 
 use tokio::sync::watch;
 
@@ -7,13 +7,13 @@ use tokio::sync::watch;
 pub(crate) struct Running(watch::Sender<usize>);
 
 impl Running {
-    /// One more runs, until the answer is dropped.
+    /// Increments the count until the returned guard is dropped.
     pub(crate) fn enter(&self) -> Entered {
         self.0.send_modify(|count| *count += 1);
         Entered(self.0.clone())
     }
 
-    /// Waits until nothing runs. What begins later is not waited for.
+    /// Waits until the count is zero. Activities that start after that are not waited for.
     pub(crate) async fn none(&self) {
         // The sender lives as long as `self`, so the wait cannot fail.
         let _ = self.0.subscribe().wait_for(|count| *count == 0).await;
@@ -26,7 +26,7 @@ impl Default for Running {
     }
 }
 
-/// One thing that runs.
+/// A guard for one running activity. Dropping it decrements the count.
 #[derive(Debug)]
 pub(crate) struct Entered(watch::Sender<usize>);
 

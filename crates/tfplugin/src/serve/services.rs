@@ -1,4 +1,4 @@
-//! Which service answers a request: the first segment of its path decides.
+//! Routing of requests to gRPC services by the first segment of the path.
 
 use std::future::Future;
 
@@ -31,7 +31,7 @@ pub(super) struct Services<P> {
 }
 
 impl<P: Provider> Services<P> {
-    /// The open streams of the side services end once `draining` is cancelled.
+    /// Creates the services. The open streams of the auxiliary services end when `draining` is cancelled.
     pub(super) fn new(provider: P, endings: Endings, draining: &CancellationToken) -> Self {
         Self {
             provider: ProviderServer::new(provider)
@@ -43,7 +43,7 @@ impl<P: Provider> Services<P> {
         }
     }
 
-    /// Hands the request to its service. What is not served is "unimplemented", as every gRPC server reports it.
+    /// Routes a request to its service. An unknown service gets the status "unimplemented", as from any gRPC server.
     pub(super) async fn answer(self, request: Request) -> Response {
         match request.uri().path().split('/').nth(1).unwrap_or_default() {
             ProviderServer::<P>::NAME => call(self.provider, request).await,
@@ -66,7 +66,7 @@ impl<P> Clone for Services<P> {
     }
 }
 
-/// A generated service is always ready and its error type is empty.
+/// Calls a generated service. Such a service is always ready and cannot fail.
 fn call<S>(mut service: S, request: Request) -> impl Future<Output = Response> + Send
 where
     S: Service<Request, Response = Response, Error = std::convert::Infallible>,

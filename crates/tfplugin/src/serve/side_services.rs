@@ -1,4 +1,4 @@
-//! The services that a client of go-plugin may call next to the provider: shutdown, output, health.
+//! The auxiliary services that a go-plugin client may call besides the provider service: shutdown, stdio and health.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -17,19 +17,19 @@ use crate::proto::plugin::grpc_controller_server::GrpcController;
 use crate::proto::plugin::grpc_stdio_server::GrpcStdio;
 use crate::proto::plugin::{Empty, StdioData};
 
-/// Ends the process when the client asks for it. Without it, a client waits two seconds and kills.
+/// The service that shuts the process down on request. Without it, the client waits two seconds and then kills the process.
 pub(super) struct Controller(pub(super) Endings);
 
 #[tonic::async_trait]
 impl GrpcController for Controller {
-    /// Answers at once: the client has no deadline for this call, so a wait here would hang it.
+    /// Responds immediately. The client sets no deadline for this call, so waiting here would hang the client.
     async fn shutdown(&self, _: Request<Empty>) -> Result<Response<Empty>, Status> {
         self.0.report(Ending::Shutdown);
         Ok(Response::new(Empty {}))
     }
 }
 
-/// Has no output to forward: logs go to stderr, and Terraform warns of whatever comes here.
+/// The stdio service. It forwards nothing, because logs go to stderr and Terraform warns about any output sent here.
 pub(super) struct Stdio(pub(super) CancellationToken);
 
 #[tonic::async_trait]
@@ -44,7 +44,8 @@ impl GrpcStdio for Stdio {
     }
 }
 
-/// The client that reaches the process finds it serving: `plugin` is the name that go-plugin asks for, empty means the whole.
+/// The health service. It always reports "serving" for `plugin`, the name that go-plugin asks for, and for the empty name, which means
+/// the whole server.
 pub(super) struct Alive(pub(super) CancellationToken);
 
 #[tonic::async_trait]
@@ -79,7 +80,7 @@ fn status(service: &str) -> ServingStatus {
     }
 }
 
-/// A stream that contains at most one thing, and then stays open until the server drains its connections.
+/// A stream that yields at most one item and then stays open until the server drains its connections.
 pub(super) struct Open<T> {
     first: Option<T>,
     end: Pin<Box<WaitForCancellationFutureOwned>>,

@@ -1,4 +1,4 @@
-//! The unix socket, in a directory of its own. Touches the file system.
+//! The Unix socket and its private directory. This module accesses the file system.
 #![expect(clippy::disallowed_methods, reason = "makes the socket and its directory")]
 
 use std::collections::hash_map::RandomState;
@@ -9,20 +9,20 @@ use std::{env, fs, io};
 
 use tokio::net::UnixListener;
 
-/// A socket's path ends in a zero byte and has at most 108 bytes on Linux, 104 on macOS and the BSDs.
+/// The maximum length of a socket path. With the terminating zero byte, Linux allows 108 bytes, and macOS and the BSDs 104.
 const PATH_LIMIT: usize = 103;
-/// Where a path is short enough on every unix.
+/// The fallback directory, whose path is short enough on every Unix.
 const SHORT_DIR: &str = "/tmp";
 const FILE: &str = "plugin";
 
-/// A bound socket, and its directory, which goes when this is dropped.
+/// A bound socket and its directory. Both are removed on drop.
 #[derive(Debug)]
 pub(super) struct Socket {
     path: PathBuf,
     _dir: FreshDir,
 }
 
-/// Why there is no socket.
+/// An error from creating the socket.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SocketError {
     #[error("cannot make a directory for the socket in {}", parent.display())]
@@ -38,10 +38,10 @@ pub(super) enum SocketError {
 }
 
 impl Socket {
-    /// Binds a socket that only this user can reach, and the `group`, if one is given.
+    /// Binds a socket that only the current user and, if given, `group` can reach.
     ///
-    /// `specified` is used unless its path is too long for a socket. Without a spec it is the directory for temporary
-    /// files.
+    /// The socket's directory is created in `specified`, or by default in the temporary directory. If that path would be too long for a
+    /// socket, `/tmp` is used instead.
     pub(super) fn bind(
         name: &str,
         specified: Option<PathBuf>,
@@ -65,12 +65,12 @@ impl Socket {
     }
 }
 
-/// A directory that did not exist before, for this user alone.
+/// A newly created directory that only the current user can access.
 #[derive(Debug)]
 struct FreshDir(PathBuf);
 
 impl FreshDir {
-    /// Only a name of our own making is ever used or removed: what others left behind stays.
+    /// Creates a directory with a random name. An existing directory is never reused or removed.
     fn make(parent: PathBuf, name: &str) -> Result<Self, SocketError> {
         loop {
             let random = RandomState::new().build_hasher().finish();
@@ -90,7 +90,7 @@ impl FreshDir {
 
 impl Drop for FreshDir {
     fn drop(&mut self) {
-        // Not recursive: nothing else belongs here, and what does not is not ours. No process is left to report errors.
+        // The removal is not recursive, because any other file here belongs to someone else. Errors cannot be reported at exit.
         let _ = fs::remove_file(self.0.join(FILE));
         let _ = fs::remove_dir(&self.0);
     }
@@ -102,7 +102,7 @@ fn share(path: &Path, group: u32, mode: u32) -> Result<(), SocketError> {
         .map_err(|source| SocketError::Share { path: path.to_owned(), group, source })
 }
 
-/// A number, or a name from `/etc/group`. Groups of a directory service are found by number only.
+/// Resolves a numeric group ID, or a name from `/etc/group`. Groups from a directory service must be given by number.
 fn group_id(group: &str) -> Result<u32, SocketError> {
     if let Ok(id) = group.parse() {
         return Ok(id);

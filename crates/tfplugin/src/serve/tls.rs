@@ -1,9 +1,9 @@
-//! TLS between one client and one server that have both made their certificate a moment ago.
+//! Mutual TLS between the client and the plugin, each with a freshly generated certificate.
 //!
-//! The client's certificate is P-521, self-signed, and carries `CA:true`. The verifier of rustls refuses such a
-//! one as an end entity, and ring knows no P-521, which leads others to make client certificates optional: then every
-//! local process may call. Here the very bytes of the announced certificate are required, and the cryptography is
-//! that of aws-lc-rs.
+//! The client's certificate is self-signed, uses P-521 and has `CA:true`. The rustls verifier rejects such a certificate as an end
+//! entity, and ring does not support P-521. Other implementations therefore make client certificates optional, which lets every local
+//! process call the plugin. This module instead requires the exact bytes of the announced certificate, and uses aws-lc-rs for
+//! cryptography.
 
 use std::sync::Arc;
 
@@ -19,21 +19,21 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Signatu
 use time::{Duration, OffsetDateTime};
 use tokio_rustls::TlsAcceptor;
 
-/// The name that go-plugin asks the server for.
+/// The server name that go-plugin expects.
 const NAME: &str = "localhost";
-/// As long as go-plugin's own: a clock that is set right during a run must not end it.
+/// The certificate's lifetime, the same as in go-plugin. It is long so that a clock correction cannot break a run.
 const LIFETIME: Duration = Duration::days(30 * 365);
-/// So that a clock which is set back a little does no harm either.
+/// The margin by which the certificate is backdated, to tolerate a clock that is set back slightly.
 const BACKDATED: Duration = Duration::days(1);
 
-/// The server's end of TLS.
+/// The server's TLS acceptor and certificate.
 pub(super) struct Tls {
     pub(super) acceptor: TlsAcceptor,
-    /// For the handshake line: the client trusts this certificate and no other.
+    /// The server certificate for the handshake line. The client trusts only this certificate.
     pub(super) certificate: CertificateDer<'static>,
 }
 
-/// Why there is no TLS.
+/// An error from setting up TLS.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsError {
     #[error("cannot make a server certificate")]
@@ -42,10 +42,10 @@ pub(super) enum TlsError {
     Configuration(#[source] rustls::Error),
 }
 
-/// Makes a key and a certificate, and lets no client in but the owner of `client`.
+/// Generates a server key and certificate, and configures TLS to accept only the owner of the certificate `client`.
 pub(super) fn only_for(client: CertificateDer<'static>) -> Result<Tls, TlsError> {
     let (certificate, key) = identity().map_err(TlsError::Certificate)?;
-    // Given explicitly: with two providers in one build, asking for the default one panics.
+    // Choose the crypto provider explicitly: if the build contains two, asking for the default panics.
     let crypto = Arc::new(aws_lc_rs::default_provider());
     let config = configure(&crypto, client, certificate.clone(), key);
     let config = config.map_err(TlsError::Configuration)?;
@@ -83,7 +83,8 @@ fn identity() -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), rcgen
     Ok((certificate, PrivatePkcs8KeyDer::from(key.serialize_der()).into()))
 }
 
-/// Accepts one certificate, byte by byte. That the peer owns its key is left to the provider's signature checks.
+/// A verifier that accepts exactly one certificate, compared byte for byte. The crypto provider's signature checks prove that the peer
+/// owns the key.
 #[derive(Debug)]
 struct Pinned {
     client: CertificateDer<'static>,

@@ -1,8 +1,8 @@
-//! What a human reads who starts the plugin by hand.
+//! Command-line parsing and help text for users who start the plugin by hand.
 
 use super::{About, Command};
 
-/// What the arguments ask for. Terraform gives none.
+/// The action that the command-line arguments select. Terraform passes no arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     Serve,
@@ -13,7 +13,7 @@ pub(super) enum Wanted {
     Unknown(String),
 }
 
-/// Go binaries take one dash or two, so both are taken here.
+/// Parses the first argument. Options may have one dash or two, as in Go binaries.
 pub(super) fn wanted(mut arguments: impl Iterator<Item = String>) -> Wanted {
     let Some(argument) = arguments.next() else { return Wanted::Serve };
     match argument.as_str() {
