@@ -1,4 +1,4 @@
-//! `ApplyResourceChange`: create, update and delete.
+//! The `ApplyResourceChange` RPC: create, update and delete.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::{gate, plan};
 type Request = apply_resource_change::Request;
 type Response = apply_resource_change::Response;
 
-/// What stays when nothing could be done: the prior object, as it was sent.
+/// Builds the response for an apply that did nothing: the prior object as it was received, with `diags`.
 pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         new_state: request.prior_state.clone(),
@@ -28,7 +28,7 @@ pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     }
 }
 
-/// An apply with everything decoded.
+/// A decoded apply request.
 struct Apply {
     config: Datum,
     prior: Datum,
@@ -37,8 +37,8 @@ struct Apply {
 
 impl<P: Provider> Shared<P> {
     pub(super) fn apply(self: Arc<Self>, request: Request) -> impl Future<Output = Response> {
-        // The guard lives in the task that does the work: the process waits for it. It is taken
-        // before that task runs, for the end may come in between.
+        // The guard moves into the task that does the work, so the process waits for that task. It is taken before the task starts,
+        // because shutdown could begin in between.
         let mutation = self.lifecycle.begin_mutation();
         async move {
             let _mutation = mutation;
@@ -83,7 +83,7 @@ impl<P: Provider> Shared<P> {
             diags.push(Diagnostic::error(summary, detail));
         }
         let violations = if apply.planned.state.is_null() || diags.has_errors() {
-            // What is left after an error is saved as it is; Terraform does not compare it either.
+            // After an error the remaining state is saved without comparing it to the plan, as Terraform does.
             Vec::new()
         } else {
             gate::outcome_breaks(&apply.planned.state, &saved.state)
@@ -102,7 +102,7 @@ impl<P: Provider> Shared<P> {
         })
     }
 
-    /// The operation itself. What the plan could not check, because it was unknown, is checked now.
+    /// Runs the create, update or delete. Values that were unknown during the plan are checked first.
     async fn perform(
         &self,
         resource: &dyn AnyResource<Client<P>>,
@@ -117,7 +117,7 @@ impl<P: Provider> Shared<P> {
             return Ok(resource.delete(client, &object, &context).await);
         }
         let mut errors = plan::check(&schema.attributes, &planned.state);
-        // Most values are in both; each error is reported once.
+        // Most values are in both the plan and the configuration, so skip duplicate errors.
         for error in plan::check(&schema.attributes, config) {
             if !errors.iter().any(|it| *it == error) {
                 errors.push(error);
@@ -141,7 +141,7 @@ impl<P: Provider> Shared<P> {
     }
 }
 
-/// Nothing exists: the end of a delete, or of a create that leaves no state.
+/// Builds the response for an object that does not exist: after a delete, or after a create that left no state.
 fn nothing(apply: &Apply, request: &Request, mut diags: Diagnostics) -> Response {
     let is_delete = apply.planned.state.is_null();
     if !is_delete && !diags.has_errors() {
@@ -150,7 +150,7 @@ fn nothing(apply: &Apply, request: &Request, mut diags: Diagnostics) -> Response
     }
     Response {
         new_state: Some(exchange::null()),
-        // A failed create has no object to keep it with; a delete has ended it.
+        // A delete discards the private data. A failed create has none of its own, so it returns the planned data.
         private: if is_delete { bytes::Bytes::new() } else { request.planned_private.clone() },
         diagnostics: diags.to_proto(),
         ..Response::default()

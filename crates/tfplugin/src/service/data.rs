@@ -1,4 +1,4 @@
-//! `ReadDataSource`.
+//! The `ReadDataSource` RPC.
 
 use std::sync::Arc;
 

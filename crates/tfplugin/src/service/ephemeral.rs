@@ -1,4 +1,4 @@
-//! `OpenEphemeralResource`, `RenewEphemeralResource`, `CloseEphemeralResource`.
+//! The `OpenEphemeralResource`, `RenewEphemeralResource` and `CloseEphemeralResource` RPCs.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl<P: Provider> Shared<P> {
         leased.diags.extend(gate::explain(&violations));
         if leased.diags.has_errors() {
             result = None;
-            // No client closes what it was informed of with an error, so that it is closed here.
+            // Clients do not close a resource whose open returned an error, so close it here.
             if let Some(lease) = leased.lease.clone() {
                 let closed = ephemeral.close(&client, &lease, &self.read_context()).await;
                 leased.lease = leased.lease.filter(|_| closed.has_errors());
@@ -81,7 +81,7 @@ impl<P: Provider> Shared<P> {
         self: Arc<Self>,
         request: close::Request,
     ) -> impl Future<Output = close::Response> {
-        // A lease is returned to the other side: the process waits for it.
+        // Closing releases a lease on the remote system, so the process waits for it before exiting.
         let mutation = self.lifecycle.begin_mutation();
         async move {
             let _mutation = mutation;

@@ -1,4 +1,4 @@
-//! Values in and out of messages, with diagnostics for what does not fit.
+//! Conversion of values to and from protocol messages, with diagnostics for invalid values.
 
 use bytes::Bytes;
 
@@ -10,24 +10,24 @@ use crate::schema::Schema;
 use crate::value::Datum;
 use crate::wire::{self, WireError};
 
-/// A block from a message.
+/// Decodes a block from a request.
 pub(super) fn read(value: Option<&DynamicValue>, schema: &Schema) -> Result<Datum, Diagnostic> {
     wire::decode(value, schema.ty()).map_err(|err| unreadable(&err))
 }
 
-/// An identity from a message. One that does not fit the schema is none: it is made again.
+/// Decodes an identity from a request. An identity that does not match the schema becomes null and is derived again later.
 pub(super) fn read_identity(data: Option<&ResourceIdentityData>, schema: Option<&Schema>) -> Datum {
     let value = data.and_then(|it| it.identity_data.as_ref());
     schema.and_then(|schema| wire::decode(value, schema.ty()).ok()).unwrap_or_default()
 }
 
-/// A block for a message; a violation when it does not have the type of the schema.
+/// Encodes a block for a response. Returns a violation if the value does not have the schema's type.
 pub(super) fn write(datum: &Datum, schema: &Schema) -> Result<DynamicValue, Violation> {
     wire::encode(datum, schema.ty())
         .map_err(|err| Violation { path: err.path().clone(), rule: Rule::Conforms })
 }
 
-/// An identity for a message; none for a type without one.
+/// Encodes an identity for a response. Returns `None` if the identity is null or the resource type has none.
 pub(super) fn write_identity(
     identity: &Datum,
     schema: Option<&Schema>,
@@ -40,7 +40,7 @@ pub(super) fn write_identity(
     Ok(Some(ResourceIdentityData { identity_data }))
 }
 
-/// An object to be stored, for a message: what breaks a rule is reported and repaired.
+/// Encodes an object that Terraform will store. Rule violations are reported in `diags`, and the object is repaired.
 pub(super) fn write_stored(
     saved: &Datum,
     prior: &Datum,
@@ -52,14 +52,14 @@ pub(super) fn write_stored(
     let as_it_is = write(saved, schema).map_err(|violation| violations.push(violation)).ok();
     let written = as_it_is.filter(|_| violations.is_empty()).unwrap_or_else(|| {
         let repaired = gate::repair(&schema.attributes, saved, prior);
-        // What is repaired has the type of the schema.
+        // A repaired object has the schema's type, so encoding it does not fail.
         write(&repaired, schema).unwrap_or_else(|_| null())
     });
     diags.extend(gate::explain(&violations));
     written
 }
 
-/// An identity for a message; the one that was sent, and an error, when it breaks a rule.
+/// Encodes an identity for a response. If the identity violates a rule, adds an error to `diags` and returns `sent`.
 pub(super) fn write_identity_or(
     sent: Option<&ResourceIdentityData>,
     identity: &Datum,
@@ -72,7 +72,7 @@ pub(super) fn write_identity_or(
     })
 }
 
-/// The message of a null value. An absent one means the same, but is refused in some places.
+/// Returns an encoded null. An absent value means the same, but clients reject it in some places.
 pub(super) fn null() -> DynamicValue {
     // MessagePack's nil.
     DynamicValue { msgpack: Bytes::from_static(&[0xc0]), json: Bytes::new() }

@@ -1,4 +1,4 @@
-//! `ImportResourceState`.
+//! The `ImportResourceState` RPC.
 
 use std::sync::Arc;
 

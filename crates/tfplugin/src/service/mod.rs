@@ -1,4 +1,5 @@
-//! The RPCs of the protocol: bytes to values, the traits of [`api`](super::api), the gate, bytes.
+//! The RPCs of the plugin protocol. Each decodes the request, calls the traits in [`api`](super::api), checks the result with the gate,
+//! and encodes the response.
 
 mod apply;
 mod data;
@@ -24,29 +25,29 @@ use super::serve::Lifecycle;
 use super::value::Datum;
 
 tokio::task_local! {
-    /// What cancels the call that the task is about.
+    /// The cancellation token of the call that this task runs.
     static TOKEN: CancellationToken;
 }
 
 /// A provider as a gRPC service.
 pub struct Service<P: Provider>(Arc<Shared<P>>);
 
-/// What all calls share; each takes a handle into its own task.
+/// The state that all calls share. Each call moves a reference into its own task.
 struct Shared<P: Provider> {
     registry: Registry<P>,
     lifecycle: Lifecycle,
     provider_schema: Schema,
-    /// Made by `ConfigureProvider`. In reattach mode one process is configured again and again.
+    /// The client that `ConfigureProvider` created. In reattach mode, one process is configured repeatedly.
     client: RwLock<Option<Arc<Client<P>>>>,
 }
 
-/// How long an operation without a limit of its own may take.
+/// The timeout of a create, update or delete whose resource declares none.
 const DEFAULT_LIMIT: Duration = Duration::from_mins(20);
-/// The same for what only looks: reads, plans, data sources and ephemeral resources.
+/// The default timeout of read-only operations: reads, plans, data sources and ephemeral resources.
 const DEFAULT_OBSERVATION_LIMIT: Duration = Duration::from_mins(5);
 
 impl<P: Provider> Service<P> {
-    /// A service that has not been configured yet.
+    /// Creates a service whose provider is not yet configured.
     pub fn new(registry: Registry<P>, lifecycle: Lifecycle) -> Self {
         use super::model::Model;
         let provider_schema = P::Config::schema(0);
@@ -55,7 +56,7 @@ impl<P: Provider> Service<P> {
     }
 }
 
-/// Which of its limits an operation has.
+/// An operation that has its own timeout.
 #[derive(Clone, Copy)]
 enum Operation {
     Create,
@@ -92,12 +93,12 @@ impl<P: Provider> Shared<P> {
         TOKEN.try_with(Clone::clone).unwrap_or_else(|_| self.lifecycle.token())
     }
 
-    /// What only looks has the limit of a read.
+    /// Returns a context with the default timeout of read-only operations.
     fn read_context(&self) -> Context {
         Context::new(self.token(), DEFAULT_OBSERVATION_LIMIT)
     }
 
-    /// The limit that the object sets in `timeouts`, or the default of its schema.
+    /// Returns a context with the timeout from the object's `timeouts` attribute, or else the schema's default.
     fn context(&self, schema: &Schema, object: &Datum, operation: Operation) -> Context {
         Context::new(self.token(), limit(schema, object, operation))
     }

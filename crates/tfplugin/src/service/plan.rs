@@ -1,4 +1,4 @@
-//! `PlanResourceChange`.
+//! The `PlanResourceChange` RPC.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{gate, log, plan};
 type Request = plan_resource_change::Request;
 type Response = plan_resource_change::Response;
 
-/// What stays when nothing could be planned: the prior object, as it was sent.
+/// Builds the response for a failed plan: the prior object as it was received, with `diags`.
 pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         planned_state: request.prior_state.clone(),
@@ -46,8 +46,8 @@ impl<P: Provider> Shared<P> {
         let config = exchange::read(request.config.as_ref(), schema)?;
         let is_new = prior.state.is_null();
         let mut change = self.change(&*resource, &config, &prior).await?;
-        // From 1.16 on Terraform sends what its first plan made along with the second one, inside the apply: where both make the
-        // same, the first has listed the steps.
+        // Since 1.16, Terraform sends the first plan's private data with the second plan, which runs during apply. If both plans produce
+        // the same data, the first has already listed the steps.
         if request.planned_private.is_empty() || request.planned_private != change.saved.private {
             let steps = announce(&request.type_name, schema, &change.saved.state, &change.steps);
             change.diags.extend(steps);
@@ -65,14 +65,14 @@ impl<P: Provider> Shared<P> {
             planned_state: Some(planned_state),
             requires_replace: change.replace.iter().map(Path::to_proto).collect(),
             planned_private: change.saved.private,
-            // In a replacement the identity sent is that of the object that goes away.
+            // In a replacement, the request's identity belongs to the object that is being destroyed.
             planned_identity: request.prior_identity.clone().filter(|_| !is_new),
             diagnostics: change.diags.to_proto(),
             ..Response::default()
         })
     }
 
-    /// The plan of a create (the prior state is null) or of an update.
+    /// Plans a create, if the prior state is null, or an update.
     async fn change(
         &self,
         resource: &dyn AnyResource<Client<P>>,
@@ -102,7 +102,7 @@ impl<P: Provider> Shared<P> {
             change.replace.clear();
         } else {
             let changes = plan::changes(attributes, &prior.state, &change.saved.state);
-            // The resource may have planned what the schema refuses.
+            // The resource's own planning may have introduced a change that the schema refuses.
             change.diags.extend(plan::refusals(&changes));
             change.replace.extend(plan::replacements(&changes));
             change.replace.sort();
@@ -110,7 +110,7 @@ impl<P: Provider> Shared<P> {
             if !change.replace.is_empty() {
                 change.diags.extend(resource.protects(prior));
             } else if !change.steps.iter().any(|it| it.starts_with("restart ")) {
-                // Otherwise the resource reports which hosts restart.
+                // Add generic restart steps only if the resource has not listed its own, which name the hosts.
                 change.steps.splice(0..0, plan::restarts(&changes));
             }
         }
@@ -118,8 +118,8 @@ impl<P: Provider> Shared<P> {
     }
 }
 
-/// The one warning that reports the steps. Terraform merges warnings with equal summaries, so the
-/// summary names the resource.
+/// Builds the single warning that lists the planned steps. Its summary names the resource, because Terraform merges warnings with equal
+/// summaries.
 fn announce(
     type_name: &str,
     schema: &Schema,
@@ -135,7 +135,7 @@ fn announce(
     let summary = format!("Planned steps for {type_name}{name}");
     let warning = Diagnostic::warning(summary, detail);
     Some(match log::take_watch_command() {
-        // Engines break lines, but not those that are indented.
+        // Terraform and OpenTofu wrap long lines unless they are indented.
         Some(command) => {
             warning.hint(&format!("To follow an apply from another terminal:\n  {command}"))
         }
@@ -143,13 +143,13 @@ fn announce(
     })
 }
 
-/// What a user knows an object by, if that is no secret.
+/// Returns the object's `name`, or else its `id`, for use in messages. Sensitive attributes are skipped.
 pub(super) fn name_of<'a>(schema: &Schema, object: &'a Datum) -> Option<&'a str> {
     let is_shown = |key: &&&str| schema.attribute(key).is_some_and(|it| !it.rules.sensitive);
     ["name", "id"].iter().filter(is_shown).find_map(|key| object.get(key)?.as_str())
 }
 
-/// The plan of a destroy: nothing, with the private data and identity that its apply will need.
+/// Builds the plan of a destroy: a null state, with the private data and identity that the apply will need.
 fn destroyed(request: &Request, diags: &Diagnostics) -> Response {
     Response { planned_state: Some(exchange::null()), ..unchanged(request, diags) }
 }

@@ -1,4 +1,4 @@
-//! Validation of blocks, and `ConfigureProvider`.
+//! The validation RPCs and `ConfigureProvider`.
 
 use std::sync::{Arc, PoisonError};
 
@@ -69,8 +69,8 @@ impl<P: Provider> Shared<P> {
     }
 }
 
-/// The checks of the schema, then those of the type itself. What is deprecated is reported here and
-/// nowhere else: Terraform validates in each run.
+/// Runs the schema's checks, then the type's own `validate`. Deprecations are reported only here, because Terraform validates in every
+/// run.
 fn validated(
     config: Option<&DynamicValue>,
     schema: &Schema,

@@ -1,4 +1,4 @@
-//! `ReadResource`.
+//! The `ReadResource` RPC.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::proto::tfplugin6::read_resource;
 type Request = read_resource::Request;
 type Response = read_resource::Response;
 
-/// The object as it was sent: what stays when it could not be seen.
+/// Builds the response for a failed read: the object as it was received, with `diags`.
 pub(super) fn unchanged(request: &Request, diags: &Diagnostics) -> Response {
     Response {
         new_state: request.current_state.clone(),
@@ -48,7 +48,7 @@ impl<P: Provider> Shared<P> {
                 .into());
         };
         if seen.diags.has_errors() {
-            // What could be seen in part is not worth more than what is stored as a whole.
+            // Keep the complete stored state instead of a partial result.
             return Err(seen.diags);
         }
         let Some(object) = seen.saved else {

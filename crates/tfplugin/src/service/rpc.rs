@@ -1,5 +1,5 @@
-//! The generated trait: each call in a task of its own and in a span of the log; a panic becomes a
-//! diagnostic, for every answer has room for one.
+//! The implementation of the generated gRPC trait. Each call runs in its own task and tracing span. A panic becomes a diagnostic, which
+//! every response can carry.
 #![expect(clippy::needless_update, reason = "some answers hold nothing but diagnostics")]
 
 use std::future::Future;
@@ -17,7 +17,7 @@ use crate::isolate::{Panicked, isolate};
 use crate::proto::tfplugin6::{self as pb, provider_server};
 
 impl<P: Provider> Service<P> {
-    /// Runs one call to its end, whatever the client does meanwhile.
+    /// Runs one call to completion, even if the client cancels it or disconnects.
     async fn call<T, F>(
         &self,
         rpc: &'static str,
@@ -31,7 +31,7 @@ impl<P: Provider> Service<P> {
     {
         static CALLS: AtomicU64 = AtomicU64::new(1);
         let number = CALLS.fetch_add(1, Ordering::Relaxed);
-        // Of a span below the level of the filter its lines would miss the fields.
+        // The span has error level so that it is never filtered out, which would remove its fields from the log lines.
         let span = error_span!(
             "rpc",
             tf_rpc = rpc,
@@ -39,7 +39,7 @@ impl<P: Provider> Service<P> {
             tf_resource_type = type_name,
             tf_resource_name = Empty
         );
-        // Taken now and not in the task, which may start after a stop that is meant for this call.
+        // Take the token now, because the task may start only after a stop that is meant for this call.
         let token = self.0.lifecycle.token();
         let work = TOKEN.scope(token, work(Arc::clone(&self.0)));
         async move {
@@ -61,7 +61,7 @@ fn crashed(panicked: &Panicked) -> Diagnostic {
         .hint("This is a bug in the provider; please report it. The state is as it was before.")
 }
 
-/// The answer of a call that has nothing to keep: its diagnostics.
+/// Expands to a closure that builds a response containing only diagnostics, for calls that have no state to keep.
 macro_rules! only_diagnostics {
     ($module:ident) => {
         |diags: Diagnostics| pb::$module::Response {

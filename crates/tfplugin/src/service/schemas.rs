@@ -1,4 +1,4 @@
-//! `GetProviderSchema`, `GetMetadata`, `GetResourceIdentitySchemas`.
+//! The `GetProviderSchema`, `GetMetadata` and `GetResourceIdentitySchemas` RPCs.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use crate::proto::tfplugin6::{
 
 const CAPABILITIES: ServerCapabilities = ServerCapabilities {
     plan_destroy: true,
-    // Each process knows its schemas, so that the client may reuse those it got before.
+    // The provider works without a prior `GetProviderSchema` call, so the client may reuse cached schemas.
     get_provider_schema_optional: true,
     move_resource_state: true,
     generate_resource_config: false,

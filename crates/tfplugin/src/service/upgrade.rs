@@ -1,6 +1,7 @@
-//! `UpgradeResourceState` and `UpgradeResourceIdentity`: stored objects of older versions. Called
-//! for every object in each run, also when the versions are equal. `MoveResourceState`: those of the same provider under
-//! another address.
+//! The `UpgradeResourceState`, `UpgradeResourceIdentity` and `MoveResourceState` RPCs.
+//!
+//! The first two convert objects stored by older versions. They are called for every object in every run, even if the versions are
+//! equal. The third takes over objects that this provider stored under another source address.
 
 use super::{Shared, exchange};
 use crate::api::Provider;
@@ -44,8 +45,8 @@ impl<P: Provider> Shared<P> {
         response
     }
 
-    /// Both engines ask when a `moved` block meets an object that the state has under another address of this provider, such as
-    /// that of a private registry.
+    /// Handles `MoveResourceState`. Terraform and OpenTofu call it when a `moved` block refers to an object that is stored under another
+    /// address of this provider, such as one in a private registry.
     pub(super) fn move_state(
         &self,
         request: &move_resource_state::Request,
@@ -62,7 +63,7 @@ impl<P: Provider> Shared<P> {
             Ok(state) => move_resource_state::Response {
                 target_state: Some(state),
                 target_private: request.source_private.clone(),
-                // Without one that fits, the next read makes it again.
+                // If the identity is missing or does not match the schema, the next read derives it again.
                 target_identity: self.upgraded_identity(to, request.source_identity.as_ref()).ok(),
                 ..move_resource_state::Response::default()
             },
@@ -120,7 +121,7 @@ fn stored_json(raw: Option<&RawState>) -> Result<serde_json::Value, Diagnostic> 
         .map_err(|err| Diagnostic::error("The stored object is not valid JSON", &err))
 }
 
-/// An attribute that is newer than the stored object has its default there: that it exists now is no change to plan.
+/// Fills in the defaults of attributes that were added after the object was stored, so that a new attribute causes no planned change.
 fn with_defaults(json: &serde_json::Value, mut state: Datum, schema: &Schema) -> Datum {
     if let Datum::Map(values) = &mut state {
         let is_new = |it: &&Attribute| json.get(it.name).is_none() && it.nested().is_none();
