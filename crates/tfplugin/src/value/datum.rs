@@ -1,4 +1,4 @@
-//! A value before a model gives it a Rust type. Its [`Type`] comes from the schema.
+//! Untyped values, before a model converts them to Rust types. Their [`Type`] comes from the schema.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hasher};
@@ -6,13 +6,13 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash, Hashe
 use super::{Number, Refinements};
 use crate::types::Type;
 
-/// A value as the wire has it: null, unknown or known, of any type.
+/// A value of any type as it is sent on the wire: null, unknown or known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Datum {
     /// No value.
     #[default]
     Null,
-    /// Known only after apply; boxed refinements, if any, narrow what it may become.
+    /// A value that is known only after apply. Optional refinements constrain what it may become.
     Unknown(Option<Box<Refinements>>),
     /// A boolean.
     Bool(bool),
@@ -31,15 +31,15 @@ pub enum Datum {
 }
 
 impl Datum {
-    /// A plain unknown value.
+    /// An unknown value without refinements.
     pub const UNKNOWN: Self = Self::Unknown(None);
 
-    /// Whether it is null.
+    /// Returns true if the value is null.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// Whether it is itself unknown; elements of a known collection may still be.
+    /// Returns true if the value itself is unknown. A known collection may still contain unknown elements.
     pub fn is_unknown(&self) -> bool {
         match self {
             Self::Unknown(_) => true,
@@ -48,7 +48,7 @@ impl Datum {
         }
     }
 
-    /// Whether neither it nor anything inside it is unknown.
+    /// Returns true if neither the value nor anything inside it is unknown.
     pub fn is_wholly_known(&self) -> bool {
         match self {
             Self::Unknown(_) => false,
@@ -59,7 +59,7 @@ impl Datum {
         }
     }
 
-    /// The value of an attribute of an object or of a key of a map.
+    /// Returns the attribute `key` of an object, or the element `key` of a map.
     pub fn get(&self, key: &str) -> Option<&Self> {
         match self {
             Self::Map(items) => items.get(key),
@@ -67,7 +67,7 @@ impl Datum {
         }
     }
 
-    /// The elements of a known list, set or tuple.
+    /// Returns the elements of a known list, set or tuple.
     pub fn items(&self) -> Option<&[Self]> {
         match self {
             Self::List(items) | Self::Set(Set(items)) => Some(items),
@@ -75,7 +75,7 @@ impl Datum {
         }
     }
 
-    /// The entries of a known map or object.
+    /// Returns the entries of a known map or object.
     pub fn entries(&self) -> Option<&BTreeMap<String, Self>> {
         match self {
             Self::Map(items) => Some(items),
@@ -83,7 +83,7 @@ impl Datum {
         }
     }
 
-    /// The text of a known string.
+    /// Returns the text of a known string.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -119,7 +119,7 @@ impl PartialEq for Set {
         if self.0.len() != other.0.len() {
             return false;
         }
-        // Both sides mostly come in the same order.
+        // Both sets are usually in the same order, so skip their common prefix.
         let same = self.0.iter().zip(&other.0).take_while(|(item, it)| item == it).count();
         let mut rest: HashMap<&Datum, usize> = HashMap::new();
         for item in &other.0[same..] {
@@ -137,7 +137,7 @@ impl PartialEq for Set {
 
 impl Eq for Set {}
 
-/// The same in any order, as equality demands.
+/// Hashes the elements independently of their order, to be consistent with equality.
 impl Hash for Set {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let hashes = BuildHasherDefault::<DefaultHasher>::default();

@@ -1,4 +1,4 @@
-//! Values: [`Datum`] as the wire has it, [`Value`] as a model holds it.
+//! Terraform values: [`Datum`] for untyped values on the wire, and [`Value`] for the fields of a model.
 
 mod datum;
 mod number;

@@ -1,27 +1,27 @@
 //! Exact decimal numbers of any length.
 //!
-//! Terraform computes with 512-bit floats and sends integers, doubles or decimal strings. No
-//! arithmetic is done here, so a number is kept as what it reports: an `i64`, or canonical decimals.
+//! Terraform computes with 512-bit floats and sends integers, doubles or decimal strings. This module does no arithmetic, so it stores a
+//! number exactly, as an `i64` or as canonical decimal digits.
 
 use std::cmp::Ordering;
 use std::fmt;
 
-/// The largest power of ten, up or down, that is accepted: beyond it the plain text of a number
-/// grows without bound, and a double could not hold it (1.8e308, 4.9e-324).
+/// The largest accepted power of ten, positive or negative. Without a limit, the plain notation of a number could grow without bound.
+/// The limit is beyond the range of a double (1.8e308, 4.9e-324).
 const MAX_EXPONENT: i64 = 4_096;
 
-/// An exact number. Equal numbers are equal, however they were written: `1`, `1.0`, `10e-1`.
+/// An exact number. Equality does not depend on notation: `1`, `1.0` and `10e-1` are equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Number(Repr);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Repr {
     Int(i64),
-    /// Never an integer that fits in `i64`, so that equality is equality of parts.
+    /// Any number that is not an `i64`. Each number has one representation, so the derived equality is correct.
     Decimal(Box<Decimal>),
 }
 
-/// `±0.DIGITS × 10^point`; digits have no zero at either end.
+/// The number `±0.DIGITS × 10^point`. `digits` has no leading or trailing zeros.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Decimal {
     negative: bool,
@@ -29,22 +29,22 @@ struct Decimal {
     point: i64,
 }
 
-/// Why a text or a double is not a number.
+/// An error from converting text or a double to a number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NumberError {
-    /// Not decimal notation.
+    /// The text is not in decimal notation.
     #[error("not a decimal number")]
     Malformed,
     /// NaN or infinite: Terraform has no such numbers.
     #[error("not a finite number")]
     NotFinite,
-    /// An exponent beyond what is accepted.
+    /// The exponent is outside the accepted range.
     #[error("the exponent is beyond ±{MAX_EXPONENT}")]
     TooLarge,
 }
 
 impl Number {
-    /// Reads decimal notation, with or without fraction and exponent.
+    /// Parses decimal notation, with an optional fraction and exponent.
     ///
     /// # Errors
     /// The text is not a decimal number, or its exponent is beyond ±4096.
@@ -70,7 +70,7 @@ impl Number {
         Self::canonical(negative, significant.trim_end_matches('0'), point)
     }
 
-    /// The exact value of a double.
+    /// Converts a double without rounding.
     ///
     /// # Errors
     /// The double is NaN or infinite.
@@ -78,11 +78,11 @@ impl Number {
         if !value.is_finite() {
             return Err(NumberError::NotFinite);
         }
-        // A double has at most 1074 binary, hence decimal, places; with these the text is exact.
+        // A double has at most 1074 binary places, and so at most 1074 decimal places. Printing that many is exact.
         Self::parse(&format!("{value:.1074}"))
     }
 
-    /// The value as an integer, if it is one that fits.
+    /// Returns the value as an `i64`, if it is an integer in range.
     pub fn as_i64(&self) -> Option<i64> {
         match self.0 {
             Repr::Int(value) => Some(value),
@@ -90,17 +90,17 @@ impl Number {
         }
     }
 
-    /// The value as an unsigned integer, if it is one that fits.
+    /// Returns the value as a `u64`, if it is an integer in range.
     pub fn as_u64(&self) -> Option<u64> {
         match &self.0 {
             Repr::Int(value) => u64::try_from(*value).ok(),
-            // At most 20 digits: `u64::MAX` has so many.
+            // `u64::MAX` has 20 digits.
             Repr::Decimal(it) if it.point <= 20 => it.to_string().parse().ok(),
             Repr::Decimal(_) => None,
         }
     }
 
-    /// The nearest double.
+    /// Returns the nearest double.
     pub fn as_f64(&self) -> f64 {
         match &self.0 {
             Repr::Int(_) => self.to_string().parse().unwrap_or(f64::NAN),
@@ -112,7 +112,7 @@ impl Number {
         }
     }
 
-    /// The double that has exactly this value, if there is one.
+    /// Returns the double that has exactly this value, if there is one.
     pub fn as_exact_f64(&self) -> Option<f64> {
         let nearest = self.as_f64();
         (Self::from_f64(nearest).as_ref() == Ok(self)).then_some(nearest)
@@ -127,7 +127,7 @@ impl Number {
             return Err(NumberError::TooLarge);
         }
         let decimal = Decimal { negative, digits: digits.to_owned(), point };
-        // 19 digits: `i64::MAX` has so many.
+        // `i64::MAX` has 19 digits.
         if count(digits.len()) <= point
             && point <= 19
             && let Ok(value) = decimal.to_string().parse()
@@ -157,7 +157,7 @@ fn parse_exponent(text: &str) -> Result<i64, NumberError> {
     Ok(exponent)
 }
 
-/// A length as a signed number; no text in memory is longer than `i64::MAX`.
+/// Converts a length to `i64`. No string in memory is longer than `i64::MAX`.
 fn count(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }
@@ -193,7 +193,7 @@ impl fmt::Display for Decimal {
             return write!(f, "0.{}", self.digits);
         }
         if point >= self.digits.len() {
-            // Not by a width: one beyond 65535 panics.
+            // Do not pad with a format width, which panics above 65535.
             return write!(f, "{}{}", self.digits, "0".repeat(point - self.digits.len()));
         }
         let (whole, fraction) = self.digits.split_at(point);
@@ -201,7 +201,7 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// Plain decimal notation without exponent, as Terraform prints and sends it.
+/// Formats the number in plain decimal notation without an exponent, as Terraform prints and sends it.
 impl fmt::Display for Number {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
@@ -228,8 +228,8 @@ impl Ord for Number {
     }
 }
 
-/// Sign, power of ten and digits, which compare in this order (digits as texts: no zero at the
-/// end, so the longer one of two equal beginnings is larger).
+/// Returns the sign, power of ten and digits of a number, to be compared in that order. The digits compare correctly as strings because
+/// they have no trailing zeros: if one is a prefix of the other, the longer is larger.
 fn parts(number: &Number) -> (i8, i64, String) {
     match (number.as_i64(), number.decimal()) {
         (Some(0), _) | (None, None) => (0, 0, String::new()),

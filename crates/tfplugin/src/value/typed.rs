@@ -1,4 +1,4 @@
-//! Three-valued fields of a model, and strings that are never shown.
+//! `Value`, a model field that is null, unknown or known, and `Secret`, a value that is never printed.
 
 use std::fmt;
 
@@ -8,15 +8,14 @@ pub enum Value<T> {
     /// Not set.
     #[default]
     Null,
-    /// Set, or to be set, but known only after apply. Also when an element inside is unknown and
-    /// `T` cannot express that.
+    /// Known only after apply. Also used when an element inside the value is unknown and `T` cannot represent that.
     Unknown,
     /// Set and known.
     Known(T),
 }
 
 impl<T> Value<T> {
-    /// The value, if it is set and known.
+    /// Returns a reference to the value, if it is known.
     pub fn known(&self) -> Option<&T> {
         match self {
             Self::Known(value) => Some(value),
@@ -24,7 +23,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// The same, to be changed.
+    /// Returns a mutable reference to the value, if it is known.
     pub fn known_mut(&mut self) -> Option<&mut T> {
         match self {
             Self::Known(value) => Some(value),
@@ -32,7 +31,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// The value itself, if it is set and known.
+    /// Consumes `self` and returns the value, if it is known.
     pub fn into_known(self) -> Option<T> {
         match self {
             Self::Known(value) => Some(value),
@@ -40,7 +39,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// The value, or the default of its type when it is not set or not known.
+    /// Returns a clone of the value, or `T::default()` if it is null or unknown.
     pub fn or_default(&self) -> T
     where
         T: Clone + Default,
@@ -48,17 +47,17 @@ impl<T> Value<T> {
         self.known().cloned().unwrap_or_default()
     }
 
-    /// Whether it is not set.
+    /// Returns true if the value is not set.
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// Whether it is known only after apply.
+    /// Returns true if the value is known only after apply.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown)
     }
 
-    /// Whether it is set and known.
+    /// Returns true if the value is set and known.
     pub fn is_known(&self) -> bool {
         matches!(self, Self::Known(_))
     }
@@ -82,17 +81,17 @@ impl<T> From<Option<T>> for Value<T> {
     }
 }
 
-/// A value that no log, message or debug print shows. `expose` is the one way to it.
+/// A value that is never shown in logs, messages or debug output. Only `expose` gives access to it.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Secret<T>(T);
 
 impl<T> Secret<T> {
-    /// Hides a value.
+    /// Wraps a value to hide it.
     pub fn new(value: T) -> Self {
         Self(value)
     }
 
-    /// The value, for the one place that needs it.
+    /// Returns the hidden value. Call this only where the value is actually needed.
     pub fn expose(&self) -> &T {
         &self.0
     }

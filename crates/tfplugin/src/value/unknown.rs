@@ -1,31 +1,31 @@
-//! What is known about a value that is not known yet.
+//! Refinements: partial knowledge about unknown values.
 
 use super::Number;
 
-/// Limits that an unknown value will keep when it becomes known.
+/// Constraints that an unknown value will satisfy once it is known.
 ///
-/// Terraform sends them since 1.6; a provider may send them too, and is then bound by them.
+/// Terraform has sent refinements since 1.6. A provider may send them too, and must then honour them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Refinements {
-    /// `Some(false)`: it will not be null. `Some(true)`: it will be.
+    /// The nullness of the final value: `Some(true)` if it will be null, and `Some(false)` if it will not.
     pub null: Option<bool>,
-    /// A string will start with this.
+    /// The prefix of a string.
     pub prefix: Option<String>,
-    /// A number will not lie below this.
+    /// The lower bound of a number.
     pub lower: Option<Bound>,
-    /// A number will not lie above this.
+    /// The upper bound of a number.
     pub upper: Option<Bound>,
-    /// A collection will have at least so many elements.
+    /// The minimum length of a collection.
     pub min_length: Option<u64>,
-    /// A collection will have at most so many elements.
+    /// The maximum length of a collection.
     pub max_length: Option<u64>,
 }
 
-/// A limit of a number.
+/// A lower or upper bound of a number.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Bound {
     /// The limit.
     pub value: Number,
-    /// Whether the limit itself is allowed.
+    /// True if the limit itself is allowed.
     pub inclusive: bool,
 }
