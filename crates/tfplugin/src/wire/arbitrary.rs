@@ -1,4 +1,4 @@
-//! Any type, and any value of a type, for the properties.
+//! Generators of random types and values for property tests.
 
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use crate::types::Type;
 use crate::value::{Bound, Datum, Number, Refinements, Set};
 
-/// How many dynamic values may be inside of each other.
+/// The maximum nesting depth of dynamic values.
 const DYNAMICS: u32 = 2;
 
-/// A type with a few levels.
+/// Generates a type that is nested up to a few levels deep.
 pub(crate) fn types() -> impl Strategy<Value = Type> {
     let simple =
         prop_oneof![Just(Type::Bool), Just(Type::Number), Just(Type::String), Just(Type::Dynamic)];
@@ -25,17 +25,17 @@ pub(crate) fn types() -> impl Strategy<Value = Type> {
     })
 }
 
-/// A type with a value of it.
+/// Generates a type and a value of that type.
 pub(super) fn typed() -> impl Strategy<Value = (Type, Datum)> {
     types().prop_flat_map(|ty| (Just(ty.clone()), datum(&ty)))
 }
 
-/// Any value of a type.
+/// Generates any value of a type.
 pub(crate) fn datum(ty: &Type) -> BoxedStrategy<Datum> {
     value(ty, DYNAMICS, true)
 }
 
-/// Any value of a type with nothing unknown in it.
+/// Generates a fully known value of a type.
 pub(crate) fn known(ty: &Type) -> BoxedStrategy<Datum> {
     value(ty, DYNAMICS, false)
 }
@@ -69,7 +69,7 @@ fn value(ty: &Type, dynamics: u32, unknowns: bool) -> BoxedStrategy<Datum> {
     prop_oneof![1 => Just(Datum::Null), 1 => unknown(ty), 6 => known].boxed()
 }
 
-/// A value with its type, which is not dynamic itself: that would add nothing.
+/// Generates a dynamic value. Its inner type is never dynamic itself, because that would add no information.
 fn dynamic(dynamics: u32, unknowns: bool) -> impl Strategy<Value = Datum> {
     types()
         .prop_filter("a type that is specific", |ty| *ty != Type::Dynamic)
@@ -77,7 +77,7 @@ fn dynamic(dynamics: u32, unknowns: bool) -> impl Strategy<Value = Datum> {
         .prop_map(|it| Datum::Dynamic(Box::new(it)))
 }
 
-/// Refined as far as the type allows.
+/// Generates an unknown value with any of the refinements that the type allows.
 fn unknown(ty: &Type) -> BoxedStrategy<Datum> {
     let null = option::of(any::<bool>());
     let refined =

@@ -1,12 +1,12 @@
-//! What is wrong with a value, and where in it.
+//! Encoding and decoding errors, with the path of the offending value.
 
 use crate::path::{Path, Step};
 use crate::types::Type;
 use crate::value::{Datum, NumberError};
 
-/// Bytes that are no value of the wanted type, or a value that is not of its type.
+/// An error from decoding bytes or encoding a value that does not match the expected type.
 ///
-/// The text names kinds, lengths and attributes, but shows no value: it may be a secret.
+/// The message names kinds, lengths and attributes. It never shows a value, because values may be secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("found {found}, wanted {wanted}")]
 pub struct WireError {
@@ -20,17 +20,17 @@ impl WireError {
         Self { path: Path::default(), found: found.into(), wanted: wanted.into() }
     }
 
-    /// An attribute that the type has and the value does not.
+    /// Creates the error for an attribute that is in the type but missing from the value.
     pub(super) fn missing(attribute: &str) -> Self {
         Self::new(format!("no attribute {attribute:?}"), "all attributes of the object")
     }
 
-    /// An attribute that the value has and the type does not.
+    /// Creates the error for an attribute that is in the value but not in the type.
     pub(super) fn extra(attribute: &str) -> Self {
         Self::new(format!("an attribute {attribute:?}"), "only attributes of the object")
     }
 
-    /// What should be a number and is none.
+    /// Creates the error for an invalid number.
     pub(super) fn no_number(err: &NumberError) -> Self {
         let found = match err {
             NumberError::Malformed => "a string that is not a decimal number",
@@ -40,20 +40,19 @@ impl WireError {
         Self::new(found, "a finite number")
     }
 
-    /// The same error, seen from one level further out.
+    /// Prepends `step` to the error's path.
     pub(super) fn inside(mut self, step: Step) -> Self {
         self.path = self.path.inside(step);
         self
     }
 
-    /// Where it is, from the root of the decoded value. Elements of a set have no address, so the
-    /// path ends at the set.
+    /// Returns the path of the error, relative to the root value. Set elements have no address, so a path into a set ends at the set.
     pub fn path(&self) -> &Path {
         &self.path
     }
 }
 
-/// What a value of a type is called.
+/// Describes the expected type for an error message.
 pub(super) fn wanted(ty: &Type) -> String {
     match ty {
         Type::Bool => "a bool".to_owned(),
@@ -68,7 +67,7 @@ pub(super) fn wanted(ty: &Type) -> String {
     }
 }
 
-/// What a value is called.
+/// Describes the kind of a value for an error message.
 pub(super) fn found(datum: &Datum) -> String {
     match datum {
         Datum::Null => "null".to_owned(),

@@ -1,4 +1,4 @@
-//! JSON, read under a type.
+//! Decoding of JSON, guided by a type.
 
 use serde_json::{Map, Value};
 
@@ -7,14 +7,14 @@ use crate::path::Step;
 use crate::types::Type;
 use crate::value::{Datum, Number, Set};
 
-/// The one value that `bytes` are.
+/// Decodes `bytes`, which must contain exactly one JSON value.
 pub(super) fn parse(bytes: &[u8], ty: &Type) -> Result<Datum, WireError> {
     let json: Value = serde_json::from_slice(bytes)
         .map_err(|it| WireError::new(format!("no JSON ({it})"), "one value in JSON"))?;
     read(&json, ty)
 }
 
-/// There is no unknown value in JSON, and a number may stand in a string.
+/// Converts parsed JSON to a value of type `ty`. JSON has no unknown values, and a number may be given as a string.
 pub(super) fn read(json: &Value, ty: &Type) -> Result<Datum, WireError> {
     match (json, ty) {
         (Value::Null, _) => Ok(Datum::Null),
@@ -61,7 +61,7 @@ fn element(at: usize, item: &Value, of: &Type) -> Result<Datum, WireError> {
     read(item, of).map_err(|it| it.inside(Step::Index(at)))
 }
 
-/// `{"value": …, "type": …}`.
+/// Decodes a dynamic value, written as `{"value": …, "type": …}`.
 fn dynamic(parts: &Map<String, Value>) -> Result<Datum, WireError> {
     let part = |name: &str| {
         parts.get(name).ok_or_else(|| WireError::new(format!("no {name}"), "a value with its type"))
@@ -69,7 +69,7 @@ fn dynamic(parts: &Map<String, Value>) -> Result<Datum, WireError> {
     let ty = Type::from_value(part("type")?)
         .map_err(|it| WireError::new(format!("no type ({it})"), "a type"))?;
     let datum = read(part("value")?, &ty)?;
-    // The value inside has already stated what type it is, or that it has none.
+    // The inner value is itself dynamic, so it already carries its type or has none.
     if ty == Type::Dynamic {
         return Ok(datum);
     }

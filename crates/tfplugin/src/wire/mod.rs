@@ -1,7 +1,7 @@
-//! Values on the wire: msgpack and JSON under a [`Type`], as the client encodes them.
+//! The wire encoding of values: msgpack and JSON, guided by a [`Type`] and compatible with the client's encoding.
 //!
-//! The bytes are read straight into a [`Datum`], with the type as guide: the same bytes mean
-//! different values under different types. Strings are taken as they are; models normalise theirs.
+//! Bytes are decoded directly into a [`Datum`]. The type is needed because the same bytes mean different values for different types.
+//! Strings are not normalised here, because models normalise their own.
 
 #[cfg(test)]
 pub(crate) mod arbitrary;
@@ -21,17 +21,15 @@ use super::types::Type;
 use super::value::Datum;
 use crate::proto::tfplugin6::DynamicValue;
 
-/// How deep values may be nested. Each level costs stack, of which a worker thread has 2 MiB; a
-/// value inside a dynamic one brings its own type, so that no schema bounds the depth. JSON is
-/// bounded likewise, by its parser.
+/// The maximum nesting depth of a value. Each level uses stack, and a worker thread has only 2 MiB. The schema does not bound the depth,
+/// because a dynamic value carries its own type. The JSON parser has a similar limit.
 const MAX_DEPTH: usize = 128;
 
-/// The value of a request. An absent or empty one is null; msgpack is preferred to JSON.
+/// Decodes a value from a request. An absent or empty value is null. If both encodings are present, msgpack is used.
 ///
 /// # Errors
-/// The bytes are no value of this type, or more than one. An object in msgpack has exactly the
-/// attributes of its type; in JSON the rules of [`decode_state`] hold. Values nested more than 128
-/// levels deep are refused.
+/// The bytes are not exactly one value of this type. In msgpack, an object must have exactly the attributes of its type. In JSON, the
+/// rules of [`decode_state`] apply. Values nested more than 128 levels deep are rejected.
 pub fn decode(value: Option<&DynamicValue>, ty: &Type) -> Result<Datum, WireError> {
     match value {
         Some(it) if !it.msgpack.is_empty() => reader::read(&it.msgpack, ty),
@@ -40,11 +38,10 @@ pub fn decode(value: Option<&DynamicValue>, ty: &Type) -> Result<Datum, WireErro
     }
 }
 
-/// The value of a response, in msgpack.
+/// Encodes a value for a response, in msgpack.
 ///
-/// The shortest form is chosen as the client's own encoder would, so that a value that came from
-/// it goes back as the same bytes. Refinements longer than 1 KiB, which the client would refuse,
-/// are left out, as are those of a dynamic value.
+/// Like the client's encoder, this chooses the shortest form, so a value from the client is returned as the same bytes. Refinements
+/// longer than 1 KiB, which the client would reject, are omitted. So are the refinements of a dynamic value.
 ///
 /// # Errors
 /// The value is not of this type.
@@ -53,11 +50,11 @@ pub fn encode(datum: &Datum, ty: &Type) -> Result<DynamicValue, WireError> {
     Ok(DynamicValue { msgpack, json: bytes::Bytes::new() })
 }
 
-/// The value of an object in the state. Attributes that the type does not have are ignored, those
-/// that are missing are null: an earlier version of the provider may have written it.
+/// Decodes an object from the JSON of a state. Extra attributes are ignored and missing attributes become null, because an earlier
+/// version of the provider may have written the state.
 ///
 /// # Errors
-/// The JSON is no value of this type.
+/// The JSON is not a value of this type.
 pub fn decode_state(json: &serde_json::Value, ty: &Type) -> Result<Datum, WireError> {
     json::read(json, ty)
 }

@@ -1,4 +1,4 @@
-//! Values in tests, written as JSON.
+//! A JSON notation for values in tests.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use serde_json::Value;
@@ -7,10 +7,10 @@ use super::decode_state;
 use crate::types::Type;
 use crate::value::{Datum, Set};
 
-/// The value of this type; `"?"` is unknown, and attributes that are left out are null.
+/// Builds a value of type `ty` from JSON. `"?"` stands for an unknown value, and omitted attributes are null.
 ///
 /// # Panics
-/// The type has no such value.
+/// The JSON does not match the type.
 pub fn datum(json: &Value, ty: &Type) -> Datum {
     match (json, ty) {
         (Value::String(text), _) if text == "?" => Datum::UNKNOWN,

@@ -1,4 +1,4 @@
-//! What holds for every value, and for bytes that are none.
+//! Property tests of the codecs, with random values and invalid bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -9,7 +9,7 @@ use super::{decode, decode_state, encode};
 use crate::proto::tfplugin6::DynamicValue;
 use crate::types::Type;
 
-/// Whatever it reports, it reports it without a panic.
+/// Passes the bytes to the msgpack, JSON and type decoders. They may fail, but must not panic.
 fn read_all(bytes: &[u8], ty: &Type) {
     let bytes = bytes::Bytes::copy_from_slice(bytes);
     let msgpack = DynamicValue { msgpack: bytes.clone(), json: bytes::Bytes::new() };

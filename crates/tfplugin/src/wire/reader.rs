@@ -1,4 +1,4 @@
-//! msgpack, read under a type.
+//! Decoding of msgpack, guided by a type.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,7 +12,7 @@ use crate::path::Step;
 use crate::types::Type;
 use crate::value::{Datum, Number, Set};
 
-/// The one value that `bytes` are.
+/// Decodes `bytes`, which must contain exactly one value.
 pub(super) fn read(bytes: &[u8], ty: &Type) -> Result<Datum, WireError> {
     let mut reader = Reader::new(bytes);
     let datum = reader.value(ty, MAX_DEPTH)?;
@@ -22,8 +22,8 @@ pub(super) fn read(bytes: &[u8], ty: &Type) -> Result<Datum, WireError> {
     }
 }
 
-/// Takes values from the front of a slice. Lengths are trusted only as far as bytes follow, so
-/// nothing is allocated ahead.
+/// A decoder that consumes values from the front of a slice. It does not trust declared lengths, so it allocates only for bytes that are
+/// present.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
 }
@@ -59,7 +59,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Any extension is an unknown value; only one code carries refinements.
+    /// Decodes an extension. Every extension is an unknown value, and only one extension code carries refinements.
     fn unknown(&mut self, ty: &Type) -> Result<Datum, WireError> {
         let meta =
             decode::read_ext_meta(&mut self.rest).map_err(|it| invalid(&it, "an unknown"))?;
@@ -70,7 +70,7 @@ impl<'a> Reader<'a> {
         refinements::read(payload, ty).map(Datum::Unknown)
     }
 
-    /// `[type, value]`.
+    /// Decodes a dynamic value, written as `[type, value]`.
     fn dynamic(&mut self, depth: usize) -> Result<Datum, WireError> {
         let parts = self.array_len(&wanted(&Type::Dynamic))?;
         if parts != 2 {
@@ -86,7 +86,7 @@ impl<'a> Reader<'a> {
         let ty = Type::from_json(json)
             .map_err(|it| WireError::new(format!("no type ({it})"), "a type in JSON"))?;
         let datum = self.value(&ty, depth)?;
-        // The value inside has already stated what type it is, or that it has none.
+        // The inner value is itself dynamic, so it already carries its type or has none.
         if ty == Type::Dynamic {
             return Ok(datum);
         }
@@ -151,7 +151,7 @@ impl<'a> Reader<'a> {
                 self.value(of, depth).map_err(|it| it.inside(Step::Attribute(name.clone())))?;
             insert(&mut items, name, item)?;
         }
-        // Nothing is there twice and nothing extra, so that only something missing is left.
+        // Duplicate and extra attributes were rejected above, so only missing attributes remain to be checked.
         if items.len() < attributes.len()
             && let Some(name) = attributes.keys().find(|it| !items.contains_key(*it))
         {
@@ -164,7 +164,7 @@ impl<'a> Reader<'a> {
         decode::read_bool(&mut self.rest).map_err(|it| invalid(&it, "a bool"))
     }
 
-    /// An integer, a double or decimals in a string.
+    /// Decodes a number from an integer, a float or a decimal string.
     pub(super) fn number(&mut self) -> Result<Number, WireError> {
         let wanted = "a number";
         let number = match self.peek()? {
@@ -257,7 +257,7 @@ fn invalid(err: &ValueReadError, wanted: &str) -> WireError {
     }
 }
 
-/// What is behind a marker, in the words of [`wanted`].
+/// Describes the kind of value that a marker starts, in the same terms as [`wanted`].
 fn noun(marker: Marker) -> &'static str {
     match marker {
         Marker::Null => "null",

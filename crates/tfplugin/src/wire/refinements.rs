@@ -1,4 +1,4 @@
-//! What is known about an unknown value: a map in the payload of an extension.
+//! The encoding of an unknown value's refinements, as a map in the payload of a msgpack extension.
 
 use rmp::encode::{self, ByteBuf};
 
@@ -8,10 +8,10 @@ use super::writer;
 use crate::types::Type;
 use crate::value::{Bound, Refinements};
 
-/// The code of the extension; any other one is an unknown value without refinements.
+/// The extension code for refinements. Any other code is an unknown value without refinements.
 pub(super) const EXTENSION: i8 = 12;
 
-/// The client refuses a longer payload (go-cty, `cty/msgpack/unknown.go`).
+/// The maximum payload size that the client accepts (go-cty, `cty/msgpack/unknown.go`).
 const MAX_PAYLOAD: usize = 1024;
 
 // The keys of the map, in the order in which they are written.
@@ -22,7 +22,7 @@ const UPPER: i64 = 4;
 const MIN_LENGTH: i64 = 5;
 const MAX_LENGTH: i64 = 6;
 
-/// Bytes after the map are padding, for later versions to use.
+/// Decodes refinements from an extension payload. Bytes after the map are ignored, as padding that later versions may use.
 pub(super) fn read(payload: &[u8], ty: &Type) -> Result<Option<Box<Refinements>>, WireError> {
     let mut reader = Reader::new(payload);
     let mut refined = Refinements::default();
@@ -41,7 +41,7 @@ pub(super) fn read(payload: &[u8], ty: &Type) -> Result<Option<Box<Refinements>>
                 refined.max_length = Some(length(&mut reader)?);
             }
             (Some(NULL..=MAX_LENGTH), _) => return Err(invalid(ty)),
-            // The client is newer than this. To know less is always right.
+            // The key comes from a newer client. Ignoring refinements is always safe.
             _ => break,
         }
     }
@@ -66,7 +66,7 @@ fn invalid(ty: &Type) -> WireError {
     WireError::new("a refinement of another type", super::error::wanted(ty))
 }
 
-/// The payload, if there is anything to report that the client would read.
+/// Encodes refinements as an extension payload. Returns `None` if there are none, the type is dynamic or the payload is too long.
 pub(super) fn write(refined: &Refinements, ty: &Type) -> Result<Option<Vec<u8>>, WireError> {
     let Refinements { null, prefix, lower, upper, min_length, max_length } = refined;
     let of_string = prefix.is_some();

@@ -1,4 +1,4 @@
-//! The encodings one by one, against the client's own.
+//! Tests of each encoding against the bytes that the client uses.
 
 use super::*;
 use crate::value::{Bound, Number, Refinements, Set};
@@ -29,14 +29,14 @@ fn refined(change: impl FnOnce(&mut Refinements)) -> Datum {
     Datum::Unknown(Some(Box::new(refinements)))
 }
 
-/// Bytes and value stand for each other.
+/// Asserts that the bytes decode to the value, and that the value encodes to the same bytes.
 #[track_caller]
 fn same(json: &str, bytes: &[u8], datum: &Datum) {
     reads(json, bytes, datum);
     assert_eq!(encode(datum, &ty(json)).unwrap(), msgpack(bytes));
 }
 
-/// The bytes are understood, but others are written.
+/// Asserts that the bytes decode to the value, which may encode to different bytes.
 #[track_caller]
 fn reads(json: &str, bytes: &[u8], datum: &Datum) {
     assert_eq!(decode(Some(&msgpack(bytes)), &ty(json)).as_ref(), Ok(datum));
@@ -132,7 +132,7 @@ fn keeps_refinements() {
             it.max_length = Some(9);
         }),
     );
-    // What a later version contains is skipped, with all that follows.
+    // A key from a later version is skipped, along with everything after it.
     reads(string, &[0xc7, 4, 12, 0x82, 1, 0xc2, 7], &refined(|it| it.null = Some(false)));
     let other = "found a refinement of another type, wanted a string";
     refuses(string, &[0xd6, 12, 0x81, 5, 1, 0], other);
@@ -256,7 +256,7 @@ fn reads_older_objects() {
     refused(r#""number""#, "1e9999", "found a number with a huge exponent, wanted a finite number");
 }
 
-/// A value in dynamic values, `depth` of them. Each is a level of its own.
+/// Encodes `depth` nested dynamic lists. The dynamic value and its list each count as one nesting level.
 fn nested(depth: usize) -> Vec<u8> {
     let mut bytes = b"\x92\xc4\x12[\"list\",\"dynamic\"]\x91".repeat(depth);
     bytes.push(0xc0);

@@ -1,4 +1,4 @@
-//! msgpack, written under a type.
+//! Encoding of msgpack, guided by a type.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::path::Step;
 use crate::types::Type;
 use crate::value::{Datum, Number, Refinements, Set};
 
-/// What the client writes for an unknown value without refinements: code 0, one zero byte.
+/// The client's encoding of an unknown value without refinements: extension code 0 with one zero byte.
 const UNKNOWN: [u8; 3] = [0xd4, 0, 0];
 
 pub(super) fn write(datum: &Datum, ty: &Type) -> Result<Vec<u8>, WireError> {
@@ -63,8 +63,8 @@ fn unknown(out: &mut ByteBuf, refined: Option<&Refinements>, ty: &Type) -> Resul
     Ok(())
 }
 
-/// An integer if it fits, a double if that is exact, else decimals: a large integer is never a
-/// double, as its digits could get lost on the way.
+/// Writes a number as an integer if it fits in `i64`, else as a double if that is exact, else as a decimal string. A large integer is
+/// never written as a double, because digits could be lost in transit.
 pub(super) fn number(out: &mut ByteBuf, value: &Number) -> Result<(), WireError> {
     if let Some(value) = value.as_i64() {
         let Ok(_) = encode::write_sint(out, value);
