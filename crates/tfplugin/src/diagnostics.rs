@@ -1,21 +1,21 @@
-//! What the user is shown: errors and warnings, at a path when an attribute is at fault.
+//! Errors and warnings for the user, with an attribute path when a specific attribute is the cause.
 
 use std::error::Error;
 
 use super::path::Path;
 use crate::proto::tfplugin6;
 
-/// How bad it is. There is no third kind: progress belongs into the log.
+/// The severity of a diagnostic. There is no informational level, because progress belongs in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// The operation did not reach what was planned.
+    /// The operation did not reach the planned result.
     Error,
-    /// It did, and the user should know something.
+    /// The operation succeeded, but something needs the user's attention.
     Warning,
 }
 
-/// One problem. The summary shows what is not as planned; the detail reports the whole chain, what is
-/// saved and what to do next.
+/// An error or warning. The summary names the problem. The detail gives the chain of causes, the state that was saved and the next
+/// action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
     severity: Severity,
@@ -25,12 +25,12 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    /// An error; `detail` is a text or an error, of which the whole chain of sources is reported.
+    /// Creates an error. `detail` is either text or an error value, whose whole chain of sources is shown.
     pub fn error(summary: impl Into<String>, detail: impl Explain) -> Self {
         Self::new(Severity::Error, summary.into(), detail.explain())
     }
 
-    /// A warning; `detail` as in [`Diagnostic::error`].
+    /// Creates a warning. `detail` is treated as in [`Diagnostic::error`].
     pub fn warning(summary: impl Into<String>, detail: impl Explain) -> Self {
         Self::new(Severity::Warning, summary.into(), detail.explain())
     }
@@ -39,14 +39,14 @@ impl Diagnostic {
         Self { severity, summary, detail, path: Path::default() }
     }
 
-    /// The same problem, at the attribute that is at fault.
+    /// Attaches the path of the attribute that caused the problem.
     #[must_use]
     pub fn at(mut self, path: Path) -> Self {
         self.path = path;
         self
     }
 
-    /// The same problem with a next action, a full sentence, in a paragraph of its own.
+    /// Appends the next action, a full sentence, to the detail as a separate paragraph.
     #[must_use]
     pub fn hint(mut self, sentence: &str) -> Self {
         if !self.detail.is_empty() {
@@ -56,28 +56,28 @@ impl Diagnostic {
         self
     }
 
-    /// Error or warning.
+    /// Returns the severity.
     pub fn severity(&self) -> Severity {
         self.severity
     }
 
-    /// What is not as planned, in one line.
+    /// Returns the one-line description of the problem.
     pub fn summary(&self) -> &str {
         &self.summary
     }
 
-    /// The whole chain, what is saved, the next action.
+    /// Returns the explanation: the chain of causes, the state that was saved and the next action.
     pub fn detail(&self) -> &str {
         &self.detail
     }
 
-    /// The attribute at fault; the root when it is the object as a whole.
+    /// Returns the path of the offending attribute, or the root path if the problem concerns the whole object.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Terraform and OpenTofu point at a top-level attribute, but for a path inside one only at the
-    /// block, so that the text must name it.
+    /// Returns the detail, with the path appended if it is nested and not yet mentioned. Terraform and OpenTofu highlight a top-level
+    /// attribute, but for a nested path they highlight only the block.
     fn detail_with_path(&self) -> String {
         let path = self.path.to_string();
         let is_reported = self.summary.contains(&path) || self.detail.contains(&path);
@@ -101,9 +101,9 @@ impl Diagnostic {
     }
 }
 
-/// What can be determined in a diagnostic's detail.
+/// A value that can be used as the detail of a diagnostic.
 pub trait Explain {
-    /// The text; of an error with all its sources.
+    /// Returns the text of the detail. For an error, it includes all the error's sources.
     fn explain(self) -> String;
 }
 
@@ -137,27 +137,27 @@ impl<E: Error> Explain for &E {
 pub struct Diagnostics(Vec<Diagnostic>);
 
 impl Diagnostics {
-    /// No problem yet.
+    /// Creates an empty list.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds one problem.
+    /// Appends a diagnostic.
     pub fn push(&mut self, diagnostic: Diagnostic) {
         self.0.push(diagnostic);
     }
 
-    /// Whether one of them is an error.
+    /// Returns true if any diagnostic is an error.
     pub fn has_errors(&self) -> bool {
         self.0.iter().any(|it| it.severity == Severity::Error)
     }
 
-    /// Whether there is none.
+    /// Returns true if there are no diagnostics.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// All problems, first found first.
+    /// Iterates over the diagnostics in the order in which they were added.
     pub fn iter(&self) -> std::slice::Iter<'_, Diagnostic> {
         self.0.iter()
     }

@@ -1,4 +1,4 @@
-//! Runs a call so that neither its panic nor the departure of its client takes anything else along.
+//! Isolation of calls: a panic or a disconnected client affects nothing outside the call.
 
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,23 +6,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tracing::Instrument as _;
 
 tokio::task_local! {
-    /// Where the panic hook leaves its report of a panic that will be reported to the caller.
+    /// The slot in which the panic hook stores its report for the caller of [`isolate`].
     static REPORT: Arc<Mutex<Option<String>>>;
 }
 
-/// A call that panicked: a bug. Reports where and why, in a line or, with the symbols at hand, a backtrace.
+/// The report of a panic in a call, which is a bug. It has the message, the location and, if symbols are available, a backtrace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Panicked(String);
 
-/// Runs `work` in a task of its own, in the span of the caller.
+/// Runs `work` in its own task, within the caller's tracing span.
 ///
 /// # Guarantees
-/// `work` runs to its end even when the caller is dropped, as happens to the handler of a call that the client
-/// cancels.
+/// `work` runs to completion even if the caller is dropped, as happens to a handler when the client cancels its call.
 ///
 /// # Errors
-/// A panic in `work`. Nothing of it goes to stderr then: Terraform would take that for the end of the process.
+/// `work` panicked. The panic is not written to stderr, because Terraform would conclude that the process has crashed.
 pub async fn isolate<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Panicked> {
@@ -34,8 +33,8 @@ pub async fn isolate<T: Send + 'static>(
     })
 }
 
-/// Keeps the report of a panic for the caller of [`isolate`]. False when there is none, so that another party must
-/// report.
+/// Stores a panic report for the caller of [`isolate`]. Returns false if the current task is not isolated, in which case the panic must
+/// be reported another way.
 pub(super) fn keep(report: &str) -> bool {
     REPORT
         .try_with(|slot| {

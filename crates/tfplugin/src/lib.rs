@@ -1,8 +1,8 @@
 //! A Terraform and OpenTofu plugin library: protocol 6, served over gRPC.
 //!
-//! A provider implements the traits of [`api`], declares its attributes by [`model!`], and hands both to [`serve::run`].
-//! What is between, from the handshake to the rules that Terraform and OpenTofu enforce on each answer, is done here. The
-//! library knows nothing of any provider; `examples/note.rs` is a small one.
+//! A provider implements the traits in [`api`], declares its attributes with [`model!`], and passes both to [`serve::run`]. The library
+//! handles the rest, from the handshake to the rules that Terraform and OpenTofu enforce on each response. It does not depend on any
+//! particular provider. See `examples/note.rs` for a small example.
 
 pub mod api;
 pub mod diagnostics;

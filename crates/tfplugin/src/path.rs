@@ -1,4 +1,4 @@
-//! Where a value is inside an object: the attribute path of a diagnostic.
+//! Attribute paths, which locate a value inside an object for diagnostics.
 
 use std::fmt;
 
@@ -20,40 +20,40 @@ pub enum Step {
 }
 
 impl Path {
-    /// The path of a top-level attribute.
+    /// Returns the path of a top-level attribute.
     pub fn root(attribute: &str) -> Self {
         Self::default().attribute(attribute)
     }
 
-    /// The attribute `name` of the object at this path.
+    /// Returns the path of the attribute `name` in the object at this path.
     #[must_use]
     pub fn attribute(&self, name: &str) -> Self {
         self.then(Step::Attribute(name.to_owned()))
     }
 
-    /// The element `key` of the map at this path.
+    /// Returns the path of the element `key` in the map at this path.
     #[must_use]
     pub fn key(&self, key: &str) -> Self {
         self.then(Step::Key(key.to_owned()))
     }
 
-    /// The element `index` (from 0) of the list at this path.
+    /// Returns the path of the element at the zero-based `index` in the list at this path.
     #[must_use]
     pub fn index(&self, index: usize) -> Self {
         self.then(Step::Index(index))
     }
 
-    /// The steps from the root.
+    /// Returns the steps, starting at the root.
     pub fn steps(&self) -> &[Step] {
         &self.0
     }
 
-    /// Whether this is the object itself.
+    /// Returns true if the path is empty and so refers to the whole object.
     pub fn is_root(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The same path, seen from one level further out.
+    /// Prepends `step`, which makes the path relative to the enclosing value.
     #[must_use]
     pub(crate) fn inside(mut self, step: Step) -> Self {
         self.0.insert(0, step);
@@ -78,7 +78,7 @@ impl Path {
     }
 }
 
-/// As Terraform writes it: `members["a"].host.address`.
+/// Formats the path as Terraform does: `members["a"].host.address`.
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, step) in self.0.iter().enumerate() {

@@ -13,7 +13,7 @@ pub mod tfplugin6 {
     tonic::include_proto!("tfplugin6");
 }
 
-/// The side services of go-plugin.
+/// The auxiliary services of go-plugin.
 pub mod plugin {
     tonic::include_proto!("plugin");
 }

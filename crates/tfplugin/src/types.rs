@@ -1,4 +1,4 @@
-//! The types of values, as a schema states them, and their notation in JSON.
+//! Terraform's value types and their JSON notation.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,13 @@ pub enum Type {
     Number,
     /// A string.
     String,
-    /// Decided at run time; such a value carries its type with it.
+    /// A type determined at run time. Such a value carries its type with it.
     Dynamic,
     /// Elements of one type, in order.
     List(Box<Type>),
     /// Distinct elements of one type, without order.
     Set(Box<Type>),
-    /// Elements of one type by a key.
+    /// Elements of one type, by key.
     Map(Box<Type>),
     /// A fixed set of attributes.
     Object(BTreeMap<String, Type>),
@@ -27,38 +27,39 @@ pub enum Type {
     Tuple(Vec<Type>),
 }
 
-/// Why bytes are not the JSON of a type.
+/// An error from parsing the JSON notation of a type.
 #[derive(Debug, thiserror::Error)]
 pub enum TypeError {
-    /// Not JSON at all, or nested more than 127 levels deep.
+    /// The input is not JSON, or is nested more than 127 levels deep.
     #[error("the type cannot be read as JSON")]
     Syntax(#[source] serde_json::Error),
     /// No type has this name.
     #[error("there is no type {0:?}")]
     Name(String),
-    /// Neither a name nor a list of a name and what it needs.
+    /// The JSON is neither a type name nor an array of a type kind and its arguments.
     #[error("found {0}, wanted a type")]
     Shape(&'static str),
 }
 
 impl Type {
-    /// The type in JSON: `"string"`, `["list","string"]`, `["object",{"name":"string"}]`.
+    /// Encodes the type as JSON: `"string"`, `["list","string"]`, `["object",{"name":"string"}]`.
     pub fn to_json(&self) -> Vec<u8> {
         self.to_value().to_string().into_bytes()
     }
 
-    /// Reads what [`Type::to_json`] writes. The names of optional attributes, which an object may
-    /// have as a third part, are ignored: they matter to those who convert values, and that is
-    /// done when a value comes here.
+    /// Parses the notation that [`Type::to_json`] writes.
+    ///
+    /// An object type may list its optional attributes as a third element. That list is ignored: it matters only for type conversion,
+    /// which is complete before a value reaches the provider.
     ///
     /// # Errors
-    /// The bytes are no JSON, or JSON that is no type. JSON deeper than 127 levels is refused, so
-    /// a type has a bounded depth.
+    /// The bytes are not JSON, or the JSON is not a type. JSON nested more than 127 levels deep is rejected, which bounds the depth of a
+    /// type.
     pub fn from_json(json: &[u8]) -> Result<Self, TypeError> {
         Self::from_value(&serde_json::from_slice(json).map_err(TypeError::Syntax)?)
     }
 
-    /// As [`Type::from_json`], of JSON that was read already.
+    /// Works like [`Type::from_json`], on JSON that is already parsed.
     pub(crate) fn from_value(json: &Value) -> Result<Self, TypeError> {
         let parts = match json {
             Value::String(name) => return Self::simple(name),
@@ -76,7 +77,7 @@ impl Type {
             [Value::String(kind), Value::Array(of)] if kind == "tuple" => {
                 of.iter().map(Self::from_value).collect::<Result<_, _>>().map(Self::Tuple)
             }
-            // Go writes an empty slice or map like this when it was never made.
+            // Go encodes a nil slice or map as null.
             [Value::String(kind), Value::Null] if kind == "tuple" => Ok(Self::Tuple(Vec::new())),
             [Value::String(kind), Value::Null] if kind == "object" => {
                 Ok(Self::Object(BTreeMap::new()))
