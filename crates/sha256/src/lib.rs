@@ -1,5 +1,7 @@
-//! SHA-256 by the cryptography that is linked for TLS anyway: in assembly, which is several times as fast as Rust on a
-//! processor without instructions for it. Binaries of half a gigabyte are read by it at each plan.
+//! SHA-256 from the cryptography library that is already linked for TLS.
+//!
+//! Its assembly code is several times faster than pure Rust on processors without SHA instructions. Speed matters because every plan
+//! hashes binaries of half a gigabyte.
 
 use std::fmt::Write as _;
 
@@ -8,7 +10,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 #[cfg(not(feature = "aws-lc-rs"))]
 use ring::digest::{Context, SHA256};
 
-/// Two digits a byte.
+/// Encodes bytes as lower-case hexadecimal, two digits per byte.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         // Writing to a string cannot fail.
@@ -17,7 +19,7 @@ pub fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// A digest that is being made.
+/// An incremental SHA-256 hasher.
 #[derive(Clone)]
 pub struct Sha256(Context);
 
@@ -34,24 +36,24 @@ impl Default for Sha256 {
 }
 
 impl Sha256 {
-    /// The digest of nothing yet.
+    /// Creates a hasher with no input.
     pub fn new() -> Self {
         Self(Context::new(&SHA256))
     }
 
-    /// The digest of what is there as a whole.
+    /// Returns the digest of `data`.
     pub fn digest(data: impl AsRef<[u8]>) -> [u8; 32] {
         let mut all = Self::new();
         all.update(data);
         all.finalize()
     }
 
-    /// Adds what follows.
+    /// Appends `data` to the input.
     pub fn update(&mut self, data: impl AsRef<[u8]>) {
         self.0.update(data.as_ref());
     }
 
-    /// The digest of all that was added.
+    /// Returns the digest of all input.
     pub fn finalize(self) -> [u8; 32] {
         let mut digest = [0; 32];
         digest.copy_from_slice(self.0.finish().as_ref());
@@ -65,7 +67,7 @@ mod tests {
 
     #[test]
     fn digests_as_published() {
-        // The example of FIPS 180-4, in its halves.
+        // The example digest from FIPS 180-4, split into two halves.
         let abc =
             [0xba78_16bf_8f01_cfea_4141_40de_5dae_2223, 0xb003_61a3_9617_7a9c_b410_ff61_f200_15ad];
         let halves = |it: [u8; 32]| {
