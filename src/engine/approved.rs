@@ -1,4 +1,4 @@
-//! What the plan has reported the user that apply may destroy.
+//! Destructive steps that the plan showed. An apply performs no other destructive steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use planner::{Kind, Step};
 
-/// The destructive kinds that a plan showed, each with the hosts that it showed it for. Travels in the private
-/// data of the plan; a kind that this version does not know is refused there.
+/// The kinds of destructive step that a plan showed, each with the hosts that it affects. Stored in the plan's private data.
+/// Deserialisation rejects a kind that this version does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ApprovedChanges(BTreeMap<Kind, BTreeSet<String>>);
 
 impl ApprovedChanges {
-    /// What these steps destroy.
+    /// Approves the destructive steps among `steps`.
     pub fn by<S: Step>(steps: &[S]) -> Self {
         let mut approved = Self::default();
         for step in steps.iter().filter(|it| it.kind().is_destructive()) {
@@ -22,7 +22,7 @@ impl ApprovedChanges {
         approved
     }
 
-    /// Each of these kinds for each of these hosts.
+    /// Approves each of `kinds` for each of `hosts`.
     pub fn each<'a>(kinds: &[Kind], hosts: impl IntoIterator<Item = &'a str>) -> Self {
         let mut approved = Self::default();
         for host in hosts {
@@ -33,12 +33,12 @@ impl ApprovedChanges {
         approved
     }
 
-    /// Announces one kind for these hosts, in addition to what there is.
+    /// Approves `kind` for `hosts`, in addition to the existing approvals.
     pub fn add<'a>(&mut self, kind: Kind, hosts: impl IntoIterator<Item = &'a str>) {
         self.0.entry(kind).or_default().extend(hosts.into_iter().map(str::to_owned));
     }
 
-    /// Whether the step may be done: it destroys nothing, or was announced for every host that it changes.
+    /// Returns true if the step is not destructive, or if its kind is approved for every host that it changes.
     pub fn allows(&self, step: &impl Step) -> bool {
         let approved = || self.0.get(&step.kind());
         !step.kind().is_destructive()
@@ -90,7 +90,7 @@ mod tests {
         check(vec!["a"], true);
         check(vec!["b", "a"], true);
         check(vec!["a", "c"], false);
-        // A step that changes no host in particular needs its kind alone.
+        // A step without hosts only needs its kind to be approved.
         check(vec![], true);
         assert!(!ApprovedChanges::default().allows(&RestoreOn(vec![])));
     }

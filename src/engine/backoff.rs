@@ -1,25 +1,26 @@
-//! How long to pause before looking again. Pure: chance comes in as a seed.
+//! Exponential backoff with jitter. Pure: the randomness comes from a seed.
 
 use std::time::Duration;
 
-/// Pauses that double up to a limit, each shortened by up to a half, so that many runs do not look at the same moment.
+/// Delays that double up to a maximum. Jitter shortens each delay by up to half, so that concurrent runs do not poll at the same moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// The first pause, before it is shortened.
+    /// The first delay, before jitter.
     pub first: Duration,
-    /// The longest pause.
+    /// The maximum delay.
     pub most: Duration,
-    /// Runs with another seed pause for other times.
+    /// Seed for the jitter. Different seeds give different delays.
     pub seed: u64,
 }
 
 impl Backoff {
-    /// Short next to what a service takes to start (1 to 5 s), and at most 5 s late.
+    /// Returns the default backoff, from 200 ms to 5 s. The first delay is short compared with a service's startup time (1 to 5 s), and
+    /// a change is noticed at most 5 s late.
     pub fn seeded(seed: u64) -> Self {
         Self { first: Duration::from_millis(200), most: Duration::from_secs(5), seed }
     }
 
-    /// The pause after as many attempts: between a half and the whole of its length.
+    /// Returns the delay after `attempts` attempts: between half and all of the exponential delay.
     pub fn pause(&self, attempts: u32) -> Duration {
         let doubled = 2_u32.saturating_pow(attempts);
         let whole = self.first.saturating_mul(doubled).min(self.most);
@@ -28,7 +29,7 @@ impl Backoff {
     }
 }
 
-/// The mixing step of splitmix64 (Steele, Lea, Flood 2014): every bit of the input moves every bit of the output.
+/// Applies the mixing step of splitmix64 (Steele, Lea, Flood 2014), in which every input bit affects every output bit.
 fn scatter(seed: u64) -> u64 {
     let mut mixed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

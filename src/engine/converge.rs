@@ -1,4 +1,4 @@
-//! The loop itself.
+//! The convergence loop, with its deadline, retries and cancellation.
 #![expect(clippy::disallowed_methods, reason = "measures its steps, and keeps a time limit")]
 
 use std::time::Duration;
@@ -12,64 +12,65 @@ use tracing::{debug, info, warn};
 
 use super::{ApprovedChanges, Backoff, Stopped, World};
 
-/// How long a run may take, and what it may do.
+/// Limits and permissions for one run of [`converge`].
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// No step begins after this.
+    /// The deadline. No step starts after it.
     pub by: Instant,
     /// Asks the run to stop at its next safe point.
     pub cancelled: CancellationToken,
-    /// What the user was shown that may be destroyed.
+    /// Destructive steps that the plan showed. The run performs no other destructive steps.
     pub approved: ApprovedChanges,
-    /// How long it pauses before it looks or tries again.
+    /// Delays between repeated observations and between retries.
     pub backoff: Backoff,
-    /// How often it tries again, in a row, when a host cannot be reached or the answer is lost.
+    /// Maximum number of consecutive retries when a host is unreachable or its response is lost.
     pub retries: u32,
 }
 
-/// What a run has reached.
+/// The outcome of a run, whether or not it finished.
 #[derive(Debug)]
 pub struct Converged<O, S> {
-    /// What was seen last, and after the last step. None when nothing could be seen since then.
+    /// The latest observation. `None` if no observation has succeeded since the last attempted step.
     pub observed: Option<O>,
     /// The steps that succeeded, in order.
     pub steps: Vec<Performed<S>>,
-    /// Why it is not all that was planned.
+    /// The reason why the run ended early. `None` if it reached the desired state.
     pub stopped: Option<Stopped>,
 }
 
 /// A step that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Performed<S> {
-    /// What was done.
+    /// The step that was performed.
     pub step: S,
-    /// How long that took.
+    /// The duration of the step.
     pub took: Duration,
 }
 
-/// How long the last observation may take, after the time limit or a cancellation: a state is to report what is.
+/// Timeout for the final observation after a failed step, a timeout or a cancellation. That observation keeps the Terraform state
+/// accurate.
 const LAST_OBSERVATION: Duration = Duration::from_secs(30);
 
-/// As often as this one step may be needed in a run. More is two steps that undo each other.
+/// Maximum number of times that a run performs the same step. Needing it more often suggests that two steps undo each other.
 const MOST_TIMES: usize = 5;
 
-/// Looks, does the one next step, and looks again, until the planner is content or something stops it.
+/// Observes the hosts, performs the next step and repeats, until the planner is done or the run is stopped.
 ///
 /// # Guarantees
-/// - What is done next follows from an observation that began after the last step ended, never from memory.
-/// - A step whose answer was lost is done again only if a later observation shows that it is still needed.
-/// - It ends between steps, never inside one, and then observes once more, so that the state can determine what is. When that
-///   observation shows that all is as desired, nothing stopped it.
-/// - It ends: each step is done a few times at most, each wait and each observation end with the time limit.
+/// - Each step is chosen from an observation that began after the previous step ended, never from cached state.
+/// - A step whose response was lost is repeated only if a later observation shows that it is still needed.
+/// - The run stops only between steps. It ends with an observation, so that the Terraform state can reflect the hosts. If that
+///   observation shows the desired state, the run counts as successful.
+/// - The run terminates: each step is performed a bounded number of times, and the deadline ends every wait and observation.
 ///
 /// # Assumptions
-/// The caller does not drop the future: it runs in a task of its own. A process that dies is survived; a new run
-/// continues from what it sees.
+/// The caller runs the future in its own task and does not drop it. If the process dies, a new run continues from the state that it
+/// observes.
 pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observed, W::Step> {
     let mut run_state =
         RunState { observed: None, steps: Vec::new(), is_fresh: false, failures: 0, waits: 0 };
     let mut stopped = run_state.follow(world, run).await.err();
-    // The others stopped it at or for want of an observation: one more reports nothing new.
+    // The other reasons arise from an observation or from a failure to observe, so observing again would add nothing.
     let is_stale = matches!(
         stopped,
         Some(Stopped::Host { .. } | Stopped::TimedOut { .. } | Stopped::Cancelled { .. })
@@ -98,16 +99,16 @@ async fn last_observation<W: World>(world: &mut W) -> Option<W::Observed> {
     }
 }
 
-/// Where a run has come to.
+/// The progress of a run.
 struct RunState<O, S> {
-    /// None from the begin of a step to the end of the next observation.
+    /// `None` from the start of a step until the next observation completes.
     observed: Option<O>,
     steps: Vec<Performed<S>>,
-    /// Nothing has been tried since the last of the steps, as far as is known.
+    /// True if the last entry of `steps` is the last step that can have changed a host.
     is_fresh: bool,
-    /// How often a host could not be reached, since the last step that succeeded.
+    /// Number of transient step failures since the last successful step.
     failures: u32,
-    /// How often the run has waited since the last step.
+    /// Number of waits since the last successful step.
     waits: u32,
 }
 
@@ -143,7 +144,7 @@ impl<O, S: Step> RunState<O, S> {
                 Ok(Err(source)) if tries == run.retries || !source.is_transient() => {
                     return Err(Stopped::StateUnknown(source));
                 }
-                // An observation changes nothing, so whether it ran does not matter.
+                // An observation changes nothing, so it is safe to retry even if it already ran.
                 Ok(Err(error)) => {
                     warn!(%error, "cannot check the hosts, and tries again");
                     match run.pause(tries).await {
@@ -201,7 +202,7 @@ impl<O, S: Step> RunState<O, S> {
                 Err(Stopped::Host { step: step.to_string(), source })
             }
             Err(source) => {
-                // It may have happened, and undone the step before: only a new observation can determine.
+                // An interrupted step may have run and undone the previous step. Only a new observation can show that.
                 self.is_fresh &= matches!(source, HostError::Unreachable { .. });
                 self.failures += 1;
                 warn!(%step, hosts, ?took, error = %source, "not known to be done");

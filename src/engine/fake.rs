@@ -1,7 +1,7 @@
-//! A fleet in memory, with all that can go wrong on one.
+//! An in-memory fleet with fault injection, for testing the convergence loop.
 //!
-//! A fleet is written as `a:up b:joined -c:up`: hosts with how far they are, those with `-` are not wanted. Behind them
-//! stand its quirks: `rivals` (what becomes ready stops the others), `useless:start` (the step has no effect).
+//! A fleet is described as `a:up b:joined -c:up`: each host with its phase, and with a leading `-` if it should be removed. Quirks may
+//! follow: `rivals` (starting a host stops all others) and `useless:start` (the named step has no effect).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,10 +18,10 @@ use super::World;
 pub(super) struct Host {
     pub(super) is_foreign: bool,
     pub(super) is_prepared: bool,
-    /// To join is not idempotent: a second time is seen here, and nothing repairs it.
+    /// Number of joins. Joining is not idempotent: a second join shows up here and is never repaired.
     pub(super) joined: u32,
     pub(super) is_started: bool,
-    /// A host that was started is up after as many observations.
+    /// Number of observations left until a started host is ready.
     pub(super) observations_to_go: u32,
 }
 
@@ -39,7 +39,7 @@ pub(super) enum Step {
 #[error("{0} holds the data of another party")]
 pub(super) struct Foreign(pub(super) String);
 
-/// How a call goes wrong.
+/// A failure to inject into a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Unreachable,
@@ -51,24 +51,24 @@ pub(super) enum Fault {
 pub(super) struct Fleet {
     pub(super) hosts: Hosts,
     pub(super) wanted: BTreeSet<String>,
-    /// How many observations it takes until what was started is up.
+    /// Number of observations that a started host needs to become ready.
     pub(super) slowness: u32,
     pub(super) are_rivals: bool,
     /// The first word of steps that have no effect.
     pub(super) useless: BTreeSet<String>,
-    /// By the number of the call, counted from 0.
+    /// Faults to inject into steps, by zero-based call number.
     pub(super) faults: BTreeMap<usize, Fault>,
     pub(super) blind: BTreeMap<usize, Fault>,
-    /// How long a step takes. Its effect comes about at the end, or at the begin if it is `hasty`.
+    /// The duration of a step. The step takes effect at its end, or at its start if `is_hasty` is set.
     pub(super) duration: Duration,
     pub(super) is_hasty: bool,
-    /// Every call and every observation, in order; a call that ended is marked.
+    /// A log of all steps and observations, in order. A step has one entry for its start and one for its end.
     pub(super) transcript: Vec<String>,
     pub(super) calls: usize,
     pub(super) observations: usize,
 }
 
-/// The planner: one host after the other, foreign data first, removals last.
+/// Plans the next step: refuses foreign data, then brings up the wanted hosts one at a time, and removes hosts last.
 pub(super) fn next(hosts: &Hosts, wanted: &BTreeSet<String>) -> Next<Step, Foreign> {
     if let Some((name, _)) = hosts.iter().find(|(_, it)| it.is_foreign) {
         return Next::Refuse(Foreign(name.clone()));

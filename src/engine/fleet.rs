@@ -1,4 +1,4 @@
-//! The hosts of one resource during one run: reached, locked and asked in parallel.
+//! Parallel connections, locks and calls to the hosts of one resource during one run.
 #![expect(
     clippy::disallowed_methods,
     reason = "remembers for how long a host has been unreachable"
@@ -17,14 +17,14 @@ use tracing::warn;
 
 use super::Stopped;
 
-/// A host that did not answer is not tried again for so long: each try takes seconds, and each observation would wait for it.
+/// Time for which an unreachable host is not contacted again. Each attempt takes seconds and would delay every observation.
 const LET_BE: Duration = Duration::from_secs(10);
 
-/// How often an observation that was cut off is repeated. A connection that broke may take a moment until it counts as closed.
+/// Number of retries for an interrupted observation. A broken connection may take a moment to be detected as closed.
 const RETRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Hosts by the keys that the user gave them.
+/// The hosts of one resource, indexed by their keys in the user's configuration.
 #[derive(Debug)]
 pub struct Fleet {
     hosts: Arc<Hosts>,
@@ -34,19 +34,20 @@ pub struct Fleet {
 #[derive(Debug)]
 struct Member {
     lease: Lease,
-    /// It answered the last time. So when it is lost it is waited for, as long as its connection specifies: it may be rebooting.
+    /// True if the last attempt to lock the host succeeded. If such a host disappears, it may be rebooting, so the run waits for it for
+    /// the boot timeout of its connection.
     is_expected: bool,
-    /// Since when it has not answered, and how that was put.
+    /// The time and error message of the last connection attempt, if the host was unreachable.
     unreachable: Mutex<Option<(Instant, String)>>,
-    /// The key that the host proved to have in a call without a lock.
+    /// The SSH host key that was verified during a call without a lock.
     host_key: OnceLock<String>,
 }
 
-/// The answers of all hosts, by their keys.
+/// The result of a call on each host, by host key.
 pub type Answers<T> = BTreeMap<String, Result<T, HostError>>;
 
 impl Fleet {
-    /// Nothing is contacted yet. `lock` is what keeps two runs on the same object apart.
+    /// Creates a fleet without contacting any host. `lock` names the lock that prevents concurrent runs on the same resource.
     pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<String, Target>, lock: &str) -> Self {
         let member = |target| {
             let lease = Lease::new(Arc::clone(&hosts), target, lock.to_owned());
@@ -61,7 +62,7 @@ impl Fleet {
         Self { hosts, members }
     }
 
-    /// The keys of the hosts, in order.
+    /// Returns the keys of the hosts in sorted order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
     }
@@ -72,11 +73,11 @@ impl Fleet {
         matches!(transport, Some(Transport::Local { .. }))
     }
 
-    /// Locks all hosts that answer. Those that are `awaited` are waited for, at most until `by`: they may be starting. The
-    /// others that do not answer are named in the log, and are unobserved from then on.
+    /// Locks all reachable hosts. Waits until `by` for the hosts in `awaited`, which may still be booting; the others get one attempt.
+    /// An unreachable host is logged and then counts as unobserved.
     ///
     /// # Errors
-    /// [`Stopped::Locked`]: another run is at work on one of them. Then this one holds none.
+    /// Returns [`Stopped::Locked`] if another run holds the lock on any host. All locks of this run are then released.
     pub async fn lock(&mut self, awaited: &BTreeSet<String>, by: Instant) -> Result<(), Stopped> {
         let locks = self.members.iter_mut().map(async |(key, member)| {
             let wait_policy =
@@ -96,8 +97,8 @@ impl Fleet {
         Err(Stopped::Locked(taken))
     }
 
-    /// Asks all hosts at the same time, each under the lock of this run, for an observation: what was cut off is asked again. A host
-    /// that answered before and is lost is waited for, as long as its connection specifies: it may be rebooting.
+    /// Calls `ask` on all hosts concurrently, under this run's lock. Interrupted calls are retried, so `ask` must only observe. A host
+    /// that was reachable before may be rebooting, so it is waited for, up to the boot timeout of its connection.
     pub async fn each<T, F, A>(&mut self, ask: F) -> Answers<T>
     where
         F: Fn(String, Locked) -> A,
@@ -118,8 +119,8 @@ impl Fleet {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Asks some of the hosts at the same time, each under the lock of this run, and each once: it may change something.
-    /// Keys that are no hosts are passed over.
+    /// Calls `ask` concurrently on the hosts in `keys`, under this run's lock. Calls are not retried, so `ask` may make changes. Unknown
+    /// keys are ignored.
     pub async fn some<T, F, A>(&mut self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
     where
         F: Fn(String, Locked) -> A,
@@ -131,10 +132,10 @@ impl Fleet {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Asks one of the hosts once, under the lock of this run: it may change something. None: the key is no host.
+    /// Calls `ask` once on the host `key`, under this run's lock; `ask` may make changes. Returns `None` if the key is unknown.
     ///
     /// # Errors
-    /// Those of the host.
+    /// Fails if the host cannot be reached or locked, or if `ask` fails.
     pub async fn one<T, F, A>(&mut self, key: &str, ask: F) -> Result<Option<T>, HostError>
     where
         F: Fn(String, Locked) -> A,
@@ -146,7 +147,7 @@ impl Fleet {
         }
     }
 
-    /// Asks all hosts at the same time without any lock, for an observation that changes nothing.
+    /// Calls `ask` on all hosts concurrently without locking them, for read-only observations.
     pub async fn observe<T, F, A>(&self, ask: F) -> Answers<T>
     where
         F: Fn(String, Host) -> A,
@@ -155,7 +156,7 @@ impl Fleet {
         self.observe_some(&self.members.keys().cloned().collect(), ask).await
     }
 
-    /// Asks some of the hosts at the same time without any lock, for an observation that changes nothing.
+    /// Calls `ask` concurrently on the hosts in `keys` without locking them, for read-only observations.
     pub async fn observe_some<T, F, A>(&self, keys: &BTreeSet<String>, ask: F) -> Answers<T>
     where
         F: Fn(String, Host) -> A,
@@ -167,10 +168,10 @@ impl Fleet {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Asks all hosts at the same time without any lock, for what each of them could determine: the first that can.
+    /// Calls `ask` on all hosts concurrently without locking them, and returns the first successful result.
     ///
     /// # Errors
-    /// None can: why not, by the keys of the hosts.
+    /// If the call fails on every host, returns each host's error under that host's key.
     pub async fn first<T, F, A>(&self, ask: F) -> Result<T, BTreeMap<String, HostError>>
     where
         F: Fn(String, Host) -> A,
@@ -206,7 +207,7 @@ impl Fleet {
         ask(key.to_owned(), host).await
     }
 
-    /// The keys that hosts have proven to have, for pinning: "ssh-ed25519 AAAA…".
+    /// Returns the verified SSH public key of each host ("ssh-ed25519 AAAA…"), for pinning.
     pub fn host_keys(&self) -> BTreeMap<String, String> {
         let key = |(key, member): (&String, &Member)| {
             Some((key.clone(), member.lease.host_key().or_else(|| member.host_key.get().cloned())?))
@@ -214,7 +215,7 @@ impl Fleet {
         self.members.iter().filter_map(key).collect()
     }
 
-    /// Gives all locks back, for the run that comes next while this process lives on.
+    /// Releases all locks, so that the next run can acquire them while this process is still alive.
     pub async fn release(&mut self) {
         join_all(self.members.values_mut().map(|it| it.lease.release())).await;
     }
@@ -247,8 +248,7 @@ impl Member {
         locked
     }
 
-    /// # Errors
-    /// What the last try has brought, if it is too early for another.
+    /// Fails with the previous connection error if the host was found unreachable less than `LET_BE` ago.
     fn let_be(&self) -> Result<(), HostError> {
         match &*self.unreachable() {
             Some((since, reason)) if since.elapsed() < LET_BE => {
@@ -271,10 +271,10 @@ impl Member {
     }
 }
 
-/// The most severe failure of a step over several hosts, if any failed: interrupted before failed before unreachable.
+/// Returns the results of all hosts if the call succeeded on every host.
 ///
 /// # Errors
-/// That one.
+/// Returns the most severe error among the hosts: `Interrupted`, then `Failed`, then `Unreachable`.
 pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostError> {
     let mut done = BTreeMap::new();
     let mut worst = None;
@@ -300,7 +300,7 @@ fn gravity(error: &HostError) -> u8 {
     }
 }
 
-/// An error with its sources, in one line.
+/// Formats an error and its sources on one line, separated by colons.
 pub fn chain(error: &dyn std::error::Error) -> String {
     let sources = std::iter::successors(Some(error), |it| (*it).source());
     sources.map(ToString::to_string).collect::<Vec<_>>().join(": ")
@@ -354,7 +354,7 @@ mod tests {
         assert_eq!(most_severe(fleet.each(async |_, _| Ok(())).await).unwrap().len(), 3);
     }
 
-    /// Each try takes as long as a connection may take, and a run has many observations.
+    /// Each attempt can take the whole connection timeout, and a run makes many observations.
     #[tokio::test(start_paused = true)]
     async fn pauses_between_tries_of_unreachable_host() {
         let fakes = three();
@@ -396,7 +396,7 @@ mod tests {
         fakes[2].hold_to_the_end_of_a_step("service-x", "anna", 9);
         let mut next = fleet("anna", &fakes);
         next.lock(&BTreeSet::new(), Instant::now()).await.unwrap();
-        // Not permanently.
+        // The wait for the lock is bounded.
         fakes[2].hold_to_the_end_of_a_step("service-x", "anna", u32::MAX);
         let stopped = fleet("anna", &fakes[2..]).lock(&BTreeSet::new(), Instant::now()).await;
         assert!(matches!(stopped, Err(Stopped::Locked(_))), "{stopped:?}");
@@ -409,7 +409,7 @@ mod tests {
         let fleet = fleet("anna", &fakes);
         let reported = fleet.first(async |key, host| {
             if key == "b" {
-                // It hangs.
+                // Simulate a host that hangs.
                 std::future::pending::<()>().await;
             }
             Ok(host.name().to_string())

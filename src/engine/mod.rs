@@ -1,8 +1,8 @@
-//! The one loop: observe, ask the planner, perform, and observe again (ADR 0002).
+//! The convergence loop that all resources share: observe the hosts, ask the planner, perform a step, repeat (ADR 0002).
 //!
-//! [`converge`] brings a [`World`] to what is desired. [`steps_of`] reports beforehand what it would do;
-//! [`ApprovedChanges`] is what of that the plan has shown and apply may not go beyond. [`record`] is what a host
-//! remembers of those who change it.
+//! [`converge`] brings a [`World`] to its desired state. [`steps_of`] predicts the steps for a plan. [`ApprovedChanges`] holds the
+//! destructive steps that the plan showed; an apply performs no other destructive steps. [`record`] defines the record that a host
+//! stores for each resource deployed on it.
 
 mod approved;
 mod backoff;

@@ -1,4 +1,4 @@
-//! What holds for the loop on every fleet, whatever goes wrong.
+//! Property tests of the convergence loop, with random fleets and faults.
 #![expect(clippy::disallowed_methods, reason = "a test measures paused time")]
 
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn fault() -> impl Strategy<Value = Fault> {
     ]
 }
 
-/// A fleet of any size and phase, and calls that go wrong at any place.
+/// Generates a fleet of up to four hosts in random phases, with faults in random steps and observations.
 fn any_fleet() -> impl Strategy<Value = Fleet> {
     let phases =
         vec(prop::sample::select(vec!["", "", "prepared", "joined", "up", "-up", "-joined"]), 0..5);
@@ -71,7 +71,7 @@ proptest! {
             healthy.blind.clear();
             let goal = undisturbed(&healthy).await;
             let mut fleet = fleet;
-            // The first run dies at any moment; each later one meets at least one of at most twelve faults.
+            // The first run is killed at a random time. Each later run that fails uses up at least one of at most twelve faults.
             let life = Duration::from_millis(life);
             let _ = timeout(life, converge(&mut fleet, &run_with(AMPLE, retries))).await;
             for _ in 0..13 {
@@ -97,10 +97,10 @@ proptest! {
             (fleet.are_rivals, fleet.useless) = (other.are_rivals, other.useless);
             let (began, limit) = (Instant::now(), Duration::from_secs(limit));
             let converged = converge(&mut fleet, &run_with(limit, 2)).await;
-            // The step that had begun, and the last observation.
+            // Allow for a step that started before the deadline, and for the final observation.
             prop_assert!(began.elapsed() <= limit + Duration::from_millis(1_200));
             prop_assert!(!fleet.is_joined_twice(), "{:?}", fleet.transcript);
-            // No caller cancels here, and all removals were announced.
+            // This test never cancels, and all removals are approved.
             let is_other =
                 matches!(converged.stopped, Some(Stopped::Cancelled { .. } | Stopped::NotApproved { .. }));
             prop_assert!(!is_other, "{}", end(&converged));

@@ -1,51 +1,51 @@
-//! What each host remembers of the object that lives on it.
+//! The record that a host stores for each resource deployed on it.
 //!
-//! A run writes it as its very first step, so that the next one recognises what was left unfinished. Import, restore
-//! and clean-up read it too. The host keeps its format next to it.
+//! A run writes the record as its first step, so that the next run can recognise unfinished work. Import, restore and clean-up also read
+//! it. The host stores the format version alongside the record.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The record of one object on one host.
+/// The record of one resource on one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Record {
-    /// What kind of object it is: `etcd_cluster`.
+    /// The resource type, such as `etcd_cluster`.
     pub kind: String,
-    /// Its name, chosen by the user.
+    /// The resource's name, chosen by the user.
     pub name: String,
-    /// Its id, chosen when it was created.
+    /// The resource's ID, assigned at creation.
     pub id: String,
-    /// Whether its creation came to an end.
+    /// True once the creation of the resource has finished.
     pub complete: bool,
     /// The configuration that was last applied, without secrets.
     pub applied: Map<String, Value>,
-    /// The ids of the objects that live off it.
+    /// The IDs of the resources that depend on this one.
     pub consumers: BTreeSet<String>,
 }
 
-/// The format that [`Record::print`] writes. Any change of the fields is a new one: an older provider that does not know
-/// a field would lose it.
+/// The format version that [`Record::print`] writes. Any change to the fields needs a new version, because an older provider would lose
+/// a field that it does not know.
 pub const FORMAT: u32 = 1;
 
-/// Why a record cannot be used.
+/// The reason why a stored record cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// A later provider wrote it.
+    /// A newer provider wrote the record, in the given format version.
     #[error("it has format {0}, and this provider reads up to {FORMAT}: use a later provider")]
     Newer(u32),
-    /// It was not written by a provider, or is damaged.
+    /// The record is damaged or was not written by a provider.
     #[error("it is not a record")]
     Malformed(#[source] serde_json::Error),
 }
 
 impl Record {
-    /// Reads a record of this format.
+    /// Parses a record that was stored with format version `format`.
     ///
     /// # Errors
-    /// It has a newer format, or is not a record.
+    /// Fails if `format` is newer than [`FORMAT`], or if `text` is not a valid record.
     pub fn parse(format: u32, text: &[u8]) -> Result<Self, RecordError> {
         if FORMAT < format {
             return Err(RecordError::Newer(format));
@@ -53,26 +53,26 @@ impl Record {
         serde_json::from_slice(text).map_err(RecordError::Malformed)
     }
 
-    /// The text that [`Record::parse`] reads back in [`FORMAT`], for people too.
+    /// Serialises the record as human-readable JSON in version [`FORMAT`], which [`Record::parse`] reads back.
     ///
     /// # Errors
-    /// None that a record can cause.
+    /// Passes on errors from `serde_json`, although no record can cause one.
     pub fn print(&self) -> Result<String, serde_json::Error> {
         let text = serde_json::to_string_pretty(self)?;
         Ok(text + "\n")
     }
 }
 
-/// The object that a run works on, as its state knows it.
+/// The identity of the resource that a run works on, according to the Terraform state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// What kind of object it is.
+    /// The resource type.
     pub kind: String,
-    /// Its name.
+    /// The resource's name.
     pub name: String,
-    /// Its id. None while it is being created: no state has kept one.
+    /// The resource's ID. `None` during creation, when the state has no ID yet.
     pub id: Option<String>,
-    /// The id that the present run gives to what it creates.
+    /// The ID that this run assigns if it creates the resource.
     pub given: Option<String>,
 }
 

@@ -1,33 +1,33 @@
-//! What a run would do, worked out without hosts: for the plan.
+//! Prediction of a run's steps for the Terraform plan, without contacting any host.
 
 use std::fmt::Write as _;
 
 use planner::{Next, Step};
 
-/// What a run would do if nothing went wrong.
+/// The steps that a run would perform if none of them failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepPlan<S, R> {
     /// The steps, in order.
     pub steps: Vec<S>,
-    /// What comes after them.
+    /// The reason why no further steps follow.
     pub end: End<R>,
 }
 
-/// How a step plan ends.
+/// The outcome of a predicted run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End<R> {
-    /// All is as desired.
+    /// The desired state is reached.
     Done,
-    /// The planner waits for something that the step plan cannot know.
+    /// The planner waits for a condition that cannot be predicted.
     Waits(String),
     /// The planner refuses to continue.
     Refused(R),
-    /// A step is needed again and again: planner and step plan disagree about what it does.
+    /// The steps repeat without end: the planner and the simulation disagree about a step's effect.
     Endless,
 }
 
 impl<R> End<R> {
-    /// Why there are no more steps, where the planner refuses them.
+    /// Returns the planner's refusal, if the prediction ended with one.
     pub fn refusal(self) -> Option<R> {
         match self {
             Self::Refused(refusal) => Some(refusal),
@@ -36,10 +36,10 @@ impl<R> End<R> {
     }
 }
 
-/// More than any real plan has: seven members with ten steps each.
+/// Maximum number of predicted steps. Well above any real plan, such as seven members with ten steps each.
 const MOST_STEPS: usize = 256;
 
-/// Asks the planner for one step after the other, and trusts that each does what `apply` specifies.
+/// Predicts the steps of a run: repeatedly asks the planner `next` for a step, and simulates the step's effect with `apply`.
 pub fn steps_of<O, S: Step, R>(
     mut observed: O,
     next: impl Fn(&O) -> Next<S, R>,
@@ -62,7 +62,8 @@ pub fn steps_of<O, S: Step, R>(
     StepPlan { steps, end }
 }
 
-/// The steps as the detail of one warning, numbered. None when nothing restarts, joins or leaves.
+/// Formats the steps as a numbered list for the detail of a warning. Returns `None` if no step is notable, such as a restart, a join or
+/// a removal.
 pub fn warning<S: Step>(steps: &[S]) -> Option<String> {
     if !steps.iter().any(|it| it.kind().is_notable()) {
         return None;
@@ -88,7 +89,7 @@ mod tests {
             |hosts| next(hosts, &fleet.wanted),
             |hosts, step| {
                 fleet.effect_of(step, hosts);
-                // What is started is trusted to become ready.
+                // Assume that a started host becomes ready.
                 for host in hosts.values_mut() {
                     host.observations_to_go = 0;
                 }

@@ -1,4 +1,4 @@
-//! Why a run ended before all was as planned.
+//! Reasons for a run to end before it reaches the desired state.
 
 use std::error::Error;
 
@@ -7,64 +7,64 @@ use planner::Kind;
 
 use super::preflight::{BlockedRoutes, PreflightError};
 
-/// Why a run ended early. What it had reached until then is in [`super::Converged`].
+/// The reason why a run ended early. Its progress up to that point is in [`super::Converged`].
 #[derive(Debug, thiserror::Error)]
 pub enum Stopped {
     /// The planner refuses to continue. The source is the `Refusal` of the world.
     #[error("it is not safe to continue")]
     Refused(#[source] Box<dyn Error + Send + Sync>),
-    /// Another run is at work on one of the hosts, or has been since this one began.
+    /// Another run holds the lock on one of the hosts, or has acquired it since this run began.
     #[error("another run is at work")]
     Locked(#[source] HostError),
-    /// Hosts are not fit for it, each with a reason. Nothing was changed.
+    /// Hosts failed the preflight checks; each entry is a host's key and a reason. Nothing was changed.
     #[error("{}", reported(.0))]
     PreflightFailed(Vec<(String, PreflightError)>),
-    /// Hosts do not reach what they need. Nothing was changed.
+    /// Required network connections between hosts are blocked. Nothing was changed.
     #[error("{0}")]
     Disconnected(Box<BlockedRoutes>),
-    /// A step failed, or could not be made to run.
+    /// A step failed, or its host stayed unreachable.
     #[error("cannot {step}")]
     Host {
-        /// What was to be done.
+        /// Description of the step.
         step: String,
-        /// How it failed, the last time.
+        /// The error from the last attempt.
         source: HostError,
     },
-    /// What is there could not be seen.
+    /// The state of the hosts could not be observed.
     #[error("cannot check the hosts")]
     StateUnknown(#[source] HostError),
-    /// A step succeeded, and is needed still or again. Doing it once more would not help.
+    /// A step succeeded, but the planner keeps requesting it. Repeating the step would not help.
     #[error("it did not help to {step}: it succeeded{}, and it is needed again", how_often(*times))]
     NoEffect {
-        /// What was done.
+        /// Description of the step.
         step: String,
-        /// How often this run has done it.
+        /// Number of times that this run performed the step.
         times: usize,
     },
-    /// The time limit passed.
+    /// The deadline passed.
     #[error("the time limit passed, waiting for {waiting_for}")]
     TimedOut {
-        /// What did not come about.
+        /// The condition that the run was waiting for.
         waiting_for: String,
     },
-    /// The run was asked to stop.
+    /// The run was cancelled.
     #[error("it was stopped {}", whereabouts(after.as_deref()))]
     Cancelled {
-        /// The last step that was done.
+        /// The last successful step, if any.
         after: Option<String>,
     },
-    /// A step would destroy what the plan did not report.
+    /// The next step is destructive, and the plan did not show it.
     #[error("the plan showed no {kind}, and it is necessary to {step}: plan again")]
     NotApproved {
-        /// What would be done.
+        /// Description of the step.
         step: String,
-        /// What that means.
+        /// The kind of destructive change that the step would make.
         kind: Kind,
     },
 }
 
 impl Stopped {
-    /// Why the planner refuses to continue, if it does and its refusals are of this type.
+    /// Returns the planner's refusal, if the run was stopped by a refusal of type `R`.
     pub fn refusal<R: Error + 'static>(&self) -> Option<&R> {
         match self {
             Self::Refused(refusal) => refusal.downcast_ref(),

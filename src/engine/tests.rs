@@ -1,4 +1,4 @@
-//! The loop on fleets in memory: what it does, and what it does when something goes wrong at any moment.
+//! Tests of the convergence loop on in-memory fleets, with and without injected faults.
 #![expect(clippy::disallowed_methods, reason = "a test measures paused time")]
 
 use std::error::Error as _;
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::fake::{self, Fault, Fleet, Foreign, Hosts};
 use super::*;
 
-/// Long enough for every fleet here, in the time of the test.
+/// A timeout, in simulated time, that is long enough for every fleet in these tests.
 pub(super) const AMPLE: Duration = Duration::from_mins(10);
 
 pub(super) fn run_with(limit: Duration, retries: u32) -> Run {
@@ -31,7 +31,7 @@ async fn ample(fleet: &mut Fleet) -> Converged<Hosts, fake::Step> {
     converge(fleet, &run).await
 }
 
-/// The end of a run: the chain of what stopped it, or "done".
+/// Returns the error that stopped the run together with its source, or "done".
 pub(super) fn end(converged: &Converged<Hosts, fake::Step>) -> String {
     let Some(stopped) = &converged.stopped else { return "done".to_owned() };
     let source = stopped.source().map(|it| format!(": {it}"));
@@ -89,13 +89,13 @@ async fn ends_wait_at_time_limit() {
     assert_eq!(end(&converged), "the time limit passed, waiting for a to become ready");
     // The last observation takes 0.1 s.
     assert_eq!(began.elapsed(), AMPLE + Duration::from_millis(100));
-    // It looks often at first, and then every few seconds.
+    // The loop polls often at first, then every few seconds.
     assert!((120..260).contains(&fleet.observations), "{} looks", fleet.observations);
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepts_success_at_time_limit() {
-    // The observation at 1.2 s finds it on its way; the limit cuts the pause after it; the last observation finds it up.
+    // At 1.2 s the host is still starting. The deadline ends the following pause, and the final observation finds the host ready.
     let mut fleet = Fleet::parse("a:joined");
     let converged = converge(&mut fleet, &run_with(Duration::from_millis(1_250), 3)).await;
     assert_eq!((end(&converged).as_str(), fleet.observations), ("done", 3));
@@ -164,7 +164,7 @@ async fn handles_each_kind_of_failure() {
 #[tokio::test(start_paused = true)]
 async fn counts_retries_per_step() {
     let mut fleet = Fleet::parse("a:prepared");
-    // Calls 0 to 2 and 4 to 6; call 3 joins, call 7 starts.
+    // Calls 0 to 2 and 4 to 6 fail; call 3 joins the host, and call 7 starts it.
     fleet.faults = [0, 1, 2, 4, 5, 6].map(|it| (it, Fault::Unreachable)).into();
     let converged = ample(&mut fleet).await;
     assert_eq!((end(&converged).as_str(), fleet.calls), ("done", 8));
@@ -193,7 +193,7 @@ async fn observes_after_lost_answer() {
 
 #[tokio::test(start_paused = true)]
 async fn repeats_step_undone_by_lost_one() {
-    // To start b stops a, and the answer is lost: a is started a second time, for it was not in vain.
+    // Starting b stops a, and the response is lost. Starting a again is allowed, because its first start did have an effect.
     let mut fleet = Fleet::parse("a:joined b:joined rivals");
     fleet.faults.insert(1, Fault::Lost { has_happened: true });
     let converged = ample(&mut fleet).await;
@@ -225,7 +225,7 @@ async fn omits_state_not_observed() {
     assert_eq!(converged.observed, None);
 }
 
-/// Everything that a run from here comes to when nothing goes wrong.
+/// Runs a copy of `fleet` to completion and returns the final state of its hosts.
 pub(super) async fn undisturbed(fleet: &Fleet) -> Hosts {
     let mut fleet = fleet.clone();
     assert_eq!(end(&ample(&mut fleet).await), "done");
@@ -301,7 +301,7 @@ async fn stops_cleanly_when_cancelled() {
             assert_eq!(end(&ample(&mut fleet).await), "done");
             assert_eq!(fleet.hosts, goal, "{start} {quarter}");
         }
-        // Before the first step, after each of the others, and not at all.
+        // Runs must have been stopped before the first step, after later steps, and not at all.
         assert!(3 <= ends.len(), "{ends:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! What the loop works on.
+//! The interface between the convergence loop and a resource's hosts and planner.
 
 use std::error::Error;
 use std::future::Future;
@@ -7,34 +7,34 @@ use planner::{Next, Step};
 
 use host::HostError;
 
-/// Hosts that can be checked and changed, together with the spec that decides how.
+/// A set of hosts that can be observed and changed, together with their desired state.
 pub trait World: Send {
-    /// Everything that was seen in one observation. A host that did not answer is in it as unobserved.
+    /// The result of one observation. A host that did not answer is included and marked as unobserved.
     type Observed: Send + Sync;
-    /// One thing to do.
+    /// A single action that the planner can request.
     type Step: Step;
-    /// Why the planner does not continue.
+    /// The planner's reason for refusing to continue.
     type Refusal: Error + Send + Sync + 'static;
 
-    /// Checks everything, and changes nothing.
+    /// Observes all hosts without changing them.
     ///
     /// # Assumptions
-    /// Work that was [interrupted](HostError::Interrupted) is over before this checks its host: an agent keeps the
-    /// lock of its host until then, and to look takes the lock. Otherwise a step could be repeated while it still runs.
+    /// An [interrupted](HostError::Interrupted) call has finished before its host is observed: the agent holds the host's lock until the
+    /// call ends, and observing acquires that lock. Otherwise a step could be repeated while it is still running.
     ///
-    /// It may be dropped partway, when the run is cancelled or its time is up.
+    /// The future may be dropped before it completes, when the run is cancelled or times out.
     ///
     /// # Errors
-    /// Nothing useful could be seen at all.
+    /// Fails if no usable state could be observed at all.
     fn observe(&mut self) -> impl Future<Output = Result<Self::Observed, HostError>> + Send;
 
-    /// What is to be done about it. Pure, and quick.
+    /// Asks the planner what to do next, given `observed`. Must be pure and fast.
     fn next(&self, observed: &Self::Observed) -> Next<Self::Step, Self::Refusal>;
 
-    /// Does one step, and waits no longer than until the hosts have answered: what the step achieves is seen by
-    /// the next looks. It is never dropped by the loop, so it sets time limits of its own.
+    /// Performs one step and returns as soon as the hosts have answered; later observations show the step's effect. The loop never drops
+    /// this future, so the implementation must set its own timeouts.
     ///
     /// # Errors
-    /// With several hosts in one step, the most severe kind: interrupted before failed before unreachable.
+    /// If the step fails on several hosts, returns the most severe error: `Interrupted`, then `Failed`, then `Unreachable`.
     fn perform(&mut self, step: &Self::Step) -> impl Future<Output = Result<(), HostError>> + Send;
 }

@@ -1,4 +1,4 @@
-//! What is to be the same on all hosts of a network, and is not. Pure.
+//! Comparison of the DNS results and MTUs that must be the same on all hosts of a network. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,38 +10,38 @@ use planner::name::List;
 
 use super::network::NetworkNeeds;
 
-/// Something that hosts see or have differently.
+/// A network setting that differs between hosts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Difference {
-    /// Where a name leads.
+    /// A DNS name resolves differently on different hosts.
     #[error(
         "{name} leads {}: give all hosts the same name servers, and the same entry in /etc/hosts if there is one",
         Groups(found)
     )]
     Name {
-        /// In DNS.
+        /// The DNS name.
         name: String,
-        /// By what the hosts find.
+        /// The keys of the hosts, grouped by their result of the lookup.
         found: BTreeMap<String, Vec<String>>,
     },
-    /// How large packets may be.
+    /// Hosts in the same subnet have different MTUs.
     #[error(
         "the MTU is {}: larger packets get lost between them, so set the same on all, such as `ip link set dev {interface} mtu {least}` on {host}, and in its network configuration",
         Groups(found)
     )]
     Mtu {
-        /// By what the hosts have, in bytes.
+        /// The keys of the hosts, grouped by MTU in bytes.
         found: BTreeMap<u32, Vec<String>>,
-        /// The smallest.
+        /// The smallest MTU.
         least: u32,
-        /// One that has more.
+        /// A host with a larger MTU, used as the example in the message.
         host: String,
-        /// Of that host.
+        /// The network interface of `host`.
         interface: String,
     },
 }
 
-/// `1500 on a, b, and 9000 on c`
+/// Hosts grouped by a value, displayed as `1500 on a, b, and 9000 on c`.
 struct Groups<'a, T>(&'a BTreeMap<T, Vec<String>>);
 
 impl<T: fmt::Display> fmt::Display for Groups<'_, T> {
@@ -54,7 +54,7 @@ impl<T: fmt::Display> fmt::Display for Groups<'_, T> {
     }
 }
 
-/// By what the hosts have answered.
+/// Returns the differences in DNS results and MTUs among the hosts' replies.
 pub(super) fn differences(
     needs: &NetworkNeeds,
     seen: &BTreeMap<String, CheckNetworkReply>,
@@ -67,7 +67,7 @@ fn name(name: &str, seen: &BTreeMap<String, CheckNetworkReply>) -> Option<Differ
     let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (host, reply) in seen {
         let Some(resolved) = reply.names.iter().find(|it| it.name == name) else { continue };
-        // A node may use its own API server.
+        // Ignore a name that resolves to the host itself: a node may use its own API server.
         let is_own = |it: &String| {
             it.parse().is_ok_and(|it: IpAddr| it.is_loopback())
                 || reply.addresses.iter().any(|own| own.address == *it)
@@ -82,14 +82,14 @@ fn name(name: &str, seen: &BTreeMap<String, CheckNetworkReply>) -> Option<Differ
     (1 < found.len()).then(|| Difference::Name { name: name.to_owned(), found })
 }
 
-/// The interface by which a host takes part.
+/// The interface that connects a host to its peers.
 struct Link<'a> {
     host: &'a str,
     address: &'a InterfaceAddress,
     network: Network,
 }
 
-/// Between networks there are routers, which report packets that are too large.
+/// Compares MTUs within each subnet. Different subnets may differ, because the routers between them report oversized packets.
 fn mtus(needs: &NetworkNeeds, seen: &BTreeMap<String, CheckNetworkReply>) -> Vec<Difference> {
     let links = seen.iter().filter_map(|(host, reply)| link(needs, host, reply));
     let mut links: Vec<_> = links.collect();
@@ -133,7 +133,7 @@ mod tests {
 
     const NAME: &str = "api.example.test";
 
-    /// Hosts as in "a 10.0.0.1/24 eth0 1500 10.0.0.100": the last is what the name leads to.
+    /// Checks hosts written as "a 10.0.0.1/24 eth0 1500 10.0.0.100". The last field is the address that `NAME` resolves to.
     fn check(hosts: &[&str], interfaces: &[(&str, &str)], expected: &[&str]) {
         let mut needs = NetworkNeeds { names: vec![NAME.to_owned()], ..NetworkNeeds::default() };
         let mut seen = BTreeMap::new();
@@ -179,9 +179,9 @@ mod tests {
         let differs = "api.example.test leads nowhere on b, and to 10.0.0.100 on a, c: give all hosts the same name servers, and the same entry in /etc/hosts if there is one";
         let (b, c) = ("b 10.0.0.2/24 eth0 1500 -", "c 10.0.0.3/24 eth0 1500 10.0.0.100");
         check(&[a, b, c], &[], &[differs]);
-        // There is no record yet.
+        // The DNS record does not exist yet.
         check(&[b, "d 10.0.0.4/24 eth0 1500 -"], &[], &[]);
-        // By an entry in /etc/hosts, each uses its own API server.
+        // Each host uses its own API server through an entry in /etc/hosts.
         let own = ["d 10.0.0.4/24 eth0 1500 10.0.0.4", "e 10.0.0.5/24 eth0 1500 127.0.0.1"];
         check(&[a, own[0], own[1]], &[], &[]);
     }
@@ -191,7 +191,7 @@ mod tests {
         let (a, b) = ("a 10.0.0.1/24 eth0 9000 -", "b 10.0.0.2/24 eth1 1500 -");
         let differs = "the MTU is 1500 on b, and 9000 on a: larger packets get lost between them, so set the same on all, such as `ip link set dev eth0 mtu 1500` on a, and in its network configuration";
         check(&[a, b], &[], &[differs]);
-        // A router is between them, and the kernel of one reported nothing.
+        // Host b is behind a router, and the MTU of c is unknown.
         check(&[a, "b 10.0.1.2/24 eth0 1500 -", "c 10.0.0.3/24 eth0 0 -"], &[], &[]);
         let differs = "the MTU is 1400 on a, and 1401 on b: larger packets get lost between them, so set the same on all, such as `ip link set dev vip0 mtu 1400` on b, and in its network configuration";
         check(&[a, b], &[("a", "vip0"), ("b", "vip0")], &[differs]);

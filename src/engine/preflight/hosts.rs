@@ -1,4 +1,4 @@
-//! Whether each host is fit for what is to be put on it.
+//! Preflight checks of individual hosts: architecture, identity, clock, privileges, disk space, ports and directory access.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,133 +10,134 @@ use planner::host::RENEW_IDENTITY;
 
 use crate::engine::{Fleet, Stopped};
 
-/// More would make certificates of one host invalid on another. Chrony and timesyncd keep within milliseconds.
+/// Maximum clock skew, in nanoseconds. With more, certificates issued on one host could be invalid on another. Chrony and timesyncd stay
+/// within milliseconds.
 const MOST_SKEW: i128 = 5_000_000_000;
 
-/// What one host is to offer.
+/// The requirements that one host must meet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Needs {
-    /// Whether the agent must run as root, which it does not under a root of its own.
+    /// True if the agent must run as root. That is not required when the agent is confined to its own root directory.
     pub root: bool,
     /// Bytes that must be free on the file system of each path.
     pub space: Vec<(String, u64)>,
-    /// TCP ports that nothing may listen on yet, each at an address or, when empty, at any.
+    /// TCP ports that must be unused, each with an address. An empty address means any address.
     pub ports: Vec<(String, u16)>,
-    /// Directories that services must get to.
+    /// Directories that services must be able to reach.
     pub passages: Vec<Access>,
 }
 
-/// A directory that is to be that of a service.
+/// A directory that a service must be able to reach, and the identity of that service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// Of the directory.
+    /// The path of the directory.
     pub path: String,
-    /// Whom the service runs as.
+    /// The user that the service runs as.
     pub user: String,
-    /// Its main group.
+    /// The primary group of the service.
     pub group: String,
-    /// Directories that its unit hides from it.
+    /// Directories that the service's systemd unit hides from the service.
     pub hidden: Vec<String>,
 }
 
-/// Why a host is not fit.
+/// The reason why a host failed the preflight checks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PreflightError {
-    /// Nothing is built for it.
+    /// No binaries exist for the host's CPU architecture.
     #[error("its processor is {0}, and there are binaries for x86_64 and aarch64 alone")]
     Architecture(String),
-    /// The user that logs in may not do what has to be done.
+    /// The agent needs root privileges and does not have them.
     #[error("the agent does not run as root: log in as root, or let the user use sudo")]
     NotRoot,
     /// A file system is too full.
     #[error("{path} has {available} bytes free, and {needed} are needed")]
     Space {
-        /// A path on it.
+        /// A path on the file system.
         path: String,
-        /// Free for everybody.
+        /// Bytes available to unprivileged users.
         available: u64,
-        /// Asked for.
+        /// Bytes required.
         needed: u64,
     },
-    /// Nothing can be written there.
+    /// A required path is on a read-only file system.
     #[error(
         "{path} is on a read-only file system: choose another directory, for binaries by `install_directory` of the provider block"
     )]
     ReadOnly {
-        /// A path on it.
+        /// The path that must be writable.
         path: String,
     },
-    /// A file system could not be measured.
+    /// The free space of a file system could not be determined.
     #[error("the space at {path} is not known: {reason}")]
     UnknownSpace {
-        /// A path on it.
+        /// A path on the file system.
         path: String,
-        /// What the host reported.
+        /// The error that the host reported.
         reason: String,
     },
-    /// The mode of a directory above keeps the service out.
+    /// The permissions of a parent directory prevent a service from reaching its directory.
     #[error(
         "{user} cannot enter {directory} (mode {mode:04o}) to reach {path}: run `chmod o+x {directory}` there"
     )]
     Closed {
-        /// Whom the service runs as.
+        /// The user that the service runs as.
         user: String,
-        /// What it is to use.
+        /// The directory that the service needs.
         path: String,
-        /// What is in the way.
+        /// The parent directory that the user cannot enter.
         directory: String,
-        /// Its permission bits.
+        /// The permission bits of `directory`.
         mode: u32,
     },
-    /// The unit keeps the service out.
+    /// The systemd unit hides a directory that the service needs.
     #[error(
         "{path} is below {directory}, which systemd hides from services: choose another directory, such as one below /var/lib"
     )]
     Hidden {
-        /// What it is to use.
+        /// The directory that the service needs.
         path: String,
-        /// What is in the way.
+        /// The hidden directory that contains `path`.
         directory: String,
     },
-    /// The way could not be checked.
+    /// A service's access to its directory could not be checked.
     #[error("whether {user} can reach {path} is not known: {reason}")]
     UnknownAccess {
-        /// Whom the service runs as.
+        /// The user that the service runs as.
         user: String,
-        /// What it is to use.
+        /// The directory that the service needs.
         path: String,
-        /// What the host reported.
+        /// The error that the host reported.
         reason: String,
     },
-    /// Another party is there.
+    /// Another process already listens on a required port.
     #[error("something listens on port {port} of {address} already")]
     Port {
-        /// Where it listens.
+        /// The address that the other process listens on.
         address: String,
-        /// The port.
+        /// The TCP port number.
         port: u16,
     },
-    /// The clocks differ.
+    /// The host's clock differs too much from the clock of the machine that runs the provider.
     #[error(
         "its clock is {} the one of this machine, and at most 5 s are tolerated: run `timedatectl set-ntp true` where the time is wrong",
         Skew(*ahead)
     )]
     Clock {
-        /// Nanoseconds.
+        /// Nanoseconds by which the host's clock is ahead; negative if it is behind.
         ahead: i128,
     },
-    /// Two keys lead to one machine.
+    /// The host has the same machine ID as another host, whose key is given.
     #[error(
         "it is the same machine as {0}, by its machine-id: if it was cloned, run `{renew}` there, and reboot it",
         renew = RENEW_IDENTITY
     )]
     SameMachine(String),
-    /// It cannot be determined from others.
+    /// The host has no machine ID, so it cannot be distinguished from other hosts.
     #[error("it has no machine-id: run systemd-machine-id-setup there")]
     NoMachine,
 }
 
-/// In words.
+/// A clock offset in nanoseconds, displayed as "7.2 s behind" or "7.2 s ahead of".
 struct Skew(i128);
 
 impl fmt::Display for Skew {
@@ -147,11 +148,12 @@ impl fmt::Display for Skew {
 }
 
 impl Fleet {
-    /// Judges some of the hosts, each by what it is to offer, which may follow from what is there already. Those that do
-    /// not answer are for the planner to judge.
+    /// Checks each host in `keys` against the requirements that `needs` returns for it, which may depend on the host's current state.
+    /// Unreachable hosts are skipped and left to the planner.
     ///
     /// # Errors
-    /// [`Stopped::PreflightFailed`] names every host that is not fit; [`Stopped::StateUnknown`] one that cannot determine.
+    /// Returns [`Stopped::PreflightFailed`] with every unsuitable host, or [`Stopped::StateUnknown`] if a host answers a query with an
+    /// error.
     pub async fn preflight<F, A>(
         &mut self,
         keys: &BTreeSet<String>,
@@ -185,7 +187,7 @@ impl Fleet {
     }
 }
 
-/// Everything that is not as it must be, host by host. Hosts that were not seen are not judged.
+/// Returns every failed check, each with the key of its host. Only the observed hosts in `hosts` are checked.
 fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, PreflightError)> {
     let mut machines = BTreeMap::new();
     let mut found = Vec::new();

@@ -1,7 +1,7 @@
-//! Whether hosts are fit for what is to be put on them: asked before the first change, so that a refusal leaves nothing.
+//! Preflight checks of hosts. They run before the first change, so that a failed check leaves nothing behind.
 //!
-//! `hosts` judges each host alone, `network` asks new hosts and their peers about each other. What that means is decided in `routes`,
-//! the table of who cannot reach whom, and in `differences`.
+//! `hosts` checks each host on its own. `network` probes the connections between new hosts and their peers. Its results are evaluated by
+//! `routes`, which lists the blocked connections, and by `differences`, which compares DNS results and MTUs.
 
 mod differences;
 mod hosts;

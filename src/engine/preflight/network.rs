@@ -1,4 +1,4 @@
-//! Asks hosts about the network between them: each new one opens its ports for a moment, and the others try them.
+//! Preflight check of the network: each new host briefly opens its ports, and the other hosts connect to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -10,50 +10,50 @@ use super::differences::{Difference, differences};
 use super::routes::{BlockedRoutes, Firewall, closed};
 use crate::engine::{Answers, Fleet, chain};
 
-/// Milliseconds. The kernel repeats a first packet after 1 s and after 3 s, so two lost ones are no silence.
+/// Timeout of a probe, in milliseconds. The kernel retransmits a SYN after 1 s and after 3 s, so two lost packets are tolerated.
 const LIMIT: u32 = 4000;
-/// An agent tries so many at a time.
+/// Maximum number of targets that an agent accepts in one request.
 const AT_ONCE: usize = 64;
 
 const FIREWALLD: &str = "firewalld.service";
 const UFW: &str = "/etc/ufw/ufw.conf";
 
-/// What hosts need of the network between them. Local hosts are left out: they share one machine.
+/// The network requirements of a resource's hosts. Local hosts are excluded, because they share one machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkNeeds {
-    /// Where the others reach each host, by its key.
+    /// The address at which the other hosts reach each host, by the host's key.
     pub hosts: BTreeMap<String, IpAddr>,
-    /// On which the services of each host listen.
+    /// The ports that the services on each host listen on.
     pub ports: Vec<Port>,
-    /// What runs elsewhere and is used by each host, by what people call it. One that it reaches is enough.
+    /// External servers that every host uses, by display name. A host must reach at least one of them.
     pub servers: BTreeMap<String, SocketAddr>,
-    /// DNS names that are to lead to the same address from everywhere.
+    /// DNS names that must resolve to the same addresses on all hosts.
     pub names: Vec<String>,
-    /// The interfaces that matter, where those are not the ones of the addresses, by the keys of hosts.
+    /// The interface whose MTU is compared, by the host's key. The default is the interface that has the host's address.
     pub interfaces: BTreeMap<String, String>,
 }
 
-/// A TCP port.
+/// A TCP port that hosts must reach on each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// Its number.
+    /// The port number.
     pub number: u16,
-    /// Whether nothing works before all hosts reach it.
+    /// True if the resource cannot work at all unless every host reaches this port.
     pub is_vital: bool,
 }
 
-/// What was found. Where all is well, there is nothing in it.
+/// The problems that the network check found. Empty if there are none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkErrors {
-    /// Between hosts.
+    /// Blocked connections, if any.
     pub closed: Option<BlockedRoutes>,
-    /// Among hosts.
+    /// DNS results and MTUs that differ between hosts.
     pub differences: Vec<Difference>,
 }
 
 impl Fleet {
-    /// Tries all ways from and to the hosts that are `new`. Those that do not answer are for the planner to judge. A port of a
-    /// host that was there before is left to its service, which may be starting.
+    /// Probes all connections from and to the hosts in `new`. Unreachable hosts are skipped and left to the planner. Ports are opened
+    /// only on new hosts: on an existing host the port belongs to its service, which may be starting.
     pub async fn check_network(
         &mut self,
         needs: &NetworkNeeds,
@@ -75,14 +75,14 @@ impl Fleet {
             host.check_network(request).await
         };
         let opened = answered(self.some(&keys, open).await);
-        // As long as these are there, the ports are open.
+        // The ports stay open until the guards in `ports` are dropped.
         let (mut seen, mut ports) = (BTreeMap::new(), Vec::new());
         for (key, (reply, open)) in opened {
             seen.insert(key, reply);
             ports.push(open);
         }
 
-        // No host reaches a host that is down, and no firewall is to blame for that.
+        // Skip hosts that are down, so that failed connections to them are not blamed on a firewall.
         let mut needs = needs.clone();
         needs.hosts.retain(|key, _| seen.contains_key(key));
         let routes = needs.routes(new);
@@ -110,14 +110,14 @@ impl Fleet {
 }
 
 impl NetworkNeeds {
-    /// Where the services of a host listen.
+    /// Returns the socket addresses that the services of the host `key` listen on.
     fn sockets(&self, key: &str) -> Vec<String> {
         let Some(address) = self.hosts.get(key) else { return Vec::new() };
         self.ports.iter().map(|it| SocketAddr::new(*address, it.number).to_string()).collect()
     }
 }
 
-/// What is not known is no error.
+/// Returns the successful results and logs the failures. A host that cannot be checked does not fail the preflight.
 fn answered<T>(answers: Answers<T>) -> BTreeMap<String, T> {
     let one = |(key, answer): (String, Result<T, HostError>)| match answer {
         Ok(answer) => Some((key, answer)),
@@ -135,7 +135,7 @@ async fn firewall(host: &Host) -> Result<Firewall, HostError> {
     if facts.units.iter().any(|it| it.active == "active") {
         return Ok(Firewall::Firewalld);
     }
-    // Its unit is active even where it is switched off.
+    // The ufw unit is active even when the firewall is disabled, so read its configuration instead.
     let settings = host.read(UFW, 0).await?;
     let settings = String::from_utf8_lossy(&settings.content);
     let is_on = settings.lines().any(|it| it.trim().eq_ignore_ascii_case("ENABLED=yes"));

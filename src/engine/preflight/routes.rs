@@ -1,4 +1,4 @@
-//! Which hosts cannot reach each other, in one table, and what opens the ways. Pure.
+//! The table of blocked connections between hosts, with the firewall commands that allow them. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,7 +11,7 @@ use planner::name::List;
 
 use super::network::NetworkNeeds;
 
-/// What a host is to reach.
+/// A destination that a host must be able to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Route {
     to: String,
@@ -21,26 +21,26 @@ pub(super) struct Route {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
-    /// Nothing works without it.
+    /// The resource cannot work without this connection.
     Vital,
-    /// Some uses need it.
+    /// Only some features need this connection.
     Useful,
-    /// One of these is enough.
+    /// At least one of the host's connections of this kind must work.
     One,
 }
 
-/// Ways between hosts that are closed, and what opens them.
+/// Blocked connections between hosts. Displayed as a table, followed by instructions for allowing them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BlockedRoutes {
-    /// Whether nothing works before they are open.
+    /// True if the resource cannot work until these connections are allowed.
     pub is_vital: bool,
     rows: Vec<Row>,
     strays: Vec<Stray>,
-    /// By the keys of hosts.
+    /// The active firewall of each destination host, by the host's key.
     pub(super) firewalls: BTreeMap<String, Firewall>,
 }
 
-/// Hosts that find the same at the same place.
+/// A table row: the hosts that got the same error when connecting to one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Row {
     from: Vec<String>,
@@ -49,7 +49,7 @@ struct Row {
     seen: String,
 }
 
-/// A host that does not have the address at which the others look for it.
+/// A host that does not have the address that is configured for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Stray {
     host: String,
@@ -57,17 +57,18 @@ struct Stray {
     own: Vec<IpAddr>,
 }
 
-/// What lets packets in on a host.
+/// The firewall that filters a host's incoming traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Firewall {
     Firewalld,
     Ufw,
-    /// Another one, or one in front of the host.
+    /// Another firewall on the host, or a firewall in front of it.
     Other,
 }
 
 impl NetworkNeeds {
-    /// What each host is to try, by its key: all that it has to do with a new host, and a new one all that it needs.
+    /// Returns the connections to probe, by the key of the source host. An existing host probes the new hosts; a new host probes all
+    /// other hosts and the external servers.
     pub(super) fn routes(&self, new: &BTreeSet<String>) -> BTreeMap<String, Vec<Route>> {
         let mut routes: BTreeMap<String, Vec<Route>> = BTreeMap::new();
         for from in self.hosts.keys() {
@@ -91,7 +92,7 @@ impl NetworkNeeds {
         routes
     }
 
-    /// Where a port was opened for this.
+    /// Returns the socket addresses that the agents opened for this check.
     fn opened(&self, seen: &BTreeMap<String, CheckNetworkReply>) -> BTreeSet<SocketAddr> {
         let of_host = |(key, reply): (&String, &CheckNetworkReply)| {
             let address = self.hosts.get(key).copied();
@@ -118,7 +119,8 @@ impl NetworkNeeds {
     }
 }
 
-/// What is closed of these ways, by what the hosts have opened and found. None: nothing is.
+/// Returns the blocked connections among `routes`, given the opened ports (`seen`) and the probe results (`dialled`). Returns `None` if
+/// there is no problem.
 pub(super) fn closed(
     needs: &NetworkNeeds,
     routes: &BTreeMap<String, Vec<Route>>,
@@ -131,7 +133,7 @@ pub(super) fn closed(
     for (from, found) in dialled {
         let (mut servers, mut closed_servers) = (0, 0);
         for (route, found) in routes.get(from).into_iter().flatten().zip(found) {
-            // Whatever is there is not that host.
+            // The host does not have this address, so the result says nothing about that host.
             if strays.iter().any(|it| it.address == route.at.ip()) {
                 continue;
             }
@@ -156,7 +158,8 @@ pub(super) fn closed(
     (!is_fine).then(|| BlockedRoutes { is_vital, rows, strays, firewalls: BTreeMap::new() })
 }
 
-/// A machine refuses where no process listens. Where a process does, something before it has refused.
+/// Describes why a probe failed, or returns `None` if the connection is not blocked. A refusal is normal when nothing listens on the
+/// port. If the port is known to be open, the refusal came from a firewall.
 fn fault(found: &Dialled, is_open: bool) -> Option<String> {
     match found.outcome() {
         Outcome::NoAnswer => {
@@ -169,7 +172,7 @@ fn fault(found: &Dialled, is_open: bool) -> Option<String> {
 }
 
 impl BlockedRoutes {
-    /// What is not reached.
+    /// Returns the names of the destinations that could not be reached.
     pub(super) fn targets(&self) -> BTreeSet<String> {
         self.rows.iter().map(|it| it.to.clone()).collect()
     }
@@ -187,7 +190,7 @@ impl BlockedRoutes {
         rows.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    /// What lets the packets in, once for all hosts where it is the same.
+    /// Returns instructions for opening the ports, one for each group of hosts with the same firewall and ports.
     fn remedies(&self) -> Vec<String> {
         let mut ports: BTreeMap<&String, BTreeSet<u16>> = BTreeMap::new();
         for row in &self.rows {
@@ -257,7 +260,7 @@ mod tests {
 
     const NEW: [&str; 3] = ["a", "b", "c"];
 
-    /// Three hosts, which use two ports of each other, and two servers.
+    /// Returns requirements for three hosts that use two ports on each other, and two external servers.
     fn needs() -> NetworkNeeds {
         let hosts = NEW.iter().zip(1..);
         let port = |number, is_vital| Port { number, is_vital };
@@ -270,7 +273,7 @@ mod tests {
         }
     }
 
-    /// What hosts find that have opened their ports: "a 10.0.0.2:2380 refused" is a fault, and all others are reached.
+    /// Evaluates simulated probes. Each of `faults`, such as "a 10.0.0.2:2380 refused", is a failed probe; all other probes succeed.
     fn find(new: &[&str], stray: &str, faults: &[&str]) -> Option<BlockedRoutes> {
         let new: BTreeSet<String> = new.iter().map(|it| (*it).to_owned()).collect();
         let needs = needs();
@@ -327,7 +330,7 @@ mod tests {
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2380 timed out"]), Some(true));
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2380 refused"]), Some(true));
         assert_eq!(is_vital(&NEW, &["a 10.0.0.2:2381 refused"]), Some(false));
-        // No process listens on a host that was there before, or the service has just ended: its machine answers.
+        // An existing host may refuse because its service is not listening or has just exited. The host is still reachable.
         assert_eq!(is_vital(&["c"], &["c 10.0.0.2:2380 refused"]), None);
         assert_eq!(is_vital(&["c"], &["c 10.0.0.2:2380 timed out"]), Some(true));
         // One server is enough.
@@ -367,7 +370,7 @@ Neither firewalld nor ufw is active on a: allow TCP port 2380 in the security gr
 
     #[test]
     fn reports_address_of_no_host() {
-        // Another machine may be there.
+        // Another machine may have that address.
         let closed = find(&NEW, "b", &["a 10.0.0.2:2380 timed out"]).unwrap();
         let expected = "b does not have the address 10.0.0.2, but 10.9.0.9: set its `address` to one that it has.";
         assert!(closed.is_vital && closed.to_string() == expected, "{closed}");
