@@ -1,4 +1,4 @@
-//! Binaries of a release, brought to a host.
+//! Calls that install, activate and remove versions of release binaries on a host.
 #![expect(clippy::disallowed_methods, reason = "reads what is to be uploaded")]
 
 use std::io::Cursor;
@@ -21,35 +21,35 @@ use super::messages::{
 };
 use super::{HostError, Locked};
 
-/// The most that one message may hold.
+/// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
 const WAITING: usize = 8;
-/// How often the log reports how far it is.
+/// Minimum interval between log lines about download progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Where an artifact comes from.
+/// The source of an artifact.
 #[derive(Clone, Debug)]
 pub enum Origin<'a> {
-    /// The host fetches it.
+    /// A URL that the host downloads itself.
     Url {
-        /// http or https.
+        /// The http or https URL.
         url: &'a str,
-        /// Empty: none. May hold a password.
+        /// The proxy URL, or empty for no proxy. May contain a password.
         proxy: &'a str,
-        /// PEM. Empty: those that the host trusts.
+        /// The CAs to trust, in PEM. Empty means the CAs that the host trusts.
         ca_bundle: &'a str,
     },
-    /// A file of this machine, which is uploaded.
+    /// A file on this machine, which is uploaded to the host.
     File(&'a Path),
-    /// The same, in memory.
+    /// Bytes in memory, which are uploaded to the host.
     Memory(&'a Bytes),
 }
 
 impl Locked {
-    /// Installs an artifact next to the other versions, once its digest is proven. Whether it was not there.
+    /// Verifies an artifact's digest and installs it alongside the other versions. Returns false if it was already installed.
     ///
     /// # Errors
-    /// It cannot be had, or is not what it should be. Then nothing was installed.
+    /// Fails if the artifact cannot be obtained or fails verification. In that case nothing is installed.
     pub async fn install(&self, artifact: Artifact, from: Origin<'_>) -> Result<bool, HostError> {
         match from {
             Origin::Url { url, proxy, ca_bundle } => {
@@ -117,10 +117,10 @@ impl Locked {
         Ok(taken?.changed)
     }
 
-    /// Makes a version that is installed the current one. Whether it was another.
+    /// Makes an installed version the current one. Returns false if it already was.
     ///
     /// # Errors
-    /// It is not there as it was installed.
+    /// Fails if the version is missing or has changed since its installation.
     pub async fn switch(&self, project: &str, version: &str) -> Result<bool, HostError> {
         let call = format!("switch {project} to {version}");
         let request = SwitchArtifactRequest {
@@ -131,10 +131,10 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.switch_artifact(request).await).await?.changed)
     }
 
-    /// Removes a version. Whether there was one.
+    /// Removes an installed version. Returns true if the version existed.
     ///
     /// # Errors
-    /// It is the current one.
+    /// Fails if the version is the current one.
     pub async fn uninstall(&self, project: &str, version: &str) -> Result<bool, HostError> {
         let call = format!("remove {project} {version}");
         let request = RemoveArtifactRequest {
@@ -146,7 +146,7 @@ impl Locked {
     }
 }
 
-/// A file that ends too early is noticed by the host, which knows how long it must be.
+/// Sends `open`, then the file in chunks. A read error just ends the stream: the host knows the size and detects the truncation.
 async fn send(
     mut file: impl AsyncRead + Unpin,
     open: UploadArtifactOpen,

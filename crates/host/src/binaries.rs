@@ -1,4 +1,4 @@
-//! The agents that travel with the provider, one file for each architecture.
+//! The agent binaries that ship with the provider, one for each architecture.
 #![expect(clippy::disallowed_methods, reason = "reads the agents next to the program")]
 
 use std::env;
@@ -8,60 +8,60 @@ use std::path::{Path, PathBuf};
 
 use sha256::Sha256;
 
-/// Where builds from source have them.
+/// The environment variable that names the directory of the agents, for builds from source.
 const VARIABLE: &str = "HA_AGENT_DIRECTORY";
 
-/// Names of files, and the machines they are for, as `uname -m` prints and as Rust does.
+/// The file name of each agent, with its architecture as `uname -m` and Rust name it.
 const FILES: [(&str, &str); 2] =
     [("ha-agent_linux_amd64", "x86_64"), ("ha-agent_linux_arm64", "aarch64")];
 
-/// The agents that are there. Reading them takes milliseconds each: once per process is enough.
+/// The available agent binaries. Reading each takes milliseconds, so load them once per process.
 #[derive(Clone, Debug)]
 pub struct Binaries(Vec<Binary>);
 
 /// An agent for one architecture.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binary {
-    /// The machine it runs on: `x86_64` or `aarch64`.
+    /// The architecture that the agent runs on: `x86_64` or `aarch64`.
     pub machine: &'static str,
-    /// Where it is.
+    /// The path of the binary on this machine.
     pub path: PathBuf,
-    /// In bytes.
+    /// The size of the binary in bytes.
     pub size: u64,
-    /// Its SHA-256.
+    /// The SHA-256 of the binary.
     pub sha256: [u8; 32],
 }
 
-/// Why there are no agents.
+/// A failure to load the agent binaries.
 #[derive(Debug, thiserror::Error)]
 pub enum BinariesError {
-    /// Neither file is there.
+    /// The directory contains no agent for any architecture.
     #[error(
         "there is no agent in {}: `{}` and `{}` belong next to the provider, or into the directory that {VARIABLE} names",
         directory.display(), FILES[0].0, FILES[1].0
     )]
     Missing {
-        /// Where they should be.
+        /// The directory that was searched.
         directory: PathBuf,
     },
-    /// One is there and cannot be read.
+    /// An agent binary exists but cannot be read.
     #[error("the agent {} cannot be read", path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the binary.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The system does not report where this binary is.
+    /// The path of the running provider cannot be determined.
     #[error("the path of this binary is not known")]
     Lost(#[source] io::Error),
 }
 
 impl Binaries {
-    /// Those in the directory that `HA_AGENT_DIRECTORY` names, else those next to the running binary.
+    /// Loads the agents from the directory that `HA_AGENT_DIRECTORY` names, or else from the directory of the running binary.
     ///
     /// # Errors
-    /// As [`Binaries::in_directory`], or when the system does not report where this binary is.
+    /// Fails like [`Binaries::in_directory`], or if the path of the running binary cannot be determined.
     pub fn find() -> Result<Self, BinariesError> {
         if let Some(directory) = env::var_os(VARIABLE) {
             return Self::in_directory(Path::new(&directory));
@@ -70,10 +70,10 @@ impl Binaries {
         Self::in_directory(program.parent().unwrap_or(Path::new("/")))
     }
 
-    /// Those in a directory, of which one may be missing.
+    /// Loads the agents from `directory`. An agent for one architecture is enough.
     ///
     /// # Errors
-    /// There is none, or one cannot be read.
+    /// Fails if the directory contains no agent, or if an agent cannot be read.
     pub fn in_directory(directory: &Path) -> Result<Self, BinariesError> {
         let mut all = Vec::new();
         for (file, machine) in FILES {
@@ -93,12 +93,12 @@ impl Binaries {
         Ok(Self(all))
     }
 
-    /// The one for that architecture, as Rust names it.
+    /// Returns the agent for the architecture `machine`, as Rust names it.
     pub fn of(&self, machine: &str) -> Option<&Binary> {
         self.0.iter().find(|it| it.machine == machine)
     }
 
-    /// All that are there.
+    /// Returns all available agents.
     pub fn all(&self) -> &[Binary] {
         &self.0
     }

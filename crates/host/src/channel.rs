@@ -1,4 +1,4 @@
-//! HTTP/2 over one stream, which is never opened a second time: that is what makes a loss visible.
+//! An HTTP/2 channel over a single stream. It never reconnects, so that callers notice a lost connection.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -13,31 +13,31 @@ use tonic::codegen::Service;
 
 use super::connect::Stream;
 
-/// With the patience below, a peer that stalls is noticed within 13 s. SSH keepalive alone would not notice an agent
-/// that is stopped.
+/// Interval between HTTP/2 pings. Together with `WAIT_LIMIT`, it detects a stalled peer within 13 s. SSH keepalives alone would not
+/// detect a stopped agent.
 const PING: Duration = Duration::from_secs(5);
 const WAIT_LIMIT: Duration = Duration::from_secs(8);
-/// The defaults of HTTP/2 make a slow upload over a long way. The agent has the same.
+/// Flow-control window. The HTTP/2 defaults make uploads slow on high-latency links. The agent uses the same sizes.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
-/// Carries calls to one agent.
+/// The HTTP/2 transport for gRPC calls to one agent.
 #[derive(Clone, Debug)]
 pub(super) struct Channel(http2::SendRequest<Body>);
 
-/// Why a call has no answer, which decides what may be done next.
+/// A transport failure. The variant determines whether the call is safe to retry.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Broken {
-    /// The request never left.
+    /// No part of the request was sent.
     #[error("the connection had ended before")]
     Before(#[source] hyper::Error),
-    /// It left, or part of it.
+    /// All or part of the request was sent.
     #[error("the connection broke")]
     Partway(#[source] hyper::Error),
 }
 
 impl Channel {
-    /// Speaks first. The second part of the result ends with the connection.
+    /// Performs the HTTP/2 client handshake. Returns the channel, and a future that drives the connection until it closes.
     pub(super) async fn open(
         stream: impl Stream,
     ) -> Result<(Self, impl Future<Output = Result<(), hyper::Error>>), hyper::Error> {
@@ -80,7 +80,7 @@ impl Service<http::Request<Body>> for Channel {
     }
 }
 
-/// Finds it among the sources of an error.
+/// Returns the [`Broken`] error in the source chain of `error`, if there is one.
 pub(super) fn broken<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Broken> {
     let mut sources = std::iter::successors(Some(error), |it| (*it).source());
     sources.find_map(|it| it.downcast_ref())

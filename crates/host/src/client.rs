@@ -1,4 +1,4 @@
-//! A host with an agent to talk to: the calls that change nothing.
+//! The connection to a host's agent, and the read-only calls.
 #![expect(
     clippy::disallowed_methods,
     reason = "heartbeats are sent by the clock, and clocks are compared"
@@ -25,23 +25,23 @@ use super::messages::{
 };
 use super::{HostError, HostName, InstallDirectory};
 
-/// The agent ends 30 s after the last one.
+/// Interval between heartbeats. The agent exits 30 s after the last heartbeat.
 const HEARTBEAT: Duration = Duration::from_secs(10);
-/// Of the messages that this provider speaks.
+/// The version of the agent protocol that this provider speaks.
 const FORMAT: u32 = 1;
-/// The largest file in one message, and room for what is around it.
+/// Maximum size of a gRPC message: the largest file, plus room for the other fields.
 const MESSAGE_LIMIT: usize = (16 << 20) + (64 << 10);
 
-/// What a host reports of itself, and how its clock stands to ours.
+/// The facts that a host reports about itself, and the offset of its clock from the local clock.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
     reply: FactsReply,
-    /// Nanoseconds by which the clock of the host is ahead of ours, or behind, that the round trip does not explain.
+    /// Nanoseconds by which the host's clock is ahead of the local clock (negative if behind), beyond what the round trip explains.
     pub ahead: i128,
 }
 
 impl Facts {
-    /// For tests of what is made of facts.
+    /// Creates facts from a given reply and clock offset, for tests of code that evaluates facts.
     pub fn new(reply: FactsReply, ahead: i128) -> Self {
         Self { reply, ahead }
     }
@@ -55,7 +55,8 @@ impl Deref for Facts {
     }
 }
 
-/// The host answered somewhen between the two, so a time between them is no difference.
+/// Returns the offset of the host's `clock` in nanoseconds. The host read its clock between `asked` and `answered`, so any time in that
+/// interval counts as no offset.
 fn ahead(clock: i64, asked: SystemTime, answered: SystemTime) -> i128 {
     let nanoseconds = |it: SystemTime| match it.duration_since(UNIX_EPOCH) {
         Ok(since) => i128::try_from(since.as_nanos()).unwrap_or(i128::MAX),
@@ -65,7 +66,7 @@ fn ahead(clock: i64, asked: SystemTime, answered: SystemTime) -> i128 {
     clock.saturating_sub(clock.clamp(asked, answered.max(asked)))
 }
 
-/// A connection to the agent of one host. Clones share it; it ends with the last of them.
+/// A connection to the agent of one host. Clones share the connection, which closes when the last clone is dropped.
 #[derive(Clone)]
 pub struct Host(Arc<Inner>);
 
@@ -79,11 +80,11 @@ struct Inner {
 }
 
 impl Host {
-    /// Speaks to the agent at the other end of a stream, which has sent its first line. `caller` is reported to the run that
-    /// finds a lock taken. `key` is what the host has proven to be, where the way there has such a thing.
+    /// Opens a connection over `stream` to an agent that has already sent its first line. `caller` is shown to other runs that find a
+    /// lock held by this one. `key` is the verified host key, if the transport has one.
     ///
     /// # Errors
-    /// No server answers there, or an agent that speaks otherwise.
+    /// Fails if the agent does not answer or speaks another protocol version, or if the host's services use another install directory.
     pub async fn open(
         name: HostName,
         stream: impl Stream,
@@ -130,35 +131,35 @@ impl Host {
         Ok(Self(Arc::new(inner)))
     }
 
-    /// How the user calls it.
+    /// Returns the name that the user gave the host.
     pub fn name(&self) -> &HostName {
         &self.0.name
     }
 
-    /// The key that it proved to have, as in known_hosts: "ssh-ed25519 AAAA…". None for a local one.
+    /// Returns the verified host key in known_hosts format ("ssh-ed25519 AAAA…"), or `None` for a local host.
     pub fn key(&self) -> Option<&str> {
         self.0.key.as_deref()
     }
 
-    /// Whether the agent runs as root.
+    /// Returns true if the agent runs as root.
     pub fn is_root(&self) -> bool {
         self.0.user == 0
     }
 
-    /// Whether a call has a chance. A connection that was lost silently still counts as open for some seconds.
+    /// Returns true unless the connection is known to be closed. A silently lost connection still counts as open for some seconds.
     pub fn is_open(&self) -> bool {
         self.0.channel.is_open()
     }
 
-    /// Whether both speak over one connection: a lock of one is then a lock of the other.
+    /// Returns true if both values share one connection, and therefore its locks.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Everything that is asked, in one message.
+    /// Returns all requested facts about the host, in one round trip.
     ///
     /// # Errors
-    /// As every call, see [`HostError`].
+    /// Fails if the connection fails or the agent cannot collect the facts; see [`HostError`].
     pub async fn facts(&self, request: FactsRequest) -> Result<Facts, HostError> {
         let asked = SystemTime::now();
         let call = self.call("report its facts", async |mut it| it.facts(request).await);
@@ -167,19 +168,19 @@ impl Host {
         Ok(Facts { reply, ahead })
     }
 
-    /// A regular file of at most `limit` bytes (0: 16 MiB), or that there is none.
+    /// Reads a regular file of at most `limit` bytes (0 means 16 MiB). A missing file is reported in the reply and is not an error.
     ///
     /// # Errors
-    /// It is larger, or no file, or cannot be read.
+    /// Fails if the file is too large, is not a regular file, or cannot be read.
     pub async fn read(&self, path: &str, limit: u64) -> Result<ReadReply, HostError> {
         let request = ReadRequest { path: path.to_owned().into(), limit };
         self.call(format!("read {path}"), async |mut it| it.read(request).await).await
     }
 
-    /// The names of all that is in a directory; none where there is no directory.
+    /// Returns the names of a directory's entries, or an empty list if the directory does not exist.
     ///
     /// # Errors
-    /// As every call, and where it cannot be listed.
+    /// Fails if the connection fails or the directory cannot be listed.
     pub async fn names(&self, path: &str) -> Result<Vec<String>, HostError> {
         let directories = vec![path.to_owned().into()];
         let facts = self.facts(FactsRequest { directories, ..FactsRequest::default() }).await?;
@@ -193,20 +194,20 @@ impl Host {
         }
     }
 
-    /// The records with these names; those that are not there are left out. No names: all of them.
+    /// Returns the records with the given names, omitting those that do not exist. Returns all records if `names` is empty.
     ///
     /// # Errors
-    /// One of them cannot be read.
+    /// Fails if a record cannot be read.
     pub async fn records(&self, names: &[&str]) -> Result<Vec<Record>, HostError> {
         let request = GetRecordsRequest { names: names.iter().map(|&it| it.to_owned()).collect() };
         let read = self.call("report its records", async |mut it| it.get_records(request).await);
         Ok(read.await?.records)
     }
 
-    /// The newest lines of what a service wrote, at most 64 KiB.
+    /// Returns the last `lines` lines of a service's log, at most 64 KiB.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// Fails if the log cannot be read.
     pub async fn logs(&self, unit: &str, lines: u32) -> Result<String, HostError> {
         let request = LogsRequest { unit: unit.to_owned(), lines };
         let call = format!("read the log of {unit}");
@@ -214,30 +215,31 @@ impl Host {
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// The newest entries of the journal under a lock, oldest first.
+    /// Returns the newest `last` journal entries that were written under `lock`, oldest first.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the journal cannot be read.
     pub async fn journal(&self, lock: &str, last: u32) -> Result<Vec<JournalEntry>, HostError> {
         let request = ReadJournalRequest { last, lock: lock.to_owned() };
         let read = self.call("read its journal", async |mut it| it.read_journal(request).await);
         Ok(read.await?.entries)
     }
 
-    /// Whether its packets reach these addresses with ports, in their order. Takes 10 s at most.
+    /// Tests TCP connections from the host to `targets`, and returns the results in the same order. Takes at most 10 s.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection to the agent fails or the agent rejects the request. An unreachable target is a result, not an error.
     pub async fn dial(&self, targets: &[SocketAddr]) -> Result<Vec<Dialled>, HostError> {
         let targets = targets.iter().map(ToString::to_string).collect();
         self.dials(DialRequest { targets, ..DialRequest::default() }).await
     }
 
-    /// Whether members of etcd are at these addresses that the host knows and that know it, in their order. The files are
-    /// paths on the host: CA, certificate and key. Each address gets `limit` to connect, and again for the handshake.
+    /// Tests mutual TLS connections from the host to the etcd members at `targets`, and returns the results in the same order. `files`
+    /// are the paths of the CA, the certificate and the key on the host. `limit` applies to each connection attempt, and again to each
+    /// handshake.
     ///
     /// # Errors
-    /// As every call; also where there are no such files.
+    /// Fails if the connection to the agent fails or one of the files is missing.
     pub async fn dial_with_tls(
         &self,
         targets: &[SocketAddr],
@@ -255,10 +257,10 @@ impl Host {
         Ok(dialled.await?.dialled)
     }
 
-    /// Who else is on the network of an interface.
+    /// Listens on an interface's network for hosts that claim an IP address, and for VRRP routers.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails, the request is invalid, or the agent cannot listen on the interface.
     pub async fn listen(&self, request: ListenRequest) -> Result<ListenReply, HostError> {
         self.call("listen on its network", async |mut it| it.listen(request).await).await
     }
@@ -267,7 +269,7 @@ impl Host {
         self.0.client.clone()
     }
 
-    /// One call, and what its failure means.
+    /// Makes one call and converts its failure to a [`HostError`]. `what` describes the operation in error messages.
     pub(super) async fn call<T>(
         &self,
         what: impl Into<String>,
@@ -282,8 +284,8 @@ impl Host {
         answer.map(Response::into_inner).map_err(|it| self.explain(&what, it))
     }
 
-    /// Which of the three kinds a failure is of. The code of a status alone cannot determine: tonic gives the same ones to
-    /// what an agent reported and to what became of the connection. Only the latter has a source.
+    /// Classifies a failed call as unreachable, failed or interrupted. The status code alone is not enough, because tonic uses the same
+    /// codes for the agent's errors and for transport errors. Only transport errors have a source.
     pub(super) fn explain(&self, call: &str, status: Status) -> HostError {
         let (host, call) = (self.0.name.clone(), call.to_owned());
         match (broken(&status), status.code()) {
@@ -293,7 +295,7 @@ impl Host {
             (Some(Broken::Partway(_)), _) => {
                 HostError::Interrupted { host, call, source: Box::new(status) }
             }
-            // The agent is ending and has not begun; or tonic found the connection closed before it sent anything.
+            // Either the agent is shutting down and did not start the call, or tonic found the connection closed before sending.
             (None, Code::Aborted | Code::Unknown) => {
                 HostError::Unreachable { host, source: status.message().into() }
             }
@@ -337,7 +339,7 @@ mod tests {
         check(102, 0);
         check(110, 8);
         check(93, -7);
-        // Our own clock was put back meanwhile.
+        // The local clock was set back during the call.
         assert_eq!(ahead(101_000_000_000, at(102), at(100)), -1_000_000_000);
     }
 }

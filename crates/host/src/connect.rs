@@ -1,4 +1,4 @@
-//! What all ways to an agent have in common.
+//! Traits and errors that all transports to an agent share.
 
 use std::fmt;
 
@@ -6,45 +6,46 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Cause;
 
-/// Anything that carries the bytes of an agent.
+/// A bidirectional byte stream to an agent.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
-/// What leads to a host in place of SSH or a child process.
+/// A custom transport to a host, used instead of SSH or a child process.
 pub trait Connector: fmt::Debug + Send + Sync {
-    /// The same for all that lead to the same host.
+    /// Returns an identifier that is equal for all connectors to the same host.
     fn key(&self) -> String;
 
-    /// A new connection.
+    /// Opens a new connection.
     ///
     /// # Errors
-    /// The host cannot be reached now.
+    /// Fails if the host is currently unreachable.
     fn connect(&self) -> Result<Box<dyn Stream>, ConnectError>;
 
-    /// The key that the host proves to have, if it has one.
+    /// Returns the host's verified key, if it has one.
     fn host_key(&self) -> Option<String>;
 }
 
-/// Why there is no connection. Nothing was asked of the agent yet, so nothing happened on the host.
+/// A failure to connect. No call has been sent to the agent yet, so nothing has changed on the host.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// No server answers: the network, a time limit, a host that stalls or boots. Worth trying again.
+    /// No server answered: the network failed, the attempt timed out, or the host is stalled or booting. A retry may succeed.
     #[error(transparent)]
     NoAnswer(Cause),
-    /// A server answers and lets no client in now: the host boots, or sshd has shut us out. Worth trying again, with pauses.
+    /// The server answered but accepts no login now: the host is booting, or sshd is blocking this client. A retry after a pause may
+    /// succeed.
     #[error(transparent)]
     Closed(Cause),
-    /// The login is denied. While a host is set up, its user or the key may still be missing; later it stays like this.
+    /// The login was denied. On a host that is still being set up, the user or key may appear later; otherwise the denial is permanent.
     #[error(transparent)]
     Denied(Cause),
-    /// A server answers, and this does not work: host key, sudo, disk. Trying again gives the same.
+    /// The server answered, but there is a permanent problem, for example with the host key, sudo or the disk. A retry would fail too.
     #[error(transparent)]
     Refused(Cause),
 }
 
 impl ConnectError {
-    /// Whether trying again may help, after all the waiting that [`Hosts::connect`](super::Hosts::connect) does.
+    /// Returns true if a retry may succeed, even after [`Hosts::connect`](super::Hosts::connect) has finished its own retries.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::NoAnswer(_) | Self::Closed(_))
     }

@@ -1,16 +1,16 @@
-//! The kinds of failure on a host. They exist because callers must act differently.
+//! Errors of calls to a host, classified by how the caller must react.
 
 use std::error::Error;
 
 use super::{ConnectError, HostName};
 
-/// What a connection failed of, whatever carries it.
+/// The underlying error of a failed connection, for any transport.
 pub type Cause = Box<dyn Error + Send + Sync>;
 
-/// Why a host did not do what it was asked to do.
+/// A failed call to a host.
 ///
 /// # Caveats
-/// None of these means that something is absent: that takes an answer.
+/// An error never means that something is absent from the host. Only a successful answer can show that.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// It never started: trying again is safe.
@@ -18,33 +18,33 @@ pub enum HostError {
     Unreachable {
         /// The host.
         host: HostName,
-        /// What the connection failed of.
+        /// The underlying connection error.
         source: Cause,
     },
-    /// It ran and refused: trying again gives the same answer.
+    /// The call ran and was refused or failed: trying again gives the same answer.
     #[error("{host}: cannot {call}: {reason}")]
     Failed {
         /// The host.
         host: HostName,
-        /// What was asked for, without secrets, in the imperative: "put /etc/etcd.conf".
+        /// The operation, in the imperative and without secrets: "put /etc/etcd.conf".
         call: String,
-        /// What the host reported.
+        /// The reason that the host reported.
         reason: String,
     },
-    /// The connection broke partway: it may have happened. Observe before anything else.
+    /// The connection broke during the call, so the call may have run. Observe the host before doing anything else.
     #[error("{host}: lost the connection, having asked it to {call}")]
     Interrupted {
         /// The host.
         host: HostName,
-        /// What was asked for.
+        /// The operation, in the imperative and without secrets.
         call: String,
-        /// What the connection broke of.
+        /// The underlying connection error.
         source: Cause,
     },
 }
 
 impl HostError {
-    /// The host that it happened on.
+    /// Returns the name of the host on which the call failed.
     pub fn host(&self) -> &HostName {
         match self {
             Self::Unreachable { host, .. }
@@ -53,7 +53,7 @@ impl HostError {
         }
     }
 
-    /// Whether trying again may help, having looked again where it may have happened.
+    /// Returns true if a retry may succeed. After an interrupted call, observe the host again before retrying.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { source, .. } => {

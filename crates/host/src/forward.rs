@@ -1,4 +1,4 @@
-//! A socket of a host, reached through its agent.
+//! Connections to a host's TCP and Unix sockets, tunnelled through its agent.
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, split};
@@ -10,24 +10,24 @@ use super::messages::forward_open::Target;
 use super::messages::{ForwardOpen, ForwardReply, ForwardRequest, forward_reply, forward_request};
 use super::{Host, HostError, Stream};
 
-/// What waits on the way before its writer waits.
+/// Number of bytes buffered in each direction before the writer has to wait.
 const PIPE: usize = 256 << 10;
 const CHUNK: usize = 64 << 10;
 const WAITING: usize = 4;
 
 impl Host {
-    /// A connection to a TCP port of the host: an IP address of its own, and the port.
+    /// Connects to a TCP port on the host. `address` is one of the host's own IP addresses with the port.
     ///
     /// # Errors
-    /// [`HostError::Failed`]: no process listens there, or it is not an address of the host.
+    /// Returns [`HostError::Failed`] if no process listens there, or if the address does not belong to the host.
     pub async fn forward(&self, address: &str) -> Result<impl Stream + use<>, HostError> {
         self.open_to(Target::Tcp(address.to_owned()), address).await
     }
 
-    /// A connection to a Unix socket of the host.
+    /// Connects to a Unix socket on the host.
     ///
     /// # Errors
-    /// [`HostError::Failed`]: no process listens there.
+    /// Returns [`HostError::Failed`] if no process listens on the socket.
     pub async fn forward_socket(&self, path: &str) -> Result<impl Stream + use<>, HostError> {
         self.open_to(Target::Unix(path.to_owned().into()), path).await
     }
@@ -41,12 +41,12 @@ impl Host {
         let (sender, requests) = mpsc::channel(WAITING);
         let open = ForwardOpen { target: Some(target) };
         let open = forward_request::Message::Open(open);
-        // There is room for the first.
+        // The channel is empty, so the first message always fits.
         let _ = sender.send(ForwardRequest { message: Some(open) }).await;
         let requests = ReceiverStream::new(requests);
         let answers = self.call(call.clone(), async |mut it| {
             let mut answers = it.forward(requests).await?.into_inner();
-            // The first answer states that it is open, or why not.
+            // The first reply confirms that the socket is open; otherwise the call fails with the reason.
             answers.message().await?;
             Ok(Response::new(answers))
         });
@@ -59,7 +59,7 @@ impl Host {
     }
 }
 
-/// Here to there. Its end closes that direction.
+/// Copies local writes to the host. Returning closes that direction of the tunnel.
 async fn send(mut reader: ReadHalf<DuplexStream>, sender: mpsc::Sender<ForwardRequest>) {
     let mut buffer = BytesMut::new();
     loop {
@@ -75,9 +75,9 @@ async fn send(mut reader: ReadHalf<DuplexStream>, sender: mpsc::Sender<ForwardRe
     }
 }
 
-/// There to here.
+/// Copies data from the host to the local stream.
 async fn receive(mut answers: Streaming<ForwardReply>, mut writer: WriteHalf<DuplexStream>) {
-    // When the reader that reads is gone, there is no reader to write to.
+    // A write fails once the local end has been dropped, which ends this task.
     while let Ok(Some(ForwardReply { message: Some(message) })) = answers.message().await {
         let written = match message {
             forward_reply::Message::Data(data) => writer.write_all(&data).await,

@@ -1,24 +1,24 @@
-//! The first line of an agent, behind whatever a login script printed.
+//! Detection of the agent's first line in output that may begin with text from login scripts.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use rustls::crypto::aws_lc_rs;
 
-/// More noise than this before the first word of ours is not waited out.
+/// Maximum number of unrelated bytes that are skipped before the agent's line.
 const MOST_NOISE: usize = 1 << 20;
-/// A line of ours is far shorter.
+/// Maximum length of an agent's line. Real lines are far shorter.
 const LONGEST_LINE: usize = 256;
 const NONCE_BYTES: usize = 16;
 
-/// A word that no login script knows: 32 hexadecimal digits, different each time.
+/// A random token of 32 hexadecimal digits that marks the agent's lines. No login script can know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Nonce(String);
 
-/// There is no end of what comes before the first line of ours.
+/// The error for too much output without a complete line from the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("more than {MOST_NOISE} bytes come before the first word of the agent")]
 pub(super) struct Noisy;
 
-/// Finds the lines `ha-agent NONCE …` in what arrives.
+/// An incremental parser that finds the lines `ha-agent NONCE …` in a byte stream.
 #[derive(Debug)]
 pub(super) struct Lines {
     mark: Vec<u8>,
@@ -27,7 +27,7 @@ pub(super) struct Lines {
 }
 
 impl Nonce {
-    /// A fresh one. `None`: this machine has no randomness to give.
+    /// Generates a new nonce. Returns `None` if the system's random number generator fails.
     pub(super) fn new() -> Option<Self> {
         let mut bytes = [0; NONCE_BYTES];
         aws_lc_rs::default_provider().secure_random.fill(&mut bytes).ok()?;
@@ -49,10 +49,10 @@ impl Lines {
         self.heard.extend_from_slice(bytes);
     }
 
-    /// What stands behind the nonce in the next line, once all of that line is there.
+    /// Returns the text after the nonce in the next marked line, or `None` until that line is complete.
     pub(super) fn line(&mut self) -> Result<Option<String>, Noisy> {
         let found = self.heard.windows(self.mark.len()).position(|it| it == self.mark);
-        // The beginning of a mark may have come already.
+        // Keep the end of the buffer, which may be the start of a marker.
         let noise = found.unwrap_or(self.heard.len().saturating_sub(self.mark.len()));
         self.heard.advance(noise);
         self.noise += noise;
@@ -70,7 +70,7 @@ impl Lines {
         Ok(Some(String::from_utf8_lossy(text).trim_end().to_owned()))
     }
 
-    /// What came behind the last line.
+    /// Returns the buffered bytes that follow the last line.
     pub(super) fn rest(self) -> Bytes {
         self.heard.freeze()
     }

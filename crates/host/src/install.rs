@@ -1,14 +1,15 @@
-//! Where hosts keep binaries.
+//! The directory in which hosts keep installed binaries.
 
-/// By default.
+/// The default install directory.
 const USUAL: &str = "/usr/local/lib/ha";
 
-/// A directory of hosts for binaries. Its signs mean the same to every shell, unit file and configuration.
+/// The install directory on hosts. It contains only characters that need no quoting in shells, unit files or configuration files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstallDirectory(String);
 
 impl InstallDirectory {
-    /// None: it is no absolute path of letters, digits, `-`, `_`, `.` and `/`, or has a part that is empty, `.` or `..`.
+    /// Parses an absolute path of letters, digits, `-`, `_`, `.` and `/`. Returns `None` for any other text, or if a component is empty,
+    /// `.` or `..`.
     pub fn parse(text: &str) -> Option<Self> {
         let is_fine = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
         let is_part = |it: &str| !matches!(it, "" | "." | "..") && it.bytes().all(is_fine);
@@ -16,17 +17,18 @@ impl InstallDirectory {
         is_path.then(|| Self(text.to_owned()))
     }
 
-    /// Of releases, and of what services run of ours. SELinux has the label of services for what is in a `bin` below `/opt`.
+    /// Returns the directory for release binaries and for the copy of the agent that services run. A custom install directory gets a
+    /// `bin` subdirectory, because SELinux labels files in a `bin` below `/opt` as executables that services may run.
     pub fn binaries(&self) -> String {
         if self.0 == USUAL { self.0.clone() } else { format!("{}/bin", self.0) }
     }
 
-    /// Of agents, by their digests. Nothing else is in it: old ones are removed.
+    /// Returns the directory for agent binaries, which are stored by digest. It must hold nothing else, because old entries are removed.
     pub(super) fn agents(&self) -> String {
         if self.0 == USUAL { format!("{USUAL}-agent") } else { format!("{}/bin/ha-agent", self.0) }
     }
 
-    /// The one that has these binaries.
+    /// Returns the install directory that has `binaries` as its binaries directory.
     pub(super) fn of(binaries: &str) -> &str {
         binaries.strip_suffix("/bin").unwrap_or(binaries)
     }

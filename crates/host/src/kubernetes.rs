@@ -1,13 +1,13 @@
-//! What the agent of a node does for a control plane alone: the first right in it, and a bundle of its keys.
+//! Calls that only a Kubernetes control plane needs: granting the first administrator role, and sealing a recovery bundle of keys.
 
 use super::messages::{BindAdministratorsReply, BindAdministratorsRequest, SealFilesRequest};
 use super::{Host, HostError, Locked};
 
 impl Host {
-    /// Files of this host, in a bundle that its recipients alone can read.
+    /// Returns files of this host as an encrypted bundle that only the request's recipients can read.
     ///
     /// # Errors
-    /// One of them is not there.
+    /// Fails if one of the files does not exist.
     pub async fn seal_files(&self, request: SealFilesRequest) -> Result<String, HostError> {
         let call = "seal a recovery bundle";
         Ok(self.call(call, async |mut it| it.seal_files(request).await).await?.bundle)
@@ -15,10 +15,11 @@ impl Host {
 }
 
 impl Locked {
-    /// Lets a group administrate the cluster of this host's API server; the claim is added. False: it did already.
+    /// Makes a group administrators of the cluster, through the API server on this host. Fills in the request's claim. Returns false if
+    /// the role bindings already existed.
     ///
     /// # Errors
-    /// The API server does not answer or refuses, or the CA is not there.
+    /// Fails if the API server is unreachable or refuses the request, or if the CA is missing.
     pub async fn bind_administrators(
         &self,
         request: BindAdministratorsRequest,

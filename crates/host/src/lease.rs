@@ -1,4 +1,4 @@
-//! A host that stays locked for a whole run, also when the connection is lost meanwhile.
+//! A lock on a host that lasts for a whole run and is reacquired after a lost connection.
 #![expect(clippy::disallowed_methods, reason = "waits for the lock of a connection that was lost")]
 
 use std::sync::Arc;
@@ -11,11 +11,12 @@ use super::locked::Asked;
 use super::messages::Holder;
 use super::{Host, HostError, Hosts, Locked, Target, WaitPolicy};
 
-/// An agent whose client is gone ends its step and then itself, 30 s after the last heartbeat at the latest.
+/// Maximum wait for the agent of a lost connection to release its lock. That agent finishes its step and exits, which it begins at the
+/// latest 30 s after the last heartbeat.
 const LINGER: Duration = Duration::from_secs(40);
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A host, its lock, and the number of the run that holds it.
+/// A run's lock on one host, with the generation that lets the run reacquire it.
 #[derive(Debug)]
 pub struct Lease {
     hosts: Arc<Hosts>,
@@ -26,33 +27,33 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// For a new run; nothing is locked yet.
+    /// Creates a lease for a new run, without connecting or locking yet.
     pub fn new(hosts: Arc<Hosts>, target: Target, lock: String) -> Self {
         Self { hosts, target, lock, generation: 0, held: None }
     }
 
-    /// Where it leads.
+    /// Returns the host that this lease is for.
     pub fn target(&self) -> &Target {
         &self.target
     }
 
-    /// The key that the host has proven to have. None: it was not reached, or has none.
+    /// Returns the verified host key, or `None` if the host is not locked or has no key.
     pub fn host_key(&self) -> Option<String> {
         self.held.as_ref()?.key().map(str::to_owned)
     }
 
-    /// The host, locked by this run. Who has lost his connection keeps the lock until his step has come to its end, whether
-    /// it was this run or another: this waits for that.
+    /// Returns the host, locked by this run, connecting and locking as needed. An agent that has lost its client, whether of this run or
+    /// another, keeps the lock until its current step ends; this method waits for that.
     ///
     /// # Errors
-    /// The host cannot be reached, or another run has the lock, or has had it since.
+    /// Fails if the host is unreachable, or if another run holds the lock or has held it since this run first acquired it.
     pub async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
         let host = self.hosts.connect(&self.target, wait_policy).await?;
         if let Some(held) = self.held.as_ref().filter(|it| it.is_same(&host)) {
             return Ok(held.clone());
         }
         let held = match self.lock(&host).await {
-            // The connection was lost before anybody noticed, and with it whatever was locked over it.
+            // The connection had already been lost unnoticed, together with its locks. Reconnect once.
             Err(error) if error.is_transient() => {
                 let host = self.hosts.connect(&self.target, wait_policy).await?;
                 self.lock(&host).await?
@@ -65,7 +66,7 @@ impl Lease {
 
     async fn lock(&self, host: &Host) -> Result<Locked, HostError> {
         let until = Instant::now() + LINGER;
-        // The agent of a lost connection may not have noticed yet.
+        // The holder may be this run's previous agent, which has not yet noticed that its connection is lost.
         let is_ours =
             |holder: &Holder| self.generation != 0 && holder.caller == self.hosts.caller();
         loop {
@@ -82,7 +83,7 @@ impl Lease {
         }
     }
 
-    /// Gives the lock back, if the connection still stands; otherwise it is gone anyway.
+    /// Releases the lock. Errors are only logged, because a lost connection releases the lock anyway.
     pub async fn release(&mut self) {
         if let Some(held) = self.held.take()
             && let Err(error) = held.release().await

@@ -1,7 +1,7 @@
-//! What the provider sends to a host, and how that can fail.
+//! Connections from the provider to the agents on hosts, the calls made over them, and their errors.
 //!
-//! [`Hosts`] keeps one connection to each [`Target`] for the whole process; [`Host`] is such a connection, with the calls
-//! that change nothing; [`Locked`] has those that do. [`Lease`] keeps a host locked over the loss of a connection.
+//! [`Hosts`] keeps one connection to each [`Target`] for the whole process. [`Host`] is such a connection and offers the read-only
+//! calls; [`Locked`] adds the calls that change the host. [`Lease`] keeps a host locked across reconnections.
 
 mod artifacts;
 mod binaries;

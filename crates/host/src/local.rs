@@ -1,4 +1,4 @@
-//! A host that is a directory of this machine: its agent is a child process, and needs no root.
+//! The transport for local hosts: a directory on this machine acts as the host, and its agent is an unprivileged child process.
 
 use std::io;
 use std::path::Path;
@@ -12,15 +12,15 @@ use tracing::debug;
 
 use super::connect::{ConnectError, Stream};
 
-/// It starts within milliseconds.
+/// Timeout for the agent's start, which normally takes milliseconds.
 const LIMIT: Duration = Duration::from_secs(10);
-/// Of its first line, and of what is kept of its complaints.
+/// Maximum number of bytes read of the agent's first line, and of its stderr.
 const MOST: usize = 4096;
 
-/// Starts the agent for the directory. It ends when the stream is dropped, once its current step is done.
+/// Starts an agent for the directory `root`. When the stream is dropped, the agent finishes its current step and exits.
 ///
 /// # Errors
-/// There is no such directory yet and none is to be made, or no such binary, or it does not become ready.
+/// Fails if the directory is missing and `may_make` is false, if the agent cannot be started, or if it does not become ready.
 pub(super) async fn open(
     agent: &Path,
     root: &Path,
@@ -35,7 +35,7 @@ pub(super) async fn open(
         let what = format!("there is no directory {} yet", root.display());
         return Err(ConnectError::NoAnswer(what.into()));
     }
-    // The output of a child of our own has nothing before its first line.
+    // A direct child prints nothing before its first line, so the nonce need not be random.
     let nonce = format!("{:016x}", std::process::id());
     let started = Command::new(agent)
         .args(["serve", "--nonce", &nonce, "--root"])
@@ -43,7 +43,7 @@ pub(super) async fn open(
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        // An interrupt at the terminal is for the provider to hear of.
+        // Use a separate process group, so that Ctrl-C at the terminal reaches the provider but not the agent.
         .process_group(0)
         .current_dir("/")
         .spawn();
@@ -76,11 +76,11 @@ async fn first_line(output: &mut (impl AsyncRead + Unpin)) -> io::Result<String>
     Ok(String::from_utf8_lossy(&line).into_owned())
 }
 
-/// The end of the process, and what it complained about.
+/// Waits for the process to exit, and returns its exit status and stderr as text.
 async fn last_words(mut child: Child) -> String {
     let mut printed = Vec::new();
     if let Some(errors) = child.stderr.take() {
-        // What cannot be read was not reported.
+        // On a read error, report whatever was read so far.
         let _ = errors.take(MOST as u64).read_to_end(&mut printed).await;
     }
     let status = child.wait().await.map_or_else(|it| it.to_string(), |it| it.to_string());

@@ -1,4 +1,4 @@
-//! A host under a lock: the calls that change it.
+//! Locking of a host, and the calls that change a locked host.
 
 use std::ops::Deref;
 
@@ -13,34 +13,34 @@ use super::messages::{
 };
 use super::{Host, HostError};
 
-/// Seconds. The service manager ends a service automatically before, whatever that may take to stop: an API server that has lost
-/// etcd does not end otherwise.
+/// Timeout for stopping a service, in seconds. It is long so that the service manager's own stop timeout expires first and kills the
+/// service. An API server that has lost etcd does not exit otherwise.
 const LONGEST_STOP: u32 = 900;
 
-/// A host that no other run changes under the same lock. The lock ends with the connection or with
-/// [`Locked::release`].
+/// A host on which this run holds a lock, so that no other run can change it under the same lock name. The lock lasts until the
+/// connection closes or [`Locked::release`] is called.
 #[derive(Clone, Debug)]
 pub struct Locked {
     host: Host,
     claim: Claim,
 }
 
-/// A file as it is to be.
+/// The desired content, mode and owner of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File {
-    /// Absolute, as the host sees it.
+    /// The absolute path on the host.
     pub path: String,
-    /// All of it.
+    /// The complete content.
     pub content: Vec<u8>,
     /// Permission bits.
     pub mode: u32,
-    /// Name of the owner; empty: the agent's.
+    /// The name of the owner. Empty means the agent's user.
     pub user: String,
-    /// Name of the group; empty: the agent's.
+    /// The name of the group. Empty means the agent's group.
     pub group: String,
 }
 
-/// The answer to the spec for a lock.
+/// The outcome of a lock request.
 pub(super) enum Asked {
     Held(Locked),
     Taken(Holder),
@@ -48,10 +48,10 @@ pub(super) enum Asked {
 }
 
 impl Host {
-    /// Takes a lock; never waits. `generation` 0 begins a new run, and the number of an earlier lock continues that one.
+    /// Acquires a lock without waiting. A `generation` of 0 starts a new run; the generation of an earlier lock resumes that run.
     ///
     /// # Errors
-    /// [`HostError::Failed`] names who has it, or reports that a later run was there.
+    /// Returns [`HostError::Failed`] if another run holds the lock, naming that run, or if a later run has held it since `generation`.
     pub async fn lock(&self, name: &str, generation: u64) -> Result<Locked, HostError> {
         match self.ask_lock(name, generation).await? {
             Asked::Held(locked) => Ok(locked),
@@ -85,7 +85,7 @@ impl Host {
 }
 
 impl Locked {
-    /// The number of the run, which a new connection continues with.
+    /// Returns the lock's generation, which identifies this run and lets a new connection resume it.
     pub fn generation(&self) -> u64 {
         self.claim.generation
     }
@@ -95,10 +95,10 @@ impl Locked {
         Some(self.claim.clone())
     }
 
-    /// Writes a whole file or nothing. Whether that changed anything.
+    /// Writes a file atomically. Returns true if that changed anything.
     ///
     /// # Errors
-    /// As every call, see [`HostError`].
+    /// Fails if the connection fails or the file cannot be written; see [`HostError`].
     pub async fn put(&self, file: File) -> Result<bool, HostError> {
         let call = format!("put {}", file.path);
         let request = PutRequest {
@@ -112,20 +112,21 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.put(request).await).await?.changed)
     }
 
-    /// Removes a file or an empty directory, or all that is below too. Whether there was one.
+    /// Removes a file or an empty directory; with `tree`, removes a directory recursively. Returns true if the path existed.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the path cannot be removed.
     pub async fn remove(&self, path: &str, tree: bool) -> Result<bool, HostError> {
         let request = RemoveRequest { claim: self.claim(), path: path.to_owned().into(), tree };
         let call = format!("remove {path}");
         Ok(self.call(call, async |mut it| it.remove(request).await).await?.changed)
     }
 
-    /// Renames in place. The same label names the same move. Where it is now, or that there was nothing.
+    /// Renames `path` by appending `.aside-` and `label`. Repeating the call with the same label is safe. Returns the new path, or
+    /// `None` if there was nothing to move.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the path cannot be renamed.
     pub async fn move_aside(&self, path: &str, label: &str) -> Result<Option<String>, HostError> {
         let request = MoveAsideRequest {
             claim: self.claim(),
@@ -137,10 +138,11 @@ impl Locked {
         Ok((!moved.is_empty()).then(|| String::from_utf8_lossy(&moved).into_owned()))
     }
 
-    /// Makes sure that a directory exists with this mode and owner; with `parents` those above too, 0755.
+    /// Ensures that a directory exists with the given mode and owner. With `parents`, also creates missing parents with mode 0755.
+    /// Returns true if that changed anything.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails, or if the directory cannot be created or given that mode and owner.
     pub async fn make_directory(
         &self,
         path: &str,
@@ -153,10 +155,10 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.make_directory(request).await).await?.changed)
     }
 
-    /// Gives a directory and everything in it to a user and a group. The directory itself gets `mode`.
+    /// Changes the owner and group of a directory and of everything in it. Sets `mode` on the directory itself.
     ///
     /// # Errors
-    /// The user does not exist, or a file cannot be changed.
+    /// Fails if the user does not exist or a file cannot be changed.
     pub async fn own_tree(
         &self,
         path: &str,
@@ -184,10 +186,10 @@ impl Locked {
         }
     }
 
-    /// Makes sure that a system user and its group exist.
+    /// Ensures that a system user and its group exist.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails, or if the user or group cannot be created.
     pub async fn ensure_user(
         &self,
         name: &str,
@@ -204,19 +206,20 @@ impl Locked {
         self.call(call, async |mut it| it.ensure_user(request).await).await
     }
 
-    /// Does something to a service and waits until it is done, at most 90 s; for its end as long as that takes. How it is then.
+    /// Applies `action` to a service, waits for it to complete, and returns the unit's new state. The timeout is 90 s, or 15 minutes for
+    /// a stop.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails, or if the action fails or times out.
     pub async fn service(&self, action: Action, unit: &str) -> Result<Option<Unit>, HostError> {
         let limit = if action == Action::Stop { LONGEST_STOP } else { 0 };
         self.service_within(action, unit, limit).await
     }
 
-    /// As [`Locked::service`], for one that takes its time to end. `limit`: seconds.
+    /// Applies `action` like [`Locked::service`], with a timeout of `limit` seconds, for a service that is slow to stop.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails, or if the action fails or times out.
     pub async fn service_within(
         &self,
         action: Action,
@@ -234,10 +237,10 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.service(request).await).await?.unit)
     }
 
-    /// Runs one of the few binaries that an agent runs; its status is for the caller to judge.
+    /// Runs one of the programs that the agent allows. The caller must check the exit status.
     ///
     /// # Errors
-    /// It could not be run.
+    /// Fails if the program cannot be run.
     pub async fn run(
         &self,
         program: Program,
@@ -253,20 +256,20 @@ impl Locked {
         .await
     }
 
-    /// As [`Locked::run`], with all that a request can express. The claim is added.
+    /// Runs a program like [`Locked::run`], with all options of a request. Fills in the request's claim.
     ///
     /// # Errors
-    /// It could not be run.
+    /// Fails if the program cannot be run.
     pub async fn ask_to_run(&self, request: RunRequest) -> Result<RunReply, HostError> {
         let call = format!("run {}", request.program().as_str_name().to_lowercase());
         let request = RunRequest { claim: self.claim(), ..request };
         self.call(call, async |mut it| it.run(request).await).await
     }
 
-    /// Installs packages of the distribution that are not there; those that are there are kept. Whether any was not.
+    /// Installs missing packages of the distribution and leaves installed ones unchanged. Returns true if any package was missing.
     ///
     /// # Errors
-    /// The end of what the package manager printed.
+    /// Fails if the installation fails. The error contains the end of the package manager's output.
     pub async fn ensure_packages(&self, names: &[&str]) -> Result<bool, HostError> {
         let packages = names.iter().map(|&it| it.to_owned()).collect();
         let request = EnsurePackagesRequest { claim: self.claim(), names: packages };
@@ -274,30 +277,30 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.ensure_packages(request).await).await?.changed)
     }
 
-    /// Replaces a record.
+    /// Creates or replaces a record. Returns true if the record changed.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the record cannot be written.
     pub async fn put_record(&self, record: Record) -> Result<bool, HostError> {
         let call = format!("put the record {}", record.name);
         let request = PutRecordRequest { claim: self.claim(), record: Some(record) };
         Ok(self.call(call, async |mut it| it.put_record(request).await).await?.changed)
     }
 
-    /// Removes a record. Whether there was one.
+    /// Removes a record. Returns true if the record existed.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the record cannot be removed.
     pub async fn remove_record(&self, name: &str) -> Result<bool, HostError> {
         let request = RemoveRecordRequest { claim: self.claim(), name: name.to_owned() };
         let call = format!("remove the record {name}");
         Ok(self.call(call, async |mut it| it.remove_record(request).await).await?.changed)
     }
 
-    /// Adds to the journal what only the provider knows.
+    /// Appends a note to the host's journal, for information that only the provider has.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the journal cannot be written.
     pub async fn note(&self, what: &str) -> Result<(), HostError> {
         let request = AppendJournalRequest {
             claim: self.claim(),
@@ -309,18 +312,18 @@ impl Locked {
         Ok(())
     }
 
-    /// What was done under this lock, newest last.
+    /// Returns the newest `last` journal entries that were written under this lock, oldest first.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the journal cannot be read.
     pub async fn journal_entries(&self, last: u32) -> Result<Vec<JournalEntry>, HostError> {
         self.host.journal(&self.claim.lock, last).await
     }
 
-    /// Gives the lock back before the connection ends.
+    /// Releases the lock without closing the connection.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the agent rejects the claim.
     pub async fn release(self) -> Result<(), HostError> {
         let request = UnlockRequest { claim: self.claim() };
         self.call("release its lock", async |mut it| it.unlock(request).await).await?;

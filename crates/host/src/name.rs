@@ -1,4 +1,4 @@
-//! How a host is called in texts.
+//! The validated name of a host, for use in messages and logs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,25 +7,25 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostName(String);
 
-/// Why a text is not a valid host name.
+/// The reason why a string is not a valid host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostNameError {
-    /// Nothing to call it by.
+    /// The name is empty.
     #[error("a host needs a name")]
     Empty,
-    /// Longer than any name in the DNS.
+    /// The name is longer than a DNS name can be.
     #[error("the name of a host has at most {MOST_BYTES} characters")]
     TooLong,
-    /// Spaces, quotes, line ends, letters beyond ASCII.
+    /// The name contains a forbidden character, such as a space, a quote, a line break or a non-ASCII letter.
     #[error("{0:?} has no place in the name of a host: use letters, digits, `.`, `-`, `_` and `:`")]
     Sign(char),
 }
 
-/// The most that a name in the DNS has, in text.
+/// The maximum length of a DNS name in text form.
 const MOST_BYTES: usize = 253;
 
 impl HostName {
-    /// The name as it was written.
+    /// Returns the name as the user wrote it.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -34,7 +34,7 @@ impl HostName {
 impl FromStr for HostName {
     type Err = HostNameError;
 
-    /// Names of the DNS, addresses, and keys of maps that resemble them.
+    /// Accepts DNS names, IP addresses, and map keys made of the same characters.
     fn from_str(text: &str) -> Result<Self, HostNameError> {
         let is_fine = |it: char| it.is_ascii_alphanumeric() || ".-_:".contains(it);
         match text.chars().find(|it| !is_fine(*it)) {

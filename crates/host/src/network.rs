@@ -1,21 +1,21 @@
-//! What a host finds on its network.
+//! Calls that check the network from a host.
 
 use tonic::{Response, Streaming};
 
 use super::messages::{CheckNetworkReply, CheckNetworkRequest, DiscoverRequest};
 use super::{Host, HostError};
 
-/// Ports of a host that others can try to reach. They are closed when this is dropped.
+/// A guard for the ports that a network check opened on a host. Dropping it closes the ports.
 #[derive(Debug)]
 pub struct OpenPorts {
     _call: Streaming<CheckNetworkReply>,
 }
 
 impl Host {
-    /// Opens ports of the host, and tries to reach others from there.
+    /// Opens ports on the host, connects from there to the targets, and resolves names.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection to the agent fails or the agent rejects the request. Failed probes are reported in the reply.
     pub async fn check_network(
         &self,
         request: CheckNetworkRequest,
@@ -28,12 +28,12 @@ impl Host {
         checked.await
     }
 
-    /// Fetches an OIDC discovery document from the host, and returns the issuer that it names. Takes 3 s at most.
+    /// Makes the host fetch an OIDC discovery document, and returns the issuer that it names. Takes at most 3 s.
     ///
-    /// Without `ca_bundle`, the CAs of the host are trusted.
+    /// Without `ca_bundle`, the host's own CAs are trusted.
     ///
     /// # Errors
-    /// [`HostError::Failed`]: the host cannot fetch the document.
+    /// Returns [`HostError::Failed`] if the host cannot fetch the document.
     pub async fn discover_issuer(
         &self,
         url: &str,

@@ -1,24 +1,26 @@
-//! How soon a host is tried again that does not let us in. Pure.
+//! Retry delays for a host that does not answer or rejects the login. Pure.
 
 use std::time::Duration;
 
 use super::ConnectError;
 
-/// Between two tries while no server answers.
+/// The delay between attempts while no server answers.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The first pause after a login that was not let in. sshd counts 5 s for each, and shuts an address out that has more than
-/// 15 s (`PerSourcePenalties` in sshd_config(5), OpenSSH 9.8 and newer): slower than that, they never add up.
+/// The first delay after a rejected login. sshd adds a 5 s penalty for each rejection and blocks an address whose penalty exceeds 15 s
+/// (`PerSourcePenalties` in sshd_config(5), OpenSSH 9.8 and newer). With delays above 5 s, the penalties never accumulate.
 pub(super) const FIRST: Duration = Duration::from_secs(6);
 const LONGEST: Duration = Duration::from_secs(30);
-/// A user and its key may arrive after sshd has started. A host that shows no other sign of starting has them after this.
+/// Grace period for denied logins, because a user and its key may be set up after sshd has started. After this time a denial is final,
+/// unless the host has shown other signs of booting.
 const SETTLED: Duration = Duration::from_secs(20);
 
-/// For how long observations skip a host that did not answer a try which took so long. Each resource would wait as long again.
+/// Returns the time for which observations skip a host after an unanswered attempt that lasted `took`. Otherwise every resource would
+/// wait that long again.
 pub(super) fn skip(took: Duration) -> Duration {
     (took * 5).min(LONGEST)
 }
 
-/// The tries of one wait.
+/// The retry state of one wait for a host.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     is_starting: bool,
@@ -26,7 +28,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// How long to wait now, `waited` after the first try. None: another try would give the same.
+    /// Returns the delay before the next attempt, given the time `waited` since the first. Returns `None` if a retry would not help.
     pub(super) fn pause(&mut self, error: &ConnectError, waited: Duration) -> Option<Duration> {
         match error {
             ConnectError::NoAnswer(_) => {
@@ -46,7 +48,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// The seconds at which logins are tried within five minutes.
+    /// Returns the times, in seconds, of the login attempts during the first five minutes.
     fn tries(errors: impl Fn(Duration) -> ConnectError) -> Vec<u64> {
         let (mut pace, mut now, mut tries) = (Pace::default(), Duration::ZERO, Vec::new());
         while now < Duration::from_mins(5) {
@@ -70,7 +72,7 @@ mod tests {
         let closed = |_| ConnectError::Closed("System is booting up".into());
         for tries in [tries(booting), tries(closed)] {
             assert!(tries.last().is_some_and(|it| 260 < *it), "{tries:?}");
-            // As sshd counts, with its defaults.
+            // Compute the penalty as sshd does with its default settings.
             let mut penalty = 0;
             for (before, now) in tries.iter().zip(&tries[1..]) {
                 penalty = (penalty + 5_u64).saturating_sub(now - before);

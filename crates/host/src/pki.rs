@@ -1,4 +1,4 @@
-//! Keys, requests and certificates on a host. No private key comes back.
+//! Calls that create keys, certificate requests and certificates on a host. None of them returns a private key.
 
 use super::messages::{
     MakeCaReply, MakeCaRequest, MakeCsrRequest, MakeKeyReply, MakeKeyRequest, SignRequest, Subject,
@@ -6,20 +6,21 @@ use super::messages::{
 use super::{Host, HostError, Locked};
 
 impl Host {
-    /// A request for a certificate in PEM, made with a key of the host.
+    /// Returns a certificate signing request in PEM for the private key at the path `key` on the host.
     ///
     /// # Errors
-    /// There is no such key.
+    /// Fails if the key does not exist.
     pub async fn make_csr(&self, key: &str, subject: Subject) -> Result<String, HostError> {
         let request = MakeCsrRequest { path: key.to_owned().into(), subject: Some(subject) };
         let call = format!("make a request with {key}");
         Ok(self.call(call, async |mut it| it.make_csr(request).await).await?.csr)
     }
 
-    /// A certificate in PEM for a client alone, for 24 hours at most. Nothing is written on the host, and no lock taken.
+    /// Signs a client-only certificate that is valid for at most 24 hours, and returns it in PEM. Needs no lock and writes nothing on
+    /// the host.
     ///
     /// # Errors
-    /// As [`Locked::sign`]; it is for something else.
+    /// Fails like [`Locked::sign`], and also if the request is for a server certificate or a longer lifetime.
     pub async fn sign_for_client(&self, request: SignRequest) -> Result<String, HostError> {
         let request = SignRequest { claim: None, ..request };
         Ok(self
@@ -30,10 +31,10 @@ impl Host {
 }
 
 impl Locked {
-    /// Makes sure that there is a private key, 0600, with this owner. One that is there stays.
+    /// Ensures that a private key exists at `path`, with mode 0600 and the given owner. An existing key is kept.
     ///
     /// # Errors
-    /// Something else is there.
+    /// Fails if the path holds something other than a private key.
     pub async fn make_key(
         &self,
         path: &str,
@@ -49,10 +50,10 @@ impl Locked {
         self.call(call, async |mut it| it.make_key(request).await).await
     }
 
-    /// Makes sure that a directory holds a certificate CA. One that is there stays.
+    /// Ensures that `directory` holds a certificate authority. An existing CA is kept.
     ///
     /// # Errors
-    /// Half of one is there, or something else.
+    /// Fails if the directory holds an incomplete CA or other content.
     pub async fn make_ca(
         &self,
         directory: &str,
@@ -69,10 +70,10 @@ impl Locked {
         self.call(call, async |mut it| it.make_ca(request).await).await
     }
 
-    /// Signs with a CA of this host; the claim is added. The certificate in PEM.
+    /// Signs a certificate with a CA on this host and returns it in PEM. Fills in the request's claim.
     ///
     /// # Errors
-    /// There is no CA, or it is not valid now, or the request for a certificate is wrong.
+    /// Fails if the CA is missing or not currently valid, or if the certificate request is invalid.
     pub async fn sign(&self, request: SignRequest) -> Result<String, HostError> {
         let request = SignRequest { claim: self.claim(), ..request };
         Ok(self

@@ -1,4 +1,4 @@
-//! One connection to each host for the whole process, whichever resource asks.
+//! The connection pool: one connection to each host, shared by all resources for the life of the process.
 #![expect(clippy::disallowed_methods, reason = "waits for hosts to start")]
 
 use std::collections::HashMap;
@@ -14,17 +14,17 @@ use super::connect::{ConnectError, Connector, Stream};
 use super::pace::{self, Pace};
 use super::{Binaries, Host, HostError, HostName, InstallDirectory, local, ssh};
 
-/// A host to go to.
+/// A host to connect to.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// How the user calls it.
+    /// The name that the user gave the host.
     pub name: HostName,
-    /// How to get there.
+    /// The means of reaching the host.
     pub transport: Transport,
 }
 
 impl Target {
-    /// How long it is waited for when it may be starting.
+    /// Returns the time to wait for the host when it may be booting.
     pub fn boot_wait(&self) -> Duration {
         match &self.transport {
             Transport::Ssh(target) => target.connection.boot_wait,
@@ -32,7 +32,8 @@ impl Target {
         }
     }
 
-    /// Whether both lead to the same machine as far as their words report, no matter who logs in.
+    /// Returns true if both targets name the same address and port, directory or connector. Ignores the login user and resolves no
+    /// names.
     pub fn is_same_location(&self, other: &Self) -> bool {
         match (&self.transport, &other.transport) {
             (Transport::Local { root }, Transport::Local { root: other }) => root == other,
@@ -44,7 +45,7 @@ impl Target {
         }
     }
 
-    /// What stands before each path of the host in what its binaries are given.
+    /// Returns the prefix for paths that are passed to programs on the host: the root directory of a local host, otherwise empty.
     pub fn root(&self) -> &str {
         match &self.transport {
             Transport::Local { root } => root.to_str().unwrap_or_default(),
@@ -52,7 +53,7 @@ impl Target {
         }
     }
 
-    /// Where the host keeps binaries, as the host calls it.
+    /// Returns the path of the binaries directory as seen on the host.
     pub fn binaries(&self) -> String {
         match &self.transport {
             Transport::Ssh(it) => it.install_directory.binaries(),
@@ -63,35 +64,35 @@ impl Target {
     }
 }
 
-/// How to get to a host.
+/// The means of reaching a host.
 #[derive(Clone, Debug)]
 pub enum Transport {
-    /// It is a directory of this machine.
+    /// A directory on this machine acts as the host.
     Local {
-        /// What stands for `/`.
+        /// The directory that acts as the host's `/`.
         root: PathBuf,
     },
-    /// By SSH.
+    /// The host is reached over SSH.
     Ssh(ssh::Target),
-    /// By what the caller has.
+    /// The host is reached through a connector that the caller supplies.
     Custom(Arc<dyn Connector>),
 }
 
-/// How long a host that does not answer is waited for.
+/// The policy for waiting for a host that does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitPolicy {
-    /// One try, for an observation: it may not have been built yet. Not even the directory of a local host is made.
+    /// Makes one attempt, for an observation: the host may not exist yet. Does not create the directory of a local host.
     Once,
-    /// Until it has started, or this moment.
+    /// Retries until the host has booted or this deadline passes.
     Boot(Instant),
 }
 
-/// While another call waits for the same host to start.
+/// The time that a single attempt waits while another task is connecting to the same host.
 const ONCE: Duration = Duration::from_secs(10);
-/// A try that fails sooner costs too little to be remembered.
+/// Unanswered attempts that fail faster than this are cheap to repeat, so they are not cached.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The connections, by where they lead.
+/// A pool of connections to agents, indexed by destination.
 #[derive(Debug)]
 pub struct Hosts {
     caller: String,
@@ -101,19 +102,19 @@ pub struct Hosts {
     slots: std::sync::Mutex<HashMap<String, Arc<Mutex<Slot>>>>,
 }
 
-/// What is known of one way to a host.
+/// The connection to one destination, and its recent failures.
 #[derive(Debug, Default)]
 struct Slot {
     host: Option<Host>,
-    /// The last login that was not let in, and when the next one may be tried, no matter who asks.
+    /// The last rejected login, and the earliest time at which any caller may try again.
     refusal: Option<(Instant, Arc<ConnectError>)>,
-    /// The last try without an answer, and until when it also answers each [`WaitPolicy::Once`].
+    /// The last unanswered attempt, and the time until which its error is also returned for [`WaitPolicy::Once`].
     no_answer: Option<(Instant, Arc<ConnectError>)>,
 }
 
 impl Slot {
-    /// Remembers a login that was not let in, so that others who ask for the host don't add to the count of its sshd.
-    /// And a try without an answer, so that they don't wait for the same.
+    /// Caches a connection error and returns it. A rejected login is cached so that other callers do not add to sshd's penalty count. A
+    /// slow unanswered attempt is cached so that they do not wait for the same timeout.
     fn note(&mut self, error: ConnectError, until: Instant, took: Duration) -> ConnectError {
         let (noted, until) = match error {
             ConnectError::Closed(_) | ConnectError::Denied(_) => (&mut self.refusal, until),
@@ -137,20 +138,20 @@ fn again(error: &Arc<ConnectError>) -> ConnectError {
 }
 
 impl Hosts {
-    /// None yet. `caller` is reported to the run that finds a lock taken. The agents are those that are in `directory`; without
-    /// one, as [`Binaries::find`] has it.
+    /// Creates an empty pool. `caller` is shown to other runs that find a lock held by this one. The agent binaries are read from
+    /// `directory`, or located by [`Binaries::find`] if it is `None`.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
         let (agents, connectors) = (OnceLock::new(), HashMap::new());
         Self { caller, directory, agents, connectors, slots: std::sync::Mutex::default() }
     }
 
-    /// Connects by these to hosts with such an address, and to local hosts with such a root.
+    /// Overrides the transport for some hosts. Each key of `connectors` is the address of an SSH host or the root of a local host.
     #[must_use]
     pub fn with_connectors(self, connectors: HashMap<String, Arc<dyn Connector>>) -> Self {
         Self { connectors, ..self }
     }
 
-    /// Looked for once, and only when a host is to be reached.
+    /// Returns the agent binaries. They are loaded once, on first use.
     fn agents(&self) -> Result<&Binaries, ConnectError> {
         let found = self.agents.get_or_init(|| {
             let found = match &self.directory {
@@ -162,26 +163,26 @@ impl Hosts {
         found.as_ref().map_err(|it| ConnectError::Refused(it.clone().into()))
     }
 
-    /// The SHA-256 of the agent for machines of this kind.
+    /// Returns the SHA-256 of the agent binary for the architecture `machine`.
     ///
     /// # Errors
-    /// There is none, in words.
+    /// Returns a message if no agent for that architecture can be loaded.
     pub fn agent_digest(&self, machine: &str) -> Result<[u8; 32], String> {
         let agents = self.agents().map_err(|err| err.to_string())?;
         let agent = agents.of(machine).map(|it| it.sha256);
         agent.ok_or_else(|| format!("no agent for {machine} came with the provider"))
     }
 
-    /// Who these connections speak for.
+    /// Returns the caller description that is sent to agents.
     pub fn caller(&self) -> &str {
         &self.caller
     }
 
-    /// The connection to a host, a new one if there is none or it was lost.
+    /// Returns the open connection to a host, or connects if there is none.
     ///
     /// # Errors
-    /// [`HostError::Unreachable`], always; whether it may be another time is reported by
-    /// [`is_transient`](HostError::is_transient).
+    /// Every error is [`HostError::Unreachable`]. Use [`is_transient`](HostError::is_transient) to find out whether a later attempt may
+    /// succeed.
     pub async fn connect(
         &self,
         target: &Target,
@@ -287,11 +288,11 @@ impl Hosts {
 }
 
 impl Transport {
-    /// The same for ways that lead to the same place with the same rights.
+    /// Returns the pool key, which is equal for transports that reach the same host with the same credentials.
     fn key(&self) -> String {
         match self {
             Self::Local { root } => format!("local {}", root.display()),
-            // A connection of the provider block lives as long as the process.
+            // The pointer is a stable identity, because a connection of the provider block lives as long as the process.
             Self::Ssh(it) => format!(
                 "ssh {}@{}:{} {:?} {:p}",
                 it.user,
@@ -311,7 +312,7 @@ mod tests {
 
     use super::*;
 
-    /// Accepts connections and never answers. It has the other end of each.
+    /// A connector that accepts connections and never answers. It keeps the far end of each connection open.
     #[derive(Debug, Default)]
     struct Frozen(std::sync::Mutex<Vec<DuplexStream>>);
 

@@ -1,4 +1,4 @@
-//! Snapshots on their way to hosts, and what is made of them there.
+//! Calls that copy etcd snapshots to hosts and restore members from them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,24 +18,24 @@ use super::messages::{
 };
 use super::{Host, HostError, Locked};
 
-/// The most that one message may hold.
+/// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
 const WAITING: usize = 8;
 
-/// Where a file comes from that is brought to a host.
+/// The source of a file that is copied to a host.
 #[derive(Clone, Debug)]
 pub enum Feed {
-    /// This machine.
+    /// A path on the machine that runs the provider.
     Here(PathBuf),
-    /// A host, and the path there.
+    /// A host, and the path of the file on that host.
     There(Host, String),
 }
 
 impl Locked {
-    /// Proves a stored snapshot, by its manifest if one is named, and lays its data open; the claim is added.
+    /// Verifies a stored snapshot, against its manifest if the request names one, and decompresses it. Fills in the request's claim.
     ///
     /// # Errors
-    /// It is not what it should be. Then nothing was kept.
+    /// Fails if the snapshot does not pass verification. In that case no file is kept.
     pub async fn unpack_snapshot(
         &self,
         request: UnpackSnapshotRequest,
@@ -46,10 +46,10 @@ impl Locked {
         self.call(call, async |mut it| it.unpack_snapshot(request).await).await
     }
 
-    /// Copies a file of this SHA-256 and size to a path of the host. Whether it was not there.
+    /// Copies a file with the given SHA-256 and size to `path` on the host. Returns false if the file was already there.
     ///
     /// # Errors
-    /// It cannot be read where it comes from, or is another. Then nothing was kept.
+    /// Fails if the source cannot be read or does not match the digest and size. In that case no file is kept.
     pub async fn put_snapshot(
         &self,
         path: &str,
@@ -73,7 +73,7 @@ impl Locked {
         let requests = ReceiverStream::new(requests);
         let call = format!("take {path}");
         let taken = self.call(call, async |mut it| it.put_snapshot(requests).await).await;
-        // What the host reports of a file that ended too early reports less than why it did.
+        // Prefer the source's error: the receiving host can only report that the file was truncated.
         if taken.is_err()
             && sends.is_finished()
             && let Ok(Err(source)) = sends.await
@@ -83,11 +83,11 @@ impl Locked {
         Ok(taken?.changed)
     }
 
-    /// Makes a data directory out of a snapshot next to the one that it is to replace; the claim is added. Whether it was
-    /// not there.
+    /// Restores a snapshot into a new data directory, next to the directory that it will replace. Fills in the request's claim. Returns
+    /// false if the directory was already prepared.
     ///
     /// # Errors
-    /// The snapshot is another, or etcdutl fails.
+    /// Fails if the snapshot does not match its digest, or if etcdutl fails.
     pub async fn prepare_member(&self, request: PrepareMemberRequest) -> Result<bool, HostError> {
         let path = String::from_utf8_lossy(&request.data_dir).into_owned();
         let request = PrepareMemberRequest { claim: self.claim(), ..request };
@@ -95,10 +95,11 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.prepare_member(request).await).await?.changed)
     }
 
-    /// Puts it there; the claim is added. Where the previous one is now, if there was one.
+    /// Replaces a member's data directory with the prepared one. Fills in the request's claim. Returns the new path of the previous
+    /// directory, if there was one.
     ///
     /// # Errors
-    /// Nothing was prepared with this mark.
+    /// Fails if no directory was prepared with the request's `mark`.
     pub async fn switch_member(
         &self,
         request: SwitchMemberRequest,
@@ -111,10 +112,10 @@ impl Locked {
     }
 }
 
-/// SHA-256 and size of a file of this machine.
+/// Returns the SHA-256 and the size of a file on this machine.
 ///
 /// # Errors
-/// It cannot be read.
+/// Fails if the file cannot be read.
 pub async fn sum_here(path: &Path) -> io::Result<([u8; 32], u64)> {
     let (mut file, mut digest, mut size) = (File::open(path).await?, Sha256::new(), 0);
     let mut part = vec![0; CHUNK];
@@ -128,10 +129,10 @@ pub async fn sum_here(path: &Path) -> io::Result<([u8; 32], u64)> {
     }
 }
 
-/// All of a file of this machine that is not large.
+/// Reads a file of at most `most` bytes on this machine.
 ///
 /// # Errors
-/// It is, or cannot be read.
+/// Fails if the file is larger or cannot be read.
 pub async fn read_here(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path).await?.take(most + 1).read_to_end(&mut content).await?;
@@ -141,12 +142,12 @@ pub async fn read_here(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Sends a file on, until no reader takes it any more.
+/// Sends a file in chunks, until the file ends or the receiver is dropped.
 async fn feed(from: Feed, sender: mpsc::Sender<PutSnapshotRequest>) -> Result<(), HostError> {
     let data = |part: Bytes| PutSnapshotRequest { message: Some(Message::Data(part)) };
     match from {
         Feed::Here(path) => {
-            // The host notices what is missing.
+            // On a local error, just end the stream: the host detects the missing data.
             let Ok(mut file) = File::open(&path).await else { return Ok(()) };
             let mut buffer = BytesMut::new();
             loop {

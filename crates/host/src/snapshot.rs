@@ -1,4 +1,4 @@
-//! Snapshots of a member of etcd, from the member to a disk of its host.
+//! Calls that take, list, download and remove etcd snapshots on a host or in an object store.
 
 use super::messages::{
     BackUpRequest, Backup, FetchBackupRequest, ForgetBackupsRequest, InstallAgentRequest,
@@ -7,11 +7,11 @@ use super::messages::{
 use super::{Host, HostError, Locked};
 
 impl Host {
-    /// What is in a directory of this host of a backup of a cluster, and why a store did not take it. The cluster is known by
-    /// name and id; an empty text stands for any.
+    /// Lists a backup's snapshots in a directory on this host, along with any error from uploading them to the object store. The tuple
+    /// holds the cluster's name, its ID and the backup's name; an empty string matches any.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the directory cannot be read.
     pub async fn backups(
         &self,
         directory: &str,
@@ -28,10 +28,10 @@ impl Host {
         self.call(call, async |mut it| it.list_backups(request).await).await
     }
 
-    /// What is in a store of a backup of a cluster, as this host sees it.
+    /// Lists a backup's snapshots in an object store, which this host queries.
     ///
     /// # Errors
-    /// It cannot be read from here.
+    /// Fails if this host cannot read the store.
     pub async fn stored_backups(
         &self,
         store: ObjectStore,
@@ -50,11 +50,11 @@ impl Host {
 }
 
 impl Locked {
-    /// Keeps all data of a member of this host in a file, once its digest is proven; the claim is added. Takes as long as
-    /// the data is large.
+    /// Saves a snapshot of an etcd member on this host to a file, after verifying its digest. Fills in the request's claim. The duration
+    /// grows with the size of the database.
     ///
     /// # Errors
-    /// The member gives none, it is damaged, or the disk has no room. Then nothing was kept.
+    /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In that case no file is kept.
     pub async fn save_snapshot(
         &self,
         request: SaveSnapshotRequest,
@@ -64,31 +64,31 @@ impl Locked {
         self.call(call, async |mut it| it.save_snapshot(request).await).await
     }
 
-    /// Puts a copy of the agent to a path, for services that run it. Whether something else was there.
+    /// Copies the agent's binary to `path`, for services that run the agent. Returns false if it was already in place.
     ///
     /// # Errors
-    /// As every call.
+    /// Fails if the connection fails or the file cannot be written.
     pub async fn install_agent(&self, path: &str) -> Result<bool, HostError> {
         let request = InstallAgentRequest { claim: self.claim(), path: path.to_owned().into() };
         let call = format!("place the agent at {path}");
         Ok(self.call(call, async |mut it| it.install_agent(request).await).await?.changed)
     }
 
-    /// Takes a snapshot now, as the settings of a backup in this file specify. Its manifest.
+    /// Takes a snapshot now, as the backup settings file at the path `settings` specifies. Returns the snapshot's manifest.
     ///
     /// # Errors
-    /// The member gives none, it is damaged, or the disk has no room. Then nothing was kept.
+    /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In those cases no file is kept.
     pub async fn back_up(&self, settings: &str) -> Result<Vec<u8>, HostError> {
         let request = BackUpRequest { claim: self.claim(), settings: settings.to_owned().into() };
         let call = format!("take a snapshot with {settings}");
         let reply = self.call(call, async |mut it| it.back_up(request).await).await?;
         Ok(reply.manifest.to_vec())
     }
-    /// Copies a snapshot of this name from a store into a directory, with its manifest. The manifest, and whether it was
-    /// brought.
+    /// Downloads the snapshot `name` and its manifest from an object store into `directory`. Returns the manifest, and true unless the
+    /// snapshot was already there.
     ///
     /// # Errors
-    /// There is none that counts, or no room. Then nothing was kept.
+    /// Fails if the store has no usable snapshot of that name, or if the disk is full. In that case no file is kept.
     pub async fn fetch_backup(
         &self,
         store: ObjectStore,
@@ -106,10 +106,10 @@ impl Locked {
         Ok((reply.manifest.to_vec(), reply.changed))
     }
 
-    /// Removes all snapshots of a backup of a cluster from a store. How many there were.
+    /// Removes all snapshots of a backup from an object store, and returns their number.
     ///
     /// # Errors
-    /// Some of them may be left.
+    /// Fails if the snapshots cannot be listed or removed. Some of them may then remain.
     pub async fn forget_backups(
         &self,
         store: ObjectStore,

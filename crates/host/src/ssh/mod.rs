@@ -1,11 +1,10 @@
-//! A host by SSH: connect, verify, log in, place the agent, start it, and hand over its standard input and output.
+//! The SSH transport: connects, verifies the host key, logs in, installs and starts the agent, and returns its stdin and stdout.
 //!
-//! Reading order: `session` goes from hop to hop; at each, `wire` carries the bytes, `host_key` judges who answers by
-//! what `known_hosts` reports, and `authenticate` logs in, with a
-//! `private_key` that was read; for an `rsa` one we sign. At the end `start` runs the `script` that places and starts the
-//! agent, and `stdio` is what remains of it all. `error` lists what can go wrong.
+//! Reading order: `session` connects hop by hop. For each hop, `wire` carries the bytes, `host_key` verifies the server against
+//! `known_hosts`, and `authenticate` logs in with a key that `private_key` has parsed; `rsa` signs with RSA keys. On the final host,
+//! `start` runs the `script` that installs and starts the agent, and `stdio` is the resulting stream. `error` lists the failures.
 //!
-//! Before that, [`locate`] asks the configuration file of OpenSSH that a connection may have.
+//! Before connecting, [`locate`] applies the connection's OpenSSH configuration file, if it has one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,129 +33,129 @@ mod wire;
 
 pub use self::config::{ConfigError, ConfigFile, Keyword, locate};
 
-/// Keys of hosts that the administrator of this machine knows.
+/// The path of the system-wide known_hosts file.
 pub const SYSTEM_KNOWN_HOSTS: &str = "/etc/ssh/ssh_known_hosts";
 
-/// How to log in, as the provider's configuration sets it once for many hosts.
+/// SSH login settings, defined once in the provider's configuration and shared by many hosts.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    /// The user where a host or bastion names none.
+    /// The default user for hosts and bastions that specify none.
     pub user: String,
-    /// The port where a host or bastion names none.
+    /// The default port for hosts and bastions that specify none.
     pub port: u16,
-    /// What proves who we are.
+    /// The key or keys to authenticate with.
     pub key: Key,
-    /// Opens an encrypted key.
+    /// The passphrase of an encrypted key.
     pub passphrase: Option<SecretString>,
     /// An OpenSSH certificate for the key.
     pub certificate_file: Option<PathBuf>,
-    /// Keys of hosts, of all these files; new ones belong into the first. A file that is not there knows none.
+    /// The known_hosts files to search. New keys belong in the first file. A missing file is treated as empty.
     pub known_hosts_files: Vec<PathBuf>,
-    /// What those files call the host, where that is not its address.
+    /// The name to look up in the known_hosts files instead of the host's address.
     pub host_key_alias: Option<String>,
-    /// What becomes of hosts without an entry there.
+    /// The policy for hosts that have no entry in the known_hosts files.
     pub host_key_policy: HostKeyPolicy,
-    /// What sudo asks for, where it asks.
+    /// The password for sudo, if sudo requires one.
     pub sudo_password: Option<SecretString>,
-    /// Hosts on the way, in the order of the way. Those of a bastion's own connection are not used.
+    /// The bastions to connect through, in order. The `bastions` of a bastion's own connection are ignored.
     pub bastions: Vec<Bastion>,
-    /// For each hop: to connect, verify and log in.
+    /// The timeout for connecting, verifying and logging in, for each hop.
     pub connect_timeout: Duration,
     /// How long a create or an update waits for a host that may be starting.
     pub boot_wait: Duration,
-    /// Reports what this leaves open, once [`locate`] has asked it.
+    /// An OpenSSH configuration file, from which [`locate`] fills in the settings that are not set explicitly.
     pub config: Option<ConfigFile>,
-    /// What [`locate`] has taken from there, for texts.
+    /// A description of the settings that [`locate`] took from that file, for error messages.
     pub origin: Option<String>,
 }
 
-/// A private key, or who has it.
+/// The source of the private key for a login.
 #[derive(Clone, Debug)]
 pub enum Key {
-    /// In the formats of OpenSSH, PEM and PuTTY.
+    /// The key itself, in OpenSSH, PEM or PuTTY format.
     Text(SecretString),
-    /// The same in a file.
+    /// The path of a key file in OpenSSH, PEM or PuTTY format.
     File(PathBuf),
-    /// An ssh-agent signs.
+    /// A key that an ssh-agent holds.
     Agent {
-        /// Its socket.
+        /// The path of the ssh-agent's socket.
         socket: PathBuf,
-        /// The one key to use: a public key, or a fingerprint as `ssh-add -l` prints it. None: all, one by one.
+        /// The key to use: a public key, or a fingerprint as `ssh-add -l` prints it. `None` tries all of the agent's keys in turn.
         key: Option<String>,
     },
-    /// Several, as ssh has them.
+    /// Several keys, tried in turn as ssh does.
     Identities(Identities),
 }
 
 /// Keys to try one by one, as ssh does.
 #[derive(Clone, Debug)]
 pub struct Identities {
-    /// Those that are there, by the agent where they cannot be opened.
+    /// Key files. Missing files are skipped, and a key that cannot be decrypted is used through the ssh-agent.
     pub files: Vec<PathBuf>,
-    /// The socket of an ssh-agent. It may have more keys.
+    /// The socket of an ssh-agent, which may hold additional keys.
     pub agent: Option<PathBuf>,
-    /// Whether those are left alone.
+    /// True to ignore the ssh-agent's additional keys, like OpenSSH's `IdentitiesOnly`.
     pub is_only: bool,
 }
 
-/// What becomes of a host of which no key is known.
+/// The policy for a host whose key is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostKeyPolicy {
-    /// It is refused.
+    /// The connection is refused.
     Strict,
-    /// Its key is accepted. The caller pins it.
+    /// The key is accepted, and the caller pins it.
     AcceptNew,
 }
 
-/// A host on the way.
+/// A jump host through which the target is reached.
 #[derive(Clone, Debug)]
 pub struct Bastion {
-    /// A name or an IP address.
+    /// A DNS name or an IP address.
     pub address: String,
-    /// Its SSH port.
+    /// The bastion's SSH port.
     pub port: u16,
-    /// Who logs in.
+    /// The user to log in as.
     pub user: String,
-    /// The one key that it may show, `ssh-ed25519 AAAA…`.
+    /// The pinned host key, `ssh-ed25519 AAAA…`. If set, no other key is accepted.
     pub host_key: Option<String>,
-    /// How to log in.
+    /// The login settings.
     pub connection: Arc<Connection>,
-    /// What was reported of this host itself, and is not for a configuration file to specify.
+    /// The settings that were given explicitly for this bastion. An OpenSSH configuration file does not override them.
     pub settled: Vec<Keyword>,
 }
 
-/// The host itself.
+/// The final host of an SSH connection, on which the agent runs.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// A name or an IP address.
+    /// A DNS name or an IP address.
     pub address: String,
-    /// Its SSH port.
+    /// The host's SSH port.
     pub port: u16,
-    /// Who logs in: root, or a user with sudo.
+    /// The user to log in as: root, or a user who may use sudo.
     pub user: String,
-    /// The one key that it may show, `ssh-ed25519 AAAA…`.
+    /// The pinned host key, `ssh-ed25519 AAAA…`. If set, no other key is accepted.
     pub host_key: Option<String>,
-    /// How to log in, and by which way.
+    /// The login settings, including the bastions.
     pub connection: Arc<Connection>,
-    /// Where it keeps binaries, and the agent among them.
+    /// The directory in which the host keeps binaries, including the agent.
     pub install_directory: InstallDirectory,
 }
 
 /// A running agent.
 pub struct Opened {
-    /// Its input and output, from the first byte behind its first line. The agent and the session end when this is
-    /// dropped. An error of reading reports how the agent or the session ended, and what was on stderr.
+    /// The agent's stdin and stdout, starting after its first line. Dropping the stream ends the agent and the session. A read error
+    /// describes how the agent or the session ended, and includes the output on stderr.
     pub stream: Box<dyn Stream>,
-    /// The key that the host has proved to have, `ssh-ed25519 AAAA…`: what to pin.
+    /// The verified host key, `ssh-ed25519 AAAA…`, for the caller to pin.
     pub host_key: String,
-    /// The same of the bastions, in the order of the way.
+    /// The verified host keys of the bastions, in connection order.
     pub bastion_host_keys: Vec<String>,
 }
 
-/// Connects, verifies, logs in, places the agent if it is not there, and starts it, as root or with sudo.
+/// Connects, verifies the host key, logs in, installs the agent if it is missing, and starts it as root or with sudo.
 ///
 /// # Errors
-/// Whatever can go wrong, with the hop that it went wrong at. No text holds a secret.
+/// Fails if any of these stages fails. The error names the affected hop and contains no secret.
 pub async fn open(target: &Target, agents: &Binaries) -> Result<Opened, ConnectError> {
     let transport = session::Route::to(target)?;
     let (session, bastion_host_keys) = transport.go().await?;

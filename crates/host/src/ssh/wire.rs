@@ -1,4 +1,4 @@
-//! The streams below SSH: TCP without its delays, and an end that comes when the owner lets go.
+//! The streams that carry SSH sessions: low-latency TCP, and a wrapper that closes a stream when its guard is dropped.
 #![expect(clippy::disallowed_methods, reason = "connects to hosts")]
 
 use std::io;
@@ -10,13 +10,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-/// The first answers of a session are what delayed acknowledgements hold up. Later ones are acknowledged by our own data.
+/// Number of reads that are acknowledged immediately. Delayed ACKs only slow down the start of a session; later ACKs travel with
+/// outgoing data.
 const PROMPT_READS: u32 = 64;
 
-/// TCP that sends at once, and acknowledges at once while a session begins.
+/// A TCP stream without Nagle's algorithm, and without delayed ACKs at the start of a session.
 ///
-/// sshd leaves Nagle's algorithm on for sessions without a terminal, so its small messages after the login wait for our
-/// acknowledgement, which the kernel would delay by 40 ms. Linux forgets the option, so it is set again after each read.
+/// sshd leaves Nagle's algorithm on for sessions without a terminal, so its small messages after the login wait for the client's ACK,
+/// which the kernel would delay by 40 ms. Linux resets `TCP_QUICKACK`, so the option is set again after each read.
 pub(super) struct Prompt {
     tcp: TcpStream,
     reads: u32,
@@ -33,7 +34,7 @@ impl Prompt {
     fn acknowledge(&mut self) {
         if self.reads < PROMPT_READS {
             self.reads += 1;
-            // Without it things only take longer.
+            // Ignore errors: the option only reduces latency.
             #[cfg(target_os = "linux")]
             let _ = rustix::net::sockopt::set_tcp_quickack(&self.tcp, true);
         }
@@ -70,31 +71,32 @@ impl AsyncWrite for Prompt {
     }
 }
 
-/// A stream that ends as soon as its [`ConnectionGuard`] is dropped, whatever the task that reads it waits for.
+/// A stream that fails as soon as its [`ConnectionGuard`] is dropped, even while a task is waiting on it.
 ///
-/// The SSH library runs a session in a task of its own, which continues while there is something to send: without this it
-/// would outlive a peer that takes nothing any more.
+/// The SSH library runs each session in its own task, which keeps running while it has data to send. Without this wrapper, that task
+/// would never end if the peer stopped reading.
 pub(super) struct GuardedStream<S, B> {
     stream: S,
-    /// None: dropped.
+    /// `None` once the guard has been dropped.
     connection_guard: Option<oneshot::Receiver<()>>,
     greeting: Arc<OnceLock<Vec<u8>>>,
-    /// What carries the stream, and ends with it.
+    /// The underlying transport, which is kept alive until this stream is dropped.
     _below: B,
 }
 
-/// Keeps a stream alive.
+/// A guard that keeps a [`GuardedStream`] open until the guard is dropped.
 #[derive(Debug)]
 pub(super) struct ConnectionGuard {
     _owner: oneshot::Sender<()>,
     greeting: Arc<OnceLock<Vec<u8>>>,
 }
 
-/// What is kept of the first bytes of a peer.
+/// Maximum number of the peer's first bytes that are kept for error messages.
 const GREETING: usize = 200;
 
 impl ConnectionGuard {
-    /// The first bytes of the peer. The SSH library drops what is no version of SSH, which is where sshd reports why it hangs up.
+    /// Returns the first bytes that the peer sent. sshd explains there why it disconnects, but the SSH library discards anything that is
+    /// not an SSH version string.
     pub(super) fn greeting(&self) -> &[u8] {
         self.greeting.get().map_or(&[], Vec::as_slice)
     }
@@ -155,7 +157,7 @@ impl<S: AsyncWrite + Unpin, B: Unpin> AsyncWrite for GuardedStream<S, B> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.is_free(cx) {
-            // A farewell might have to wait, and dropping the stream closes it as well.
+            // A graceful shutdown could block, and dropping the stream closes it anyway.
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_shutdown(cx)
