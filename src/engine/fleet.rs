@@ -43,7 +43,7 @@ struct Member {
     host_key: OnceLock<String>,
 }
 
-/// The result of a call on each host, by host key.
+/// The result of a call on each host, indexed by the host's key in the configuration.
 pub type Answers<T> = BTreeMap<String, Result<T, HostError>>;
 
 impl Fleet {
