@@ -1,8 +1,8 @@
-//! What a user wrote to reach a host, held against what could be mistaken for something else. Pure.
+//! Validation of SSH addresses and user names, which rejects values that could be misinterpreted, for example as options. Pure.
 
 use std::net::Ipv6Addr;
 
-/// Why an address or a user cannot be used.
+/// The reason why an address, a user name or a pinned host key is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AddressError {
     #[error("{0:?} is not a valid address: use a DNS name or an IP address")]
@@ -15,10 +15,10 @@ pub(super) enum AddressError {
     Pin,
 }
 
-/// The most that a name in the DNS has, in text; names of users are bound likewise.
+/// The maximum length of a DNS name in text form. User names have the same limit.
 const MOST_BYTES: usize = 253;
 
-/// The address without the brackets that an IPv6 address may have.
+/// Validates a DNS name or an IP address, and returns it without the optional brackets around an IPv6 address.
 pub(super) fn address(text: &str) -> Result<&str, AddressError> {
     let refused = || AddressError::Address(text.to_owned());
     let bare = match text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
@@ -36,7 +36,7 @@ pub(super) fn address(text: &str) -> Result<&str, AddressError> {
     if is_ipv6 || is_name(bare) { Ok(bare) } else { Err(refused()) }
 }
 
-/// The name of a user, whom the host knows or not.
+/// Validates the syntax of a user name. The user need not exist on the host.
 pub(super) fn user(text: &str) -> Result<&str, AddressError> {
     let is_fine = !text.starts_with('-')
         && !text.contains(|it: char| it.is_whitespace() || it.is_control())

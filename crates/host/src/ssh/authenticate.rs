@@ -1,4 +1,4 @@
-//! Proves to a host who we are, by a key and nothing else: no password, and no agent is forwarded.
+//! SSH user authentication, by public key only. Passwords and agent forwarding are not supported.
 #![expect(
     clippy::disallowed_methods,
     reason = "reads keys and certificates, speaks to an ssh-agent"
@@ -30,23 +30,23 @@ use super::session::{End, Session};
 use super::text::key_lines;
 use super::{Connection, Identities, Key, private_key};
 
-/// What is needed to log in, read from where it is.
+/// A loaded private key or an ssh-agent to log in with, and an optional certificate.
 pub(super) enum Credentials {
     Pair { key: Arc<PrivateKey>, certificate: Option<Certificate> },
     Rsa { key: RsaKey, public: RusshPublicKey, certificate: Option<Certificate> },
     Agent { socket: PathBuf, only: Option<Only>, certificate: Option<Certificate> },
 }
 
-/// The one key of an ssh-agent to use.
+/// A filter that selects one key of an ssh-agent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Only {
     Key(PublicKey),
-    /// `SHA256:…`
+    /// A fingerprint of the form `SHA256:…`.
     Fingerprint(String),
 }
 
 impl Credentials {
-    /// Reads and opens the keys, which for an encrypted one takes a good part of a second. There is at least one.
+    /// Reads and decrypts the connection's keys, and returns at least one credential. Decrypting a key can take most of a second.
     pub(super) async fn load(connection: &Connection) -> Result<Vec<Self>, SshError> {
         let certificate = connection.certificate_file.as_deref().map(certificate).transpose()?;
         let one = match &connection.key {
@@ -61,7 +61,7 @@ impl Credentials {
         Ok(vec![one])
     }
 
-    /// The keys that are there. The agent may have one that cannot be opened here.
+    /// Loads all available identities. A key that cannot be opened here is tried through the ssh-agent, which may hold it.
     async fn all(
         identities: &Identities,
         connection: &Connection,
@@ -138,7 +138,7 @@ fn is_missing(error: &SshError) -> bool {
     matches!(error, SshError::KeyFile { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
-/// The public half of a key that cannot be opened: the file may have it, and the one next to it.
+/// Returns the public key of a private key that cannot be opened, from the key file itself or from the `.pub` file next to it.
 fn public_half(path: &Path) -> Option<PublicKey> {
     let read = |path: &Path| fs::read(path).ok().and_then(|it| decode_lossy(&it));
     let in_private = |text: &str| {
@@ -176,7 +176,7 @@ impl Only {
     }
 }
 
-/// Logs in with the first of them that is accepted.
+/// Tries `credentials` in order until the server accepts one.
 pub(super) async fn authenticate(
     session: &mut Session,
     user: &str,
@@ -187,7 +187,7 @@ pub(super) async fn authenticate(
         match log_in(session, user, it).await {
             Ok(()) => return Ok(()),
             Err(error) if session.handle.is_closed() => return Err(error),
-            // That the host refused shows more than that an agent has no such key.
+            // Keep a denial by the host, which is more informative than a later error such as a key missing from the ssh-agent.
             Err(error) if !matches!(refusal, SshError::Denied { .. }) => refusal = error,
             Err(_) => (),
         }
@@ -212,7 +212,7 @@ async fn log_in(
             judge(session, answer)
         }
         Credentials::Rsa { key, public, certificate } => {
-            // Without a hash the signature would be by SHA-1, which servers refuse.
+            // Always choose a hash: the default would be SHA-1, which servers refuse.
             let hash = hash(session, &public.algorithm()).await?.or(Some(HashAlg::Sha512));
             let (handle, mut signer) = (&mut session.handle, key);
             let answer = if let Some(of) = certificate.clone() {
@@ -239,7 +239,7 @@ async fn by_agent(
     let failed = |source| SshError::AgentSocket { socket: socket.to_owned(), source };
     let mut agent = AgentClient::connect(UnixStream::connect(socket).await.map_err(failed)?);
     if let Some(binding) = session.handle.agent_session_binding() {
-        // Some agents release keys for a proven destination only; others do not know of it.
+        // Some ssh-agents only sign for a verified destination. Others do not support session binding, so ignore errors.
         let _ = agent.bind_session(binding, false).await;
     }
     let mut identities = agent.request_identities().await.map_err(SshError::Agent)?;
@@ -268,7 +268,7 @@ async fn by_agent(
         };
         answer = match tried {
             Ok(answer) => judge(session, answer),
-            // Declined by its owner, or locked: there may be another key.
+            // The key's owner declined, or the ssh-agent is locked. Another key may still work.
             Err(AgentAuthError::Key(error)) => Err(SshError::Agent(error)),
             Err(AgentAuthError::Send(_)) => Err(ended(session)),
         };
@@ -279,7 +279,7 @@ async fn by_agent(
     answer
 }
 
-/// The best hash for a signature by RSA; other kinds have theirs.
+/// Returns the best RSA signature hash that the server supports, or `None` for other key types, whose hash is fixed.
 async fn hash(session: &Session, algorithm: &Algorithm) -> Result<Option<HashAlg>, SshError> {
     if !algorithm.clone().is_rsa() {
         return Ok(None);
@@ -287,7 +287,7 @@ async fn hash(session: &Session, algorithm: &Algorithm) -> Result<Option<HashAlg
     Ok(session.handle.best_supported_rsa_hash().await?.unwrap_or(Some(HashAlg::Sha512)))
 }
 
-/// Signs for a certificate with the key alone: an ssh-agent that was not given the certificate does not know it.
+/// A signer that asks the ssh-agent for a signature by the plain key, because the ssh-agent may not have been given the certificate.
 struct Plain<'a>(&'a mut AgentClient<UnixStream>);
 
 impl Signer for Plain<'_> {
@@ -325,7 +325,8 @@ fn names(methods: &MethodSet) -> String {
     methods.iter().map(Into::<&'static str>::into).collect::<Vec<&str>>().join(", ")
 }
 
-/// Why the session ended in the middle of the login. A host that boots shows that in its banner, and closes.
+/// Returns the error for a session that ended during the login. It includes the banner, in which a booting host explains why it closes
+/// the connection.
 fn ended(session: &Session) -> SshError {
     match session.seen.end() {
         Some(End::Message(text)) => SshError::Disconnected { text },

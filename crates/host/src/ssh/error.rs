@@ -1,4 +1,4 @@
-//! All that can go wrong on the way to an agent, and whether trying again may help.
+//! Errors of connecting to an agent over SSH, and their classification for retries.
 
 use std::error::Error;
 use std::fmt;
@@ -14,7 +14,7 @@ use super::host_key::HostKeyError;
 use crate::hello::Noisy;
 use crate::{Cause, ConnectError};
 
-/// What went wrong, and with whom.
+/// An SSH error together with the hop at which it occurred.
 #[derive(Debug)]
 pub(super) struct At {
     /// `ops@10.0.0.1`, or `bastion ops@jump:2222`.
@@ -22,7 +22,7 @@ pub(super) struct At {
     pub(super) error: Box<SshError>,
 }
 
-/// What went wrong with one hop of the way. What comes from the host is `printed`, cut and without control characters.
+/// A failure at one hop. Text from the host is truncated, stripped of control characters, and formatted with `printed`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SshError {
     #[error(transparent)]
@@ -143,7 +143,7 @@ pub(super) enum SshError {
     Lost { cause: String, text: String },
 }
 
-/// How a binary on a host ended, for texts: nothing where the host did not report.
+/// The exit status of a remote command, for error messages. Displays as nothing if the host reported no status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Status {
     #[default]
@@ -152,16 +152,16 @@ pub(super) enum Status {
     Signal(String),
 }
 
-/// How sshd ends a session without PAM while `/etc/nologin` is there (`do_nologin` in its session.c).
+/// The exit status with which sshd, without PAM, ends a session while `/etc/nologin` exists (`do_nologin` in session.c).
 const NO_LOGIN: Status = Status::Exit(254);
 
 impl SshError {
-    /// `FILE` in the command stands for the key.
+    /// Creates the error for an unsupported key format. `FILE` in the conversion `command` stands for the key's path.
     pub(super) fn key_format(what: impl Into<String>, command: &str) -> Self {
         Self::KeyFormat { what: what.into(), command: command.to_owned() }
     }
 
-    /// With the name of the key's file in the command, for a shell.
+    /// Replaces `FILE` in a conversion command with `path`, quoted for a shell. Returns other errors unchanged.
     pub(super) fn of_file(self, path: &Path) -> Self {
         let (what, command) = match self {
             Self::KeyFormat { what, command } => (what, command),
@@ -177,7 +177,7 @@ impl SshError {
         Self::KeyFormat { what, command: command.replace("FILE", &path) }
     }
 
-    /// What it means for the next try.
+    /// Returns the [`ConnectError`] variant for this error, which determines whether the connection is retried.
     fn kind(&self) -> fn(Cause) -> ConnectError {
         match self {
             Self::Dial(_) | Self::TimedOut { .. } | Self::Behind(_) | Self::Lost { .. } => {
@@ -198,7 +198,7 @@ impl From<russh::SendError> for SshError {
     }
 }
 
-/// Whether the peer has gone away, in contrast to having reported something that does not fit.
+/// Returns true if the error means that the connection was lost, as opposed to a protocol error.
 fn is_loss(error: &russh::Error) -> bool {
     use russh::Error as Ssh;
     matches!(
@@ -243,7 +243,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// The output of a peer, as the end of a sentence.
+/// Formats a peer's output as a suffix for an error message: ": text", or nothing if the output is blank.
 pub(super) fn printed(text: &str) -> String {
     match text.trim() {
         "" => String::new(),
@@ -251,7 +251,7 @@ pub(super) fn printed(text: &str) -> String {
     }
 }
 
-/// Text of a host as it may be shown: without what a terminal would obey.
+/// Converts a host's output to text that is safe for a terminal, by removing control characters other than newline and tab.
 pub(super) fn printable(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     text.chars().filter(|it| !it.is_control() || matches!(it, '\n' | '\t')).collect()

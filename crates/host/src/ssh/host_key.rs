@@ -1,4 +1,4 @@
-//! Whether the key that a host shows is the one it should have. Pure.
+//! Verification of SSH host keys against pinned keys, known_hosts files and certificate authorities. Pure.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,7 @@ use russh::keys::{Algorithm, Certificate, EcdsaCurve, HashAlg, PublicKey, Public
 use super::known_hosts::{Key, KnownHosts, Name, Verdict, matches};
 use super::{HostKeyPolicy, SYSTEM_KNOWN_HOSTS};
 
-/// Kinds of host keys whose signatures can be checked. RSA is not among them: its crate has an open advisory,
-/// RUSTSEC-2023-0071.
+/// The host key types whose signatures can be verified. RSA is excluded because the `rsa` crate has an open advisory, RUSTSEC-2023-0071.
 const KINDS: [Algorithm; 4] = [
     Algorithm::Ed25519,
     Algorithm::Ecdsa { curve: EcdsaCurve::NistP256 },
@@ -20,20 +19,20 @@ const KINDS: [Algorithm; 4] = [
     Algorithm::Ecdsa { curve: EcdsaCurve::NistP521 },
 ];
 
-/// What is known about a host before it shows a key.
+/// The keys and the policy against which a host's key is verified.
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
     pub(super) name: Name,
-    /// The one key it may have; the files are not asked then.
+    /// The pinned key. If set, it is the only accepted key, and the known_hosts files are ignored.
     pub(super) pin: Option<Key>,
-    /// What all files contain together.
+    /// The entries of all known_hosts files, merged.
     known: KnownHosts,
-    /// What each of them reports.
+    /// The entries of each known_hosts file, with its path.
     files: Vec<(PathBuf, KnownHosts)>,
     pub(super) policy: HostKeyPolicy,
 }
 
-/// Why a host key is not trusted.
+/// The reason why a host key is not trusted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HostKeyError {
     #[error(
@@ -70,7 +69,7 @@ pub(super) enum HostKeyError {
     Unwritable,
 }
 
-/// Whether a host can prove to have a key of this kind.
+/// Returns true if host keys of this type can be verified.
 fn is_checked(algorithm: &str) -> bool {
     KINDS.iter().any(|it| it.as_str() == algorithm)
 }
@@ -80,7 +79,7 @@ fn fingerprints(keys: &[Key]) -> String {
 }
 
 impl Trust {
-    /// `files` are those with the keys of hosts, and their contents.
+    /// Creates the verifier's state. `files` holds the path and the content of each known_hosts file.
     pub(super) fn new(
         name: Name,
         pin: Option<Key>,
@@ -89,7 +88,7 @@ impl Trust {
     ) -> Self {
         let parse = |(path, text): (PathBuf, String)| {
             let known = KnownHosts::parse(&text);
-            // Who accepts new keys must not be refused for lines that contain nothing of the key that is shown.
+            // With accept-new, entries of the system-wide file that cannot be compared with the host's key must not cause a refusal.
             let is_lax =
                 policy == HostKeyPolicy::AcceptNew && path == Path::new(SYSTEM_KNOWN_HOSTS);
             (path, if is_lax { known.comparable(is_checked) } else { known })
@@ -99,7 +98,7 @@ impl Trust {
         Self { name, pin, known, files, policy }
     }
 
-    /// The file that objects to this key; the first one where none does.
+    /// Returns the file that revokes or contradicts the key, or else the first file.
     fn file(&self, shown: &Key) -> PathBuf {
         let objects = |known: &KnownHosts| {
             matches!(known.verdict(&self.name, shown), Verdict::Revoked | Verdict::Differs(_))
@@ -108,8 +107,8 @@ impl Trust {
         found.map(|(path, _)| path.clone()).unwrap_or_default()
     }
 
-    /// What to ask the host for: the kinds of its known keys first, in the order of the files, and certificates if a CA may
-    /// vouch for it.
+    /// Sets the host key algorithms to negotiate. The types of the host's known keys come first, in the order of the files. Certificates
+    /// are requested if a CA is trusted for the host.
     pub(super) fn ask(&self, mut preferred: Preferred) -> Preferred {
         let known = match &self.pin {
             Some(pin) => vec![vec![pin.algorithm()]],
@@ -127,7 +126,7 @@ impl Trust {
         preferred
     }
 
-    /// Judges what the host has proved to have; its key, if it is trusted. `now` is in seconds since 1970.
+    /// Verifies the key or certificate that the host presented, and returns the key if it is trusted. `now` is in seconds since 1970.
     pub(super) fn judge(
         &self,
         proved: &PublicKeyOrCertificate,
@@ -145,7 +144,7 @@ impl Trust {
         if verdict == Verdict::Revoked {
             return Err(HostKeyError::Revoked { file: self.file(&shown), shown });
         }
-        // A known key needs no CA to vouch for it: the host could show it without the certificate.
+        // The certificate of a known key need not be valid, because the host could present the key without it.
         if let Some(certificate) = proved.certificate().filter(|_| verdict != Verdict::Known) {
             return match self.vouched(certificate, now) {
                 Ok(()) => Ok(shown),
@@ -172,7 +171,7 @@ impl Trust {
         }
     }
 
-    /// What OpenSSH checks in the certificate of a host, by its PROTOCOL.certkeys.
+    /// Checks a host certificate as OpenSSH does, according to its PROTOCOL.certkeys.
     fn vouched(&self, certificate: &Certificate, now: u64) -> Result<(), &'static str> {
         let signer = PublicKey::from(certificate.signature_key().clone()).to_bytes();
         let signer = signer.ok().and_then(Key::from_blob).ok_or("its signer cannot be read")?;
@@ -205,7 +204,7 @@ impl Trust {
 mod tests {
     use super::*;
 
-    // Their private halves were thrown away.
+    // The private keys of these test keys were discarded.
     const A: &str =
         "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINlYVhx+CToGrQJH4H/XBXtQ+YOdZnMNrrCt9F8nOzjy";
     const B: &str =
@@ -215,7 +214,7 @@ mod tests {
         "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICe/uD21QgFb4JFYPGxjFb5pss8TBAGWTlbLin3NO8iY";
     /// Signed by `CA` for `h`, `*.example.com`, from 2001 to 2101, with the key `A`.
     const CERTIFICATE: &str = "ssh-ed25519-cert-v01@openssh.com AAAAIHNzaC1lZDI1NTE5LWNlcnQtdjAxQG9wZW5zc2guY29tAAAAIE3ZdcYGtbnWiD0qd5a0gFm5Z0GZbC0jskzBSp1fu6umAAAAINlYVhx+CToGrQJH4H/XBXtQ+YOdZnMNrrCt9F8nOzjyAAAAAAAAAAAAAAACAAAABGhvc3QAAAAWAAAAAWgAAAANKi5leGFtcGxlLmNvbQAAAAA6T8iAAAAAAPZnioAAAAAAAAAAAAAAAAAAAAAzAAAAC3NzaC1lZDI1NTE5AAAAICe/uD21QgFb4JFYPGxjFb5pss8TBAGWTlbLin3NO8iYAAAAUwAAAAtzc2gtZWQyNTUxOQAAAEDuu9OONa+b8DHkTwUUWiSHKwUGK1yWx0StPdYhoY0xtqbSNxwoz3AUmj7gK54saIN8tJ6G1S0FYcyFZTmpOdwD";
-    /// The same for a user.
+    /// A user certificate for the same key, from the same CA.
     const USER: &str = "ssh-ed25519-cert-v01@openssh.com AAAAIHNzaC1lZDI1NTE5LWNlcnQtdjAxQG9wZW5zc2guY29tAAAAICtIv1ynoEfndyzvyHBQdZ++FpKxPkCbjgr7A9NT9uJ6AAAAINlYVhx+CToGrQJH4H/XBXtQ+YOdZnMNrrCt9F8nOzjyAAAAAAAAAAAAAAABAAAABHVzZXIAAAAFAAAAAWgAAAAAOk/IgAAAAAD2Z4qAAAAAAAAAAIIAAAAVcGVybWl0LVgxMS1mb3J3YXJkaW5nAAAAAAAAABdwZXJtaXQtYWdlbnQtZm9yd2FyZGluZwAAAAAAAAAWcGVybWl0LXBvcnQtZm9yd2FyZGluZwAAAAAAAAAKcGVybWl0LXB0eQAAAAAAAAAOcGVybWl0LXVzZXItcmMAAAAAAAAAAAAAADMAAAALc3NoLWVkMjU1MTkAAAAgJ7+4PbVCAVvgkVg8bGMVvmmyzxMEAZZOVsuKfc07yJgAAABTAAAAC3NzaC1lZDI1NTE5AAAAQPnrZcnABIRmIAmr5h9IcjYvRHW2d+6viQep3QBypfWulFTnmIqQLfQvrnr8mB70elxy+SoPGRrfZI2iGCq1hwU=";
 
     const NOW: u64 = 2_000_000_000;
@@ -285,7 +284,7 @@ mod tests {
         check(&trust(&knows(A), &format!("@revoked * {A}")), A, NOW, "as revoked in /etc/ssh/");
     }
 
-    /// Configurations that worked before it was read keep working.
+    /// Reading the system-wide file must not break configurations that work without it.
     #[test]
     fn system_file_refuses_no_accepted_host() {
         let lax = |system: &str| by_files("", system, HostKeyPolicy::AcceptNew);
@@ -298,9 +297,9 @@ mod tests {
         let known = |user: &str, system: &str| {
             by_files(&format!("h {user}"), system, HostKeyPolicy::Strict)
         };
-        // Signed by another one than the system knows.
+        // The certificate is signed by a CA other than the one in the system-wide file.
         check(&known(A, &format!("@cert-authority * {B}")), CERTIFICATE, NOW, "trusted");
-        // The system has an old key of a kind that would be asked for first.
+        // The system-wide file has an outdated key of a type that would otherwise be negotiated first.
         let asked = known(E, &format!("h {B}")).ask(Preferred::DEFAULT);
         assert_eq!(asked.key[0].as_str(), "ecdsa-sha2-nistp256");
     }

@@ -1,7 +1,7 @@
-//! The file in which OpenSSH keeps the keys of hosts. Pure.
+//! A parser and matcher for OpenSSH's known_hosts files. Pure.
 //!
-//! The format is that of sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT": a marker that may be left out, hosts, kind of key, key.
-//! What makes no sense is passed over, as OpenSSH does.
+//! The format is described in sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT": an optional marker, host patterns, the key type and the key.
+//! Malformed lines are ignored, as in OpenSSH.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
@@ -10,23 +10,23 @@ use sha1::Sha1;
 
 use sha256::Sha256;
 
-/// What a file contains.
+/// The parsed entries of a known_hosts file.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownHosts(Vec<Line>);
 
-/// A public key, as it is written in files: its kind, and the bytes that travel.
+/// A public key: its algorithm name and its encoding in the SSH wire format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Key {
     algorithm: String,
     blob: Vec<u8>,
 }
 
-/// What a file states about a key that a host has shown.
+/// The result of looking up a host's key in a known_hosts file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
     Known,
     Revoked,
-    /// The host is known by other keys.
+    /// The file lists only other keys for the host.
     Differs(Vec<&'a Key>),
     Unknown,
 }
@@ -51,17 +51,17 @@ enum Hosts {
 }
 
 impl KnownHosts {
-    /// Reads the text of a file. Never fails: a line that makes no sense is ignored.
+    /// Parses the text of a file, ignoring malformed lines.
     pub(super) fn parse(text: &str) -> Self {
         Self(text.lines().filter_map(line).collect())
     }
 
-    /// What several files contain.
+    /// Merges the entries of several files.
     pub(super) fn joined<'a>(files: impl Iterator<Item = &'a Self>) -> Self {
         Self(files.flat_map(|it| it.0.iter().cloned()).collect())
     }
 
-    /// Without CAs, and without keys of other kinds than these: what is left can be held against the key of a host.
+    /// Keeps only the entries that can be compared with a host's key: revocations, and plain keys whose type `is_kind` accepts.
     pub(super) fn comparable(mut self, is_kind: impl Fn(&str) -> bool) -> Self {
         self.0.retain(|it| match it.marker {
             Some(Marker::Ca) => false,
@@ -71,10 +71,11 @@ impl KnownHosts {
         self
     }
 
-    /// Judges a key that the host with this name has shown.
+    /// Looks up the key that `host` presented.
     pub(super) fn verdict(&self, host: &Name, key: &Key) -> Verdict<'_> {
         match (self.verdict_on(&host.full(), key), &host.plain()) {
-            // A host is the same one at whatever port, but not every port must belong to it.
+            // Fall back to the entry without a port. A mismatch there is not a conflict, because another port may lead to another
+            // machine.
             (Verdict::Unknown, Some(plain)) => match self.verdict_on(plain, key) {
                 Verdict::Differs(_) => Verdict::Unknown,
                 verdict => verdict,
@@ -101,7 +102,7 @@ impl KnownHosts {
         }
     }
 
-    /// The kinds of keys by which the host is known.
+    /// Returns the types of the host's known keys.
     pub(super) fn algorithms(&self, host: &Name) -> Vec<&str> {
         let full = self.plain_keys(&host.full());
         let keys = match host.plain() {
@@ -115,7 +116,7 @@ impl KnownHosts {
         self.about(host).filter(|it| it.marker.is_none()).map(|it| &it.key).collect()
     }
 
-    /// Who may vouch for the host.
+    /// Returns the keys of the CAs that are trusted for the host.
     pub(super) fn cas(&self, host: &Name) -> Vec<&Key> {
         let of = |name: &str| {
             let lines = self.about(name).filter(|it| it.marker == Some(Marker::Ca));
@@ -128,7 +129,7 @@ impl KnownHosts {
         found
     }
 
-    /// Whether the key must never be trusted for the host.
+    /// Returns true if the key is marked as revoked for the host.
     pub(super) fn is_revoked(&self, host: &Name, key: &Key) -> bool {
         self.verdict(host, key) == Verdict::Revoked
     }
@@ -138,14 +139,14 @@ impl KnownHosts {
     }
 }
 
-/// A host as such files call it.
+/// A host name and port, as looked up in known_hosts files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Name {
     host: String,
     port: u16,
 }
 
-/// The port that is not written.
+/// The default SSH port, which known_hosts entries omit.
 pub(super) const PORT: u16 = 22;
 
 impl Name {
@@ -153,7 +154,7 @@ impl Name {
         Self { host: host.to_ascii_lowercase(), port }
     }
 
-    /// Without the port.
+    /// Returns the host name without the port.
     pub(super) fn host(&self) -> &str {
         &self.host
     }
@@ -165,21 +166,21 @@ impl Name {
         }
     }
 
-    /// The name at the usual port, if this is another one.
+    /// Returns the name without the port, or `None` if the port is already the default.
     fn plain(&self) -> Option<String> {
         (self.port != PORT).then(|| self.host.clone())
     }
 }
 
 impl Key {
-    /// Reads `ssh-ed25519 AAAA…`, whatever follows.
+    /// Parses `ssh-ed25519 AAAA…`, ignoring any text after the key.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split_ascii_whitespace();
         let (algorithm, blob) = (fields.next()?, fields.next()?);
         Self::from_blob(STANDARD.decode(blob).ok()?).filter(|it| it.algorithm == algorithm)
     }
 
-    /// From the bytes that travel; they begin with the kind of the key.
+    /// Creates a key from its SSH wire encoding, which begins with the algorithm name.
     pub(super) fn from_blob(blob: Vec<u8>) -> Option<Self> {
         let length: [u8; 4] = blob.get(..4)?.try_into().ok()?;
         let end = usize::try_from(u32::from_be_bytes(length)).ok()?.checked_add(4)?;
@@ -191,12 +192,12 @@ impl Key {
         &self.algorithm
     }
 
-    /// The key as it is written in a file.
+    /// Formats the key as in a known_hosts file.
     pub(super) fn text(&self) -> String {
         format!("{} {}", self.algorithm, STANDARD.encode(&self.blob))
     }
 
-    /// As `ssh-keygen -l` prints it: `ssh-ed25519 SHA256:…`.
+    /// Returns the key type and the fingerprint that `ssh-keygen -l` prints: `ssh-ed25519 SHA256:…`.
     pub(super) fn fingerprint(&self) -> String {
         let digest = STANDARD_NO_PAD.encode(Sha256::digest(&self.blob));
         format!("{} SHA256:{digest}", self.algorithm)
@@ -241,7 +242,7 @@ fn line(text: &str) -> Option<Line> {
     Some(Line { marker, hosts: Hosts::parse(hosts)?, key: Key::parse(key)? })
 }
 
-/// Whether one of the patterns matches, and none of those that begin with `!`.
+/// Returns true if `text` matches at least one pattern, and no pattern that is negated with `!`.
 pub(super) fn is_listed<'a>(patterns: impl Iterator<Item = &'a str>, text: &str) -> bool {
     let mut is_listed = false;
     for pattern in patterns {
@@ -254,11 +255,12 @@ pub(super) fn is_listed<'a>(patterns: impl Iterator<Item = &'a str>, text: &str)
     is_listed
 }
 
-/// `*` is any text, `?` any one character. Takes time in proportion to the product of the lengths.
+/// Matches `text` against a pattern in which `*` stands for any text and `?` for one character. The time is proportional to the product
+/// of the lengths.
 pub(super) fn matches(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut at, mut here) = (0, 0);
-    // Where to try again with one character more for the last star.
+    // The backtracking point, from which the last `*` consumes one more character.
     let mut again = None;
     while here < text.len() {
         match pattern.get(at) {
@@ -283,13 +285,13 @@ mod tests {
 
     use super::*;
 
-    /// A key of that kind with next to nothing in it.
+    /// Returns a dummy key of the given type with one byte of content.
     fn key(algorithm: &str, content: u8) -> Key {
         let length = u32::try_from(algorithm.len()).unwrap().to_be_bytes();
         Key::from_blob([&length, algorithm.as_bytes(), &[content]].concat()).unwrap()
     }
 
-    /// Keys `A`, `B` (Ed25519), `E` (ECDSA) and `R` (RSA) stand in the text for themselves.
+    /// Parses a file in which the words `A`, `B` (Ed25519), `E` (ECDSA) and `R` (RSA) are replaced by test keys.
     fn file(text: &str) -> KnownHosts {
         let word = |it: &str| named(it).map_or(it.to_owned(), |it| it.text());
         let line = |it: &str| it.split(' ').map(word).collect::<Vec<_>>().join(" ");

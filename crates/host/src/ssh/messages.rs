@@ -1,4 +1,4 @@
-//! Each error on the way to an agent once, for the catalogue of messages.
+//! One example of each SSH error, for the catalogue of messages.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io;
@@ -20,7 +20,7 @@ const ONE: &str =
 const OTHER: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIP9rMlDHw9+CRoOBB0b/kZqVTHVXJTdBzHMO8zmcHcFG";
 
-/// All of them.
+/// Returns one example of each connection error.
 pub fn all() -> Vec<ConnectError> {
     let at = |error| At { hop: "ops@10.0.0.11".to_owned(), error: Box::new(error) };
     [on_this_machine(), while_connecting(), host_keys(), on_the_host()]
@@ -30,7 +30,7 @@ pub fn all() -> Vec<ConnectError> {
         .collect()
 }
 
-/// What is wrong with a configuration file of OpenSSH.
+/// Returns one example of each error in an OpenSSH configuration file.
 pub fn of_config() -> Vec<ConfigError> {
     let location = || Location { file: "/home/ada/.ssh/config".into(), line: 7 };
     let source = io::Error::from(io::ErrorKind::NotFound);

@@ -1,8 +1,8 @@
-//! Reads private keys in the formats that people keep them in: OpenSSH, PEM (PKCS #1, PKCS #8, SEC 1) and PuTTY. A format
-//! that only other binaries read is named, with the command that converts it.
+//! A parser for private keys in the common formats: OpenSSH, PEM (PKCS #1, PKCS #8, SEC 1) and PuTTY. For an unsupported format, the
+//! error names the format and the command that converts it.
 //!
-//! The SSH library reads what is in the formats of OpenSSH and PuTTY. In PEM it decrypts some keys only, and leaves those by
-//! RSA to the `rsa` crate (RUSTSEC-2023-0071).
+//! The SSH library parses the OpenSSH and PuTTY formats. PEM is handled here, because the library decrypts only some PEM keys and needs
+//! the `rsa` crate for RSA keys (RUSTSEC-2023-0071).
 
 use aws_lc_rs::cipher::{
     AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey,
@@ -27,10 +27,10 @@ use super::text::key_lines;
 
 /// The object identifier of RSA keys in PKCS #8, RFC 8017.
 const RSA: &str = "1.2.840.113549.1.1.1";
-/// Writes a key again in the format of OpenSSH.
+/// The command that rewrites a key in OpenSSH format.
 const REWRITE: &str = "ssh-keygen -p -f FILE";
 
-/// Opens a key, which for an encrypted one takes a good part of a second.
+/// Parses a private key and decrypts it if needed, which can take most of a second.
 pub(super) fn parse(
     text: &SecretString,
     passphrase: Option<&SecretString>,
@@ -52,14 +52,14 @@ pub(super) fn parse(
     match decode_secret_key(lines, passphrase) {
         Ok(key) => Ok(key),
         Err(KeyError::KeyIsEncrypted) => Err(SshError::NoPassphrase),
-        // A block of PEM that is torn.
+        // The PEM block is damaged.
         Err(KeyError::UnsupportedKeyType { .. }) => Err(SshError::Key(KeyError::CouldNotReadKey)),
         Err(error) if passphrase.is_some() => Err(SshError::Passphrase(error)),
         Err(error) => Err(SshError::Key(error)),
     }
 }
 
-/// What is no private key, or one that only other binaries read.
+/// Returns an error if `text` is a public key, or a private key in the unsupported ssh.com format.
 fn refusal(text: &str) -> Option<SshError> {
     let text = text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
     let is_public = text.contains("-- BEGIN SSH2 PUBLIC KEY")
@@ -72,7 +72,7 @@ fn refusal(text: &str) -> Option<SshError> {
         .then(|| SshError::key_format("in the format of ssh.com", "ssh-keygen -i -f FILE >NEW"))
 }
 
-/// A key as PuTTY keeps it.
+/// Parses a key in PuTTY format. RSA keys are not supported in this format.
 fn putty(lines: &str, passphrase: Option<&str>) -> Result<PrivateKey, SshError> {
     if lines.lines().next().is_some_and(|it| it.ends_with("ssh-rsa")) {
         let command = "puttygen FILE -O private-openssh -o NEW";
@@ -82,14 +82,14 @@ fn putty(lines: &str, passphrase: Option<&str>) -> Result<PrivateKey, SshError> 
     if !is_open && passphrase.is_none() {
         return Err(SshError::NoPassphrase);
     }
-    // The errors of the library quote the file.
+    // Discard the library's error, because it quotes the key file.
     decode_secret_key(lines, passphrase).map_err(|_| {
         let failed = if is_open { SshError::Key } else { SshError::Passphrase };
         failed(KeyError::CouldNotReadKey)
     })
 }
 
-/// A key in PEM, in any format but that of OpenSSH. A passphrase that is not needed is ignored.
+/// Parses a PEM block in any format except OpenSSH's. Ignores the passphrase if the key is not encrypted.
 fn in_pem(block: &Pem, passphrase: Option<&str>) -> Result<PrivateKey, SshError> {
     let tag = block.tag();
     if let Some(cipher) = block.headers().get("DEK-Info") {
@@ -111,7 +111,7 @@ fn in_pem(block: &Pem, passphrase: Option<&str>) -> Result<PrivateKey, SshError>
     der(tag, opened.as_bytes()).map_err(SshError::Passphrase)
 }
 
-/// What was in a block of PEM.
+/// Parses the unencrypted DER content of a PEM block with the given tag.
 fn der(tag: &str, der: &[u8]) -> Result<PrivateKey, KeyError> {
     if tag == "RSA PRIVATE KEY" {
         return pkcs1(der);
@@ -124,7 +124,7 @@ fn der(tag: &str, der: &[u8]) -> Result<PrivateKey, KeyError> {
     }
 }
 
-/// Undoes the encryption of OpenSSL's `PEM_write_RSAPrivateKey`: AES-CBC with a key from MD5.
+/// Decrypts a key that OpenSSL's `PEM_write_RSAPrivateKey` encrypted: AES-CBC with a key derived by MD5.
 fn decrypt(block: &Pem, cipher: &str, passphrase: &str) -> Result<Vec<u8>, SshError> {
     let unknown = || {
         let name = cipher.split(',').next().unwrap_or_default().escape_debug();
@@ -157,7 +157,7 @@ fn decrypt(block: &Pem, cipher: &str, passphrase: &str) -> Result<Vec<u8>, SshEr
     Ok(der)
 }
 
-/// `RSAPrivateKey` of RFC 8017, with two primes.
+/// Parses a two-prime `RSAPrivateKey` as defined in RFC 8017.
 #[expect(clippy::many_single_char_names, reason = "they are called so there")]
 fn pkcs1(der: &[u8]) -> Result<PrivateKey, KeyError> {
     let [n, e, d, p, q, _, _, iqmp] = SliceReader::new(der)?.sequence(|it| {
@@ -186,7 +186,7 @@ mod tests {
 
     use super::*;
 
-    /// A new key of OpenSSH.
+    /// Generates a key with ssh-keygen and returns its path.
     fn key(dir: &TempDir, kind: &str, bits: &str) -> PathBuf {
         let path = dir.path().join(kind);
         keygen(&["-t", kind, "-b", bits, "-N", ""], &path);
@@ -323,7 +323,7 @@ mod tests {
         }
     }
 
-    /// Made by puttygen 0.78; nothing accepts them.
+    /// Test keys generated by puttygen 0.78. They are not authorised anywhere.
     const PUTTY: [(&str, &str); 3] = [
         (
             "PuTTY-User-Key-File-3: ssh-ed25519\nEncryption: none\nComment: ada@desk\nPublic-Lines: 2\n\

@@ -1,5 +1,5 @@
-//! Signs logins with RSA keys from files. The SSH library would need the `rsa` crate for it, which leaks the key by its
-//! timing (RUSTSEC-2023-0071); aws-lc does not.
+//! RSA signatures for SSH logins, computed by aws-lc. The SSH library would use the `rsa` crate, which leaks the key through a timing
+//! side channel (RUSTSEC-2023-0071).
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair, KeyPairComponents, PublicKeyComponents};
@@ -28,7 +28,7 @@ impl RsaKey {
             return Err(SshError::ShortRsaKey { bits });
         }
         let d = number(private.d())?;
-        // OpenSSH stores all but these two.
+        // OpenSSH stores all key components except the two CRT exponents, so compute those.
         let exponent = |prime: &Mpint| {
             let prime = number(prime)?;
             let one = BigUint::from(1_u8);
@@ -49,7 +49,7 @@ impl RsaKey {
         pair.map(Self).map_err(|_| SshError::Key(KeyError::KeyIsCorrupt))
     }
 
-    /// The signature in the form of RFC 8332, with its algorithm.
+    /// Signs `data` and returns the algorithm name and the signature, encoded as in RFC 8332.
     fn sign(&self, hash: HashAlg, data: &[u8]) -> Result<Vec<u8>, SshError> {
         let (name, algorithm) = match hash {
             HashAlg::Sha256 => ("rsa-sha2-256", &RSA_PKCS1_SHA256),

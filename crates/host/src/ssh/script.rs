@@ -1,8 +1,8 @@
-//! The one command that places the agent where it is not yet, and starts it. Pure.
+//! The shell command that installs the agent if it is missing, and starts it. Pure.
 //!
-//! It is made of our own constants, hexadecimal digits, numbers and an [`InstallDirectory`]: no other text of a user gets into
-//! it. It stands in single quotes, as one line without `'`, `!` and `\`, so that every login shell hands it to `sh` as it is,
-//! and it uses what POSIX and busybox have, and `sha256sum`.
+//! The command contains only constants, hexadecimal digits, numbers and an [`InstallDirectory`]; no other user input reaches it. The
+//! script is one line in single quotes, without `'`, `!` or `\`, so that every login shell passes it to `sh` unchanged. It needs only
+//! `sha256sum` and tools that POSIX and busybox provide.
 
 use std::fmt::Write as _;
 
@@ -11,29 +11,29 @@ use sha256::hex;
 use crate::hello::Nonce;
 use crate::{Binaries, InstallDirectory};
 
-/// Agents lie by the first digits of their digests. Only root writes there.
+/// Number of leading digits of an agent's digest that name its directory. Only root can write there.
 const DIGITS: usize = 16;
-/// Agents of other versions are removed this many days after they were placed; who needs one places it again.
+/// Age in days after which other versions of the agent are removed. A provider that needs such a version installs it again.
 const DAYS: u32 = 7;
 
-/// What the script sends before the agent speaks.
+/// A status message from the start script, or the agent's first line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Word {
-    /// The login shell is past; sudo comes next.
+    /// The login shell has started the command; sudo comes next.
     Login,
-    /// sudo is past as well.
+    /// The script is running, after sudo if that was needed.
     Here,
-    /// The agent is missing: send the one for this machine, as `uname -m` calls it.
+    /// The agent is missing. The script waits for the binary for this architecture, as `uname -m` names it.
     Need(String),
-    /// There is none for this machine.
+    /// No agent exists for this architecture.
     Machine(String),
-    /// The agent cannot be placed.
+    /// The agent could not be installed, for the given reason.
     Failed(&'static str),
-    /// The agent runs; from here on the stream is its own.
+    /// The agent is running. The rest of the stream belongs to the agent.
     Hello,
 }
 
-/// Steps that can fail, by the words for them.
+/// The script's failure codes, each with its error message.
 const FAILURES: [(&str, &str); 6] = [
     ("sha256sum", "the command `sha256sum` is missing"),
     (
@@ -51,19 +51,19 @@ const FAILURES: [(&str, &str); 6] = [
     ),
 ];
 
-/// How to become root.
+/// The method of becoming root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rise {
-    /// We are.
+    /// The login user is already root.
     Root,
-    /// By sudo that asks nothing.
+    /// Use sudo without a password.
     Sudo,
-    /// By sudo that may ask for a password, with the nonce in its prompt. Where the prompt is another one, it is given unasked,
-    /// and [`skip`] drops what sudo has not read.
+    /// Use sudo, which may ask for a password with the nonce in its prompt. If the prompt is not recognised, the password is sent
+    /// anyway, and [`skip`] discards it if sudo did not read it.
     SudoAsks,
 }
 
-/// The command for the login shell.
+/// Returns the command for the login shell.
 pub(super) fn command(
     rise: Rise,
     nonce: &Nonce,
@@ -79,12 +79,12 @@ pub(super) fn command(
     format!("{before} sh -c '{}'", script(rise, nonce, agents, directory))
 }
 
-/// Reads up to the line that has the nonce.
+/// Returns shell code that discards input up to and including the line with the nonce.
 fn skip(nonce: &Nonce) -> String {
     format!("until [ \"$l\" = {} ]; do read -r l || exit 1; done; ", nonce.as_str())
 }
 
-/// What sudo asks with. sudo-rs puts other words around it.
+/// Returns the password prompt for sudo. sudo-rs surrounds it with text of its own.
 pub(super) fn prompt(nonce: &Nonce) -> String {
     format!("{}:", nonce.as_str())
 }
@@ -98,8 +98,8 @@ fn script(rise: Rise, nonce: &Nonce, agents: &Binaries, directory: &InstallDirec
         let short = &digest[..DIGITS];
         let _ = write!(machines, "{machine}) d={directory}/{short} h={digest} n={size};; ");
     }
-    // `true` where a redirection may fail, as the failing one of a special built-in would end the shell.
-    // What was interrupted fails by its digest and is removed. The file is synced, since a later start trusts its name.
+    // A redirection that may fail is attached to `true`, because a failed redirection of a special built-in would exit the shell. An
+    // interrupted upload fails the digest check and is removed. The file is synced, because later starts trust it by name.
     [
         "umask 022; ",
         &format!("say() {{ echo \"ha-agent {nonce} $*\"; }}; "),
@@ -125,7 +125,7 @@ fn script(rise: Rise, nonce: &Nonce, agents: &Binaries, directory: &InstallDirec
     .concat()
 }
 
-/// Reads what stands behind the nonce. `None`: nothing that the script or the agent reports.
+/// Parses the text after the nonce. Returns `None` if it is not a message of the script or the agent.
 pub(super) fn word(line: &str) -> Option<Word> {
     match line.split_once(' ').unwrap_or((line, "")) {
         ("login", "") => Some(Word::Login),
@@ -136,7 +136,7 @@ pub(super) fn word(line: &str) -> Option<Word> {
             let found = FAILURES.iter().find(|(word, _)| *word == what);
             found.map(|(_, text)| Word::Failed(text))
         }
-        // The agent reports the number of its format, which its greeting will report again.
+        // The agent's first line is its protocol version, which the Hello call reports again.
         (format, "") if format.parse::<u32>().is_ok() => Some(Word::Hello),
         _ => None,
     }
@@ -215,12 +215,12 @@ mod tests {
         check(Rise::SudoAsks, &format!("{login} sudo -S -p '{prompt}' -- sh -c 'umask 022; "));
     }
 
-    /// As where `/usr` is read-only.
+    /// Simulates a host whose `/usr` is read-only.
     #[test]
     fn names_attribute_for_other_directory() {
         let (_directory, agents) = agents();
         let nonce = Nonce::new().unwrap();
-        // No user makes a directory there.
+        // Not even root can create a directory in /proc.
         let nowhere = InstallDirectory::parse("/proc/ha").unwrap();
         let command = command(Rise::Root, &nonce, &agents, &nowhere);
         let output = Command::new("sh").args(["-c", &command]).output().unwrap();
@@ -243,7 +243,7 @@ mod tests {
         check("1", Some(Word::Hello));
         check("1 2", None);
         check("", None);
-        // Each word that the script can report has its sentence.
+        // Every failure code in the script has an error message.
         let (_directory, agents) = agents();
         let script = script(Rise::Root, &Nonce::new().unwrap(), &agents, &usual());
         let printed = script.split("fail ").skip(1).filter_map(|it| it.split([';', ' ']).next());

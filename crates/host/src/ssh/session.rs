@@ -1,4 +1,4 @@
-//! From hop to hop: each is reached through the one before, verified, and logged in to.
+//! SSH sessions along a route of bastions. Each hop is reached through the previous one, verified, and logged in to.
 #![expect(clippy::disallowed_methods, reason = "reads known_hosts, and the clock for certificates")]
 
 use std::borrow::Cow;
@@ -23,25 +23,26 @@ use super::wire::{ConnectionGuard, GuardedStream, Prompt};
 use super::{Connection, SYSTEM_KNOWN_HOSTS, Target};
 use crate::Stream;
 
-/// A peer that sends nothing is asked after this long, and given up after the third question: 12 s.
+/// Interval between keepalives to a silent peer. The peer is given up after the third interval, 12 s.
 const KEEPALIVE: Duration = Duration::from_secs(4);
 const QUESTIONS: usize = 2;
-/// While a write hangs nothing is asked. Answers to questions count as activity, so only a dead peer is that quiet.
+/// Inactivity timeout, needed because no keepalive is sent while a write is blocked. Keepalive replies count as activity, so only a dead
+/// peer reaches this timeout.
 const INACTIVITY: Duration = Duration::from_secs(14);
-/// Messages of a channel that wait to be read; each has at most 32 KiB.
+/// Maximum number of unread messages for each channel. A message has at most 32 KiB.
 const BUFFERED: usize = 64;
-/// The most of a banner that is kept.
+/// Maximum number of characters that are kept of a login banner.
 const BANNER: usize = 1024;
 
-/// The hops of a way.
+/// The hops to a target: its bastions in order, then the target itself.
 pub(super) struct Route<'a> {
     bastions: Vec<Hop<'a>>,
     last: Hop<'a>,
 }
 
-/// One hop, valid to use.
+/// One hop of a route, with validated settings.
 struct Hop<'a> {
-    /// For texts.
+    /// The hop's description in error messages.
     label: String,
     host: &'a str,
     port: u16,
@@ -50,16 +51,16 @@ struct Hop<'a> {
     connection: &'a Connection,
 }
 
-/// A session with a server that was verified and has let us in. It ends when this is dropped.
+/// An authenticated session with a verified server. Dropping it ends the session.
 pub(super) struct Session {
     pub(super) handle: Handle<Verifier>,
     pub(super) seen: Arc<Seen>,
-    /// The key that the peer has proved to have.
+    /// The server's verified host key.
     pub(super) host_key: String,
     _connection_guard: ConnectionGuard,
 }
 
-/// What a session has seen of its peer.
+/// Information collected from the peer during a session: its host key, its banner, and the reason for the disconnect.
 #[derive(Debug, Default)]
 pub(super) struct Seen(Mutex<Observed>);
 
@@ -70,17 +71,17 @@ struct Observed {
     end: Option<End>,
 }
 
-/// How a session ended.
+/// The reason why a session ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// The peer gave a reason.
+    /// The peer disconnected with this message.
     Message(String),
-    /// It is gone, or something broke.
+    /// The connection was lost, or another error ended the session.
     Broken(String),
 }
 
 impl<'a> Route<'a> {
-    /// Checks what the user wrote; nothing is sent yet.
+    /// Builds the route to `target` and validates its addresses, users and pinned keys. Does not connect.
     pub(super) fn to(target: &'a Target) -> Result<Self, At> {
         let bastions = target.connection.bastions.iter().map(|it| {
             Hop::to(
@@ -99,7 +100,7 @@ impl<'a> Route<'a> {
         Ok(Self { bastions, last })
     }
 
-    /// Goes all the way; the session with the target, and the keys that the bastions have proved.
+    /// Connects through all hops. Returns the session with the target and the verified host keys of the bastions.
     pub(super) async fn go(&self) -> Result<(Session, Vec<String>), At> {
         let (mut keys, mut before) = (Vec::new(), None);
         for hop in &self.bastions {
@@ -111,7 +112,7 @@ impl<'a> Route<'a> {
         Ok((session, keys))
     }
 
-    /// What happened at the target.
+    /// Attributes `error` to the final hop.
     pub(super) fn failed(&self, error: SshError) -> At {
         self.last.failed(error)
     }
@@ -126,7 +127,7 @@ impl<'a> Hop<'a> {
         pin: Option<&str>,
         connection: &'a Connection,
     ) -> Result<Self, At> {
-        // Not yet known to be printable as it is.
+        // Escape the user and the address, because they have not been validated yet.
         let mut label = format!("{kind}{}@{}", user.escape_debug(), address.escape_debug());
         if let Some(origin) = &connection.origin {
             label = format!("{label} ({})", printable(origin.as_bytes()));
@@ -147,7 +148,7 @@ impl<'a> Hop<'a> {
 
     async fn enter(&self, before: Option<Session>) -> Result<Session, SshError> {
         let trust = self.trust()?;
-        // Opening an encrypted key takes a moment by design, which is not the host's.
+        // Decrypting a key is slow by design, so it does not count towards the connection timeout.
         let credentials = Credentials::load(self.connection).await?;
         let limit = self.connection.connect_timeout;
         timeout(limit, async {
@@ -176,7 +177,7 @@ impl<'a> Hop<'a> {
                 Ok(text.unwrap_or_else(|| String::from_utf8_lossy(&bytes).into_owned()))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-            // It is not for the user to correct.
+            // Ignore an unreadable system-wide file, which the user may be unable to fix.
             Err(_) if path == Path::new(SYSTEM_KNOWN_HOSTS) => Ok(String::new()),
             Err(source) => Err(SshError::KnownHosts { path: path.to_owned(), source }),
         };
@@ -225,7 +226,8 @@ impl Session {
     }
 }
 
-/// sshd greets with a sentence instead of its version when it has shut us out, or is busy (`drop_connection` in its sshd.c).
+/// Detects that sshd has blocked this client or is overloaded. In those cases it sends a sentence instead of its version
+/// (`drop_connection` in sshd.c).
 fn shut_out(connection_guard: &ConnectionGuard) -> Option<SshError> {
     let greeting = connection_guard.greeting();
     let sentences: [&[u8]; 2] = [b"Not allowed at this time", b"Exceeded MaxStartups"];
@@ -235,7 +237,7 @@ fn shut_out(connection_guard: &ConnectionGuard) -> Option<SshError> {
 
 fn config(trust: &Trust) -> Config {
     let preferred = Preferred {
-        // AES-GCM has hardware in every server CPU: 290 MiB/s against 225 with ChaCha20 in our measurements.
+        // Prefer AES-GCM, which server CPUs accelerate in hardware: measured at 290 MiB/s, against 225 MiB/s for ChaCha20.
         cipher: Cow::Borrowed(&[
             cipher::AES_256_GCM,
             cipher::AES_128_GCM,
@@ -257,13 +259,13 @@ fn config(trust: &Trust) -> Config {
     }
 }
 
-/// Judges the peer's key, and notes what else there is to see.
+/// The SSH client handler. It verifies the server's host key, and records the banner and the reason for a disconnect.
 pub(super) struct Verifier {
     trust: Trust,
     seen: Arc<Seen>,
 }
 
-/// Why a session was not begun, or ended.
+/// The reason why a session could not be established or has ended.
 #[derive(Debug)]
 pub(super) enum Stop {
     HostKey(HostKeyError),
@@ -292,7 +294,7 @@ impl Handler for Verifier {
     type Error = Stop;
 
     async fn check_server_key(&mut self, proved: &PublicKeyOrCertificate) -> Result<bool, Stop> {
-        // A clock before 1970 makes every certificate invalid, which is right.
+        // A clock before 1970 is treated as 0, which correctly makes certificates invalid.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let key = self.trust.judge(proved, now).map_err(Stop::HostKey)?;
         self.seen.note(|it| it.key = Some(key));
@@ -336,17 +338,17 @@ impl Seen {
         at(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What the peer sent before the login.
+    /// Returns the banner that the peer sent before the login.
     pub(super) fn banner(&self) -> String {
         self.observe(|it| it.banner.clone())
     }
 
-    /// How the session ended, if that was seen.
+    /// Returns the reason why the session ended, if one was recorded.
     pub(super) fn end(&self) -> Option<End> {
         self.observe(|it| it.end.clone())
     }
 
-    /// Why a session that has ended did so. A session through a bastion may end silently.
+    /// Describes why a closed session ended. Falls back to a generic text, because a session through a bastion may end silently.
     pub(super) fn cause(&self) -> String {
         match self.end() {
             Some(End::Message(cause) | End::Broken(cause)) => cause,

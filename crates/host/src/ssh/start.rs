@@ -1,4 +1,5 @@
-//! Runs the script on a channel, gives sudo its password and the host its agent, until the agent speaks.
+//! Startup of the agent over SSH: runs the start script, answers sudo's password prompt, uploads the agent if needed, and waits for its
+//! first line.
 
 use std::future::{Future, pending};
 use std::path::PathBuf;
@@ -19,35 +20,36 @@ use super::stdio::{ShellOutput, Stdio, Tail};
 use crate::hello::{Lines, Nonce};
 use crate::{Binaries, InstallDirectory};
 
-/// From the start of the login shell to the first word of the script. sudo alone waits for 20 s on a host that cannot
-/// resolve its own name.
+/// Timeout from the start of the login shell to the script's first message. sudo alone can take 20 s on a host that cannot resolve its
+/// own name.
 const FIRST_WORD: Duration = Duration::from_secs(30);
-/// A sudo that is silent for so long may have asked in words of its own, or in none.
+/// Time of silence after which sudo is assumed to wait for the password, with an unrecognised prompt or with none.
 const SILENCE: Duration = Duration::from_secs(3);
-/// From there to the agent. A few megabytes over any line that is worth to be called one, and a disk that syncs them.
+/// Timeout from the script's first message to the agent's first line. Enough to upload a few megabytes over a slow link and sync them to
+/// disk.
 const UPLOAD_LIMIT: Duration = Duration::from_mins(5);
-/// How long a script that gives up may take to report why.
+/// Time to wait for the error output of a script that has failed.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
-/// What is on its way to the host meanwhile.
+/// The upload that runs while events are being read.
 type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// The exchange with the script.
+/// The state of the exchange with the start script.
 struct Talk {
     read: ChannelReadHalf,
     write: Arc<ChannelWriteHalf<Msg>>,
     lines: Lines,
     printed: ShellOutput,
-    /// What came on stdout before the script did.
+    /// Output on stdout that preceded the script's messages.
     noise: Tail,
-    /// The login shell is past.
+    /// True once the login shell has started the command.
     is_in: bool,
     prompt: String,
-    /// How often sudo has shown it.
+    /// Number of times that sudo has shown `prompt`.
     asked: usize,
 }
 
-/// Something that the other end did.
+/// An event from the remote command.
 enum Event {
     Word(Word),
     /// sudo asks for the password.
@@ -55,11 +57,11 @@ enum Event {
     Refused,
     /// The command has ended.
     End,
-    /// The session has.
+    /// The SSH session was lost.
     Lost,
 }
 
-/// Starts the agent, as root.
+/// Starts the agent as root, installing it first if needed, and returns its stdin and stdout.
 pub(super) async fn start(
     session: Session,
     user: &str,
@@ -105,8 +107,8 @@ impl Talk {
         Ok(Self { read, write, lines, printed, noise, is_in: false, prompt, asked: 0 })
     }
 
-    /// Past the login shell and sudo. That gets the password when it asks: what it does not read is input of the command, which it
-    /// may log.
+    /// Waits until the login shell and sudo have started the script. Sends the password only when sudo asks for it: input that sudo does
+    /// not read goes to the command, and sudo may log it.
     async fn until_here(
         &mut self,
         session: &Session,
@@ -133,7 +135,7 @@ impl Talk {
                 Event::Refused => return Err(SshError::NoExec),
                 Event::Asked if 1 < self.asked => return Err(SshError::SudoPassword),
                 Event::Asked => {
-                    // Before that, it is a login script that shows our command.
+                    // A prompt before the login has finished is only a login script that echoes the command.
                     if let Some(password) = unsent.take_if(|_| self.is_in) {
                         self.report(password.expose_secret()).await;
                     }
@@ -151,12 +153,12 @@ impl Talk {
         }
     }
 
-    /// Sends a line. If it does not arrive, the next event reports why.
+    /// Sends a line. Ignores a write error, because the next event reports the cause.
     async fn report(&mut self, line: &str) {
         let _ = self.write.data_bytes(format!("{line}\n")).await;
     }
 
-    /// Past the script.
+    /// Waits for the agent's first line, and uploads the agent if the script requests it.
     async fn until_hello(&mut self, session: &Session, agents: &Binaries) -> Result<(), SshError> {
         let mut sending: Sending = Box::pin(pending());
         loop {
@@ -172,7 +174,7 @@ impl Talk {
                 Event::Word(Word::Need(machine)) => {
                     let content = content(agents, machine).await?;
                     let write = Arc::clone(&self.write);
-                    // Whether it arrived is for the script to report.
+                    // Ignore write errors: the script verifies the upload.
                     sending = Box::pin(async move { drop(write.data_bytes(content).await) });
                 }
                 Event::Word(Word::Machine(machine)) => return Err(SshError::Machine { machine }),
@@ -200,7 +202,7 @@ impl Talk {
         while !matches!(self.next().await, Ok(Event::End | Event::Lost) | Err(_)) {}
     }
 
-    /// The next thing that happens. Nothing is lost when this is given up halfway.
+    /// Returns the next event. Cancellation safe: dropping the future loses no data.
     async fn next(&mut self) -> Result<Event, SshError> {
         loop {
             while let Some(line) = self.lines.line()? {
@@ -230,25 +232,25 @@ impl Talk {
         }
     }
 
-    /// What was reported on stderr, without our prompts.
+    /// Returns the output on stderr, without the sudo prompts.
     fn text(&self) -> String {
         self.printed.stderr().text().replace(&self.prompt, "")
     }
 
-    /// Nothing came in time.
+    /// Returns the error for a shell or a sudo that did not respond in time.
     fn mute(&self) -> SshError {
         let (limit, text) = (FIRST_WORD, self.text());
         if self.is_in { SshError::SudoMute { limit, text } } else { SshError::Mute { limit, text } }
     }
 }
 
-/// How often sudo has asked. A shell that traces its commands shows the prompt as well, behind its option.
+/// Counts sudo's password prompts in `stderr`. Ignores the prompt after `-p`, where a shell that traces its commands prints it.
 fn prompts(stderr: &str, prompt: &str) -> usize {
     let is_asked = |before: &str| !before.trim_end_matches(['\'', '"']).ends_with("-p ");
     stderr.match_indices(prompt).filter(|(at, _)| is_asked(&stderr[..*at])).count()
 }
 
-/// The agent for a machine.
+/// Reads the agent binary for the architecture `machine`.
 async fn content(agents: &Binaries, machine: String) -> Result<Bytes, SshError> {
     let Some(agent) = agents.of(&machine) else { return Err(SshError::Machine { machine }) };
     let unreadable = |source| SshError::Binary { path: PathBuf::from(&agent.path), source };

@@ -14,23 +14,23 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::error::{Status, printable, printed};
 use super::session::Session;
 
-/// The most of stderr that is kept: its end.
+/// Maximum number of bytes that are kept from the end of stderr.
 const MOST_OUTPUT: usize = 16 << 10;
-/// Extended data of this kind is stderr, RFC 4254 section 5.2.
+/// The type code of extended data that carries stderr (RFC 4254, section 5.2).
 const STDERR: u32 = 1;
 
-/// What a binary printed next to its output.
+/// The stderr and the exit status of a remote command.
 #[derive(Debug, Default)]
 pub(super) struct ShellOutput {
     stderr: Tail,
     status: Status,
 }
 
-/// The end of a text that may be long.
+/// The last `MOST_OUTPUT` bytes of an output.
 #[derive(Debug, Default)]
 pub(super) struct Tail(Vec<u8>);
 
-/// The stream. An error of reading is a [`Finished`].
+/// The agent's stdin and stdout. A read error wraps a [`Finished`].
 pub(super) struct Stdio {
     next: Next,
     left: Bytes,
@@ -40,20 +40,20 @@ pub(super) struct Stdio {
     session: Session,
 }
 
-/// Waits for a message, and gives the channel back with it.
+/// A future that waits for the next message and returns it together with the channel.
 type Next = Pin<Box<dyn Future<Output = (ChannelReadHalf, Option<ChannelMsg>)> + Send>>;
 
-/// How the agent, or the session with its host, came to an end.
+/// The error for an agent that exited abnormally, or for a lost session.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Finished {
     status: Status,
-    /// Why the session ended, if it was not the agent.
+    /// The reason why the session was lost. `None` if the agent itself ended.
     cause: Option<String>,
     stderr: String,
 }
 
 impl ShellOutput {
-    /// Takes note of what is neither output nor an end.
+    /// Records stderr data and the exit status. Ignores all other messages.
     pub(super) fn note(&mut self, message: &ChannelMsg) {
         match message {
             ChannelMsg::ExtendedData { data, ext: STDERR } => {
@@ -67,7 +67,7 @@ impl ShellOutput {
         }
     }
 
-    /// What it wrote to stderr.
+    /// Returns the end of the command's stderr.
     pub(super) fn stderr(&self) -> &Tail {
         &self.stderr
     }
@@ -90,7 +90,7 @@ impl Tail {
 }
 
 impl Stdio {
-    /// `left` was read already. The session ends with this.
+    /// Creates the stream, which takes ownership of the session. `left` is output that was already read, and is returned first.
     pub(super) fn new(
         session: Session,
         read: ChannelReadHalf,
@@ -102,7 +102,8 @@ impl Stdio {
         Self { next: next(read), left, writer, printed, is_over: false, session }
     }
 
-    /// A clean end, or an error that reports what happened. A process that ends in order closes the channel.
+    /// Ends the stream: cleanly after exit status 0, otherwise with an error that describes the cause. If the channel was not closed and
+    /// there is no exit status, the session was lost.
     fn finish(&mut self, is_closed: bool) -> io::Result<()> {
         self.is_over = true;
         let status = self.printed.status();
@@ -157,7 +158,7 @@ impl AsyncWrite for Stdio {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        // The library takes it for an error.
+        // The SSH library treats an empty write as an error.
         if bytes.is_empty() {
             return Poll::Ready(Ok(0));
         }

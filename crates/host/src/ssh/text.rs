@@ -1,6 +1,6 @@
 //! Repair of private keys whose lines an editor, a heredoc or a variable has changed. Pure.
 
-/// The lines of a private key as its format has them, whatever an editor, a heredoc or a variable did to them.
+/// Restores the line structure of a private key whose whitespace or line breaks were changed by an editor, a heredoc or a variable.
 pub(super) fn key_lines(text: &str) -> String {
     let around = |it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '"' | '\'');
     let mut text = text.trim_matches(around).replace("\r\n", "\n").replace('\r', "\n");
@@ -18,11 +18,11 @@ pub(super) fn key_lines(text: &str) -> String {
         } else if !line.is_empty() {
             lines.extend(line.split_whitespace());
         } else if !(is_pem && is_header) {
-            // An empty line means something in one place: behind the headers of PEM.
+            // Drop empty lines, except the one that ends the PEM headers.
             continue;
         }
         is_header = line.contains(':');
-        // PuTTY's parser wants the space behind a name that has no value.
+        // The PuTTY parser requires a space after the colon, even if the value is empty.
         lines.push_str(if line.ends_with(':') { " \n" } else { "\n" });
     }
     lines

@@ -1,7 +1,7 @@
-//! What a configuration file of OpenSSH (`~/.ssh/config`) specifies for a host and of the way to it. Attributes come first: the file
-//! is asked for what they leave open.
+//! Support for OpenSSH configuration files (`~/.ssh/config`), which can supply a host's settings and its jump hosts. Terraform
+//! attributes take precedence: the file only supplies settings that they leave unset.
 //!
-//! `search` finds the settings of a host as ssh_config(5) has it; here they become a [`Target`].
+//! `search` finds a host's settings according to ssh_config(5). This module turns them into a [`Target`].
 
 mod search;
 
@@ -14,51 +14,51 @@ use self::search::{Search, Setting};
 use super::known_hosts::PORT;
 use super::{Bastion, Connection, Identities, Key, SYSTEM_KNOWN_HOSTS, Target};
 
-/// Hosts that lead to each other have no end.
+/// Maximum nesting depth of `ProxyJump`, which stops cycles between jump hosts.
 const MOST_JUMPS: usize = 8;
 
-/// A configuration file of OpenSSH for what the attributes of a connection leave open.
+/// An OpenSSH configuration file that supplies the settings that a connection's attributes leave unset.
 #[derive(Clone, Debug)]
 pub struct ConfigFile {
-    /// Where it is.
+    /// The path of the file.
     pub path: PathBuf,
-    /// What `~` and `%d` stand for.
+    /// The home directory, substituted for `~` and `%d`.
     pub home: PathBuf,
-    /// What `%u` stands for.
+    /// The local user name, substituted for `%u`.
     pub local_user: String,
     /// The socket of an ssh-agent, which may have the keys that the file names.
     pub agent: Option<PathBuf>,
-    /// What the attributes have specified already.
+    /// The settings that attributes have already specified, and that the file does not override.
     pub settled: Vec<Keyword>,
 }
 
-/// What is read from such a file, as it is called there.
+/// A supported keyword of an OpenSSH configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keyword {
-    /// The address.
+    /// The host's real name or IP address.
     HostName,
-    /// The port of its SSH server.
+    /// The port of the host's SSH server.
     Port,
-    /// Who logs in.
+    /// The user to log in as.
     User,
-    /// A private key, each time that it is there.
+    /// A private key file. Every occurrence adds a key.
     IdentityFile,
-    /// Whether an ssh-agent may offer no other keys.
+    /// A flag that restricts the ssh-agent to the keys named by `IdentityFile`.
     IdentitiesOnly,
-    /// The way, for which `ProxyCommand` is another one.
+    /// The jump hosts. Also stands for `ProxyCommand`, which is the alternative way to set the route.
     ProxyJump,
-    /// Files with keys of hosts.
+    /// The known_hosts files.
     UserKnownHostsFile,
-    /// The name of the host in those files.
+    /// The name under which the host is looked up in the known_hosts files.
     HostKeyAlias,
 }
 
-/// Why the file cannot be used for a host.
+/// An error in applying an OpenSSH configuration file to a host.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct ConfigError(#[from] ErrorKind);
 
-/// What is wrong with a file.
+/// The specific problem with a configuration file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ErrorKind {
     #[error("{} cannot be read", path.display())]
@@ -83,7 +83,7 @@ pub(super) enum ErrorKind {
     Jumps(Location),
 }
 
-/// A line of a file.
+/// A file and a line number, for error messages.
 #[derive(Clone, Debug)]
 pub(super) struct Location {
     pub(super) file: PathBuf,
@@ -91,7 +91,7 @@ pub(super) struct Location {
 }
 
 impl ConfigError {
-    /// What to do about it.
+    /// Returns advice on how to fix the error.
     pub fn hint(&self) -> &'static str {
         match self.0 {
             ErrorKind::ProxyCommand(_) => {
@@ -112,11 +112,11 @@ impl fmt::Display for Location {
     }
 }
 
-/// The target and its bastions as the configuration files of their connections have them. `settled` is what was reported of this
-/// host alone.
+/// Applies the OpenSSH configuration files of their connections to the target and its bastions. `settled` lists the settings that were
+/// given explicitly for this host.
 ///
 /// # Errors
-/// A file cannot be read, or specifies something that cannot be followed.
+/// Fails if a file cannot be read, or contains an invalid or unsupported setting.
 pub fn locate(target: Target, settled: &[Keyword]) -> Result<Target, ConfigError> {
     let connection = Arc::clone(&target.connection);
     if connection.config.is_none()
@@ -134,7 +134,8 @@ pub fn locate(target: Target, settled: &[Keyword]) -> Result<Target, ConfigError
     Ok(Target { address, port, user, host_key, connection, install_directory })
 }
 
-/// Each hop as its file has it. How the first one is reached is for its file to specify, too; the others lie behind it.
+/// Applies each hop's configuration file to that hop. Only the first hop may gain jump hosts from its file, because each later hop is
+/// reached through the previous one.
 fn route(hops: &[Bastion], depth: usize) -> Result<Vec<Bastion>, ErrorKind> {
     let mut route = Vec::new();
     for it in hops {
@@ -149,7 +150,7 @@ fn route(hops: &[Bastion], depth: usize) -> Result<Vec<Bastion>, ErrorKind> {
     Ok(route)
 }
 
-/// A host as its file has it, and the way that the file names.
+/// Applies the host's configuration file. Returns the resolved host and the jump hosts that the file names for it.
 fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKind> {
     let base = &host.connection;
     let Some(file) = &base.config else { return Ok((host.clone(), Vec::new())) };
@@ -205,7 +206,7 @@ fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKin
     Ok((Bastion { address, port, user, host_key, connection, settled }, before))
 }
 
-/// What was taken from the file, for texts.
+/// Describes the settings that were taken from the file, for error messages.
 fn origin(file: &ConfigFile, host: &str, found: &[Setting]) -> String {
     let path = file.path.display();
     if found.is_empty() {
@@ -216,7 +217,7 @@ fn origin(file: &ConfigFile, host: &str, found: &[Setting]) -> String {
     format!("{path} has for {host}: {}", settings.join(", "))
 }
 
-/// The hosts of `ProxyJump`. Attributes specify nothing of them, so what the file contains goes first.
+/// Parses the hosts of a `ProxyJump` setting. No attributes describe these hosts, so the file's settings take precedence for them.
 fn jumps(
     setting: &Setting,
     tokens: &Tokens<'_>,
@@ -247,10 +248,10 @@ fn jumps(
     tokens.replace(setting, setting.value())?.split(',').map(jump).collect()
 }
 
-/// What the tokens in a value stand for.
+/// The values for `%` tokens in a setting.
 struct Tokens<'a> {
     file: &'a ConfigFile,
-    /// As the configuration calls it.
+    /// The host's name in the Terraform configuration, before `HostName` is applied.
     host: &'a str,
     address: String,
     port: u16,
@@ -285,7 +286,7 @@ impl Tokens<'_> {
         Ok(replaced)
     }
 
-    /// The files that a keyword names, which may be none. `None`: it is not there.
+    /// Returns the paths that `keyword` names, which may be an empty list, or `None` if the keyword is not set.
     fn paths(
         &self,
         found: &[Setting],
@@ -303,7 +304,7 @@ impl Tokens<'_> {
 }
 
 impl ConfigFile {
-    /// A path with `~` for the home.
+    /// Expands a leading `~` to the home directory.
     fn expand(&self, text: &str) -> PathBuf {
         match text.strip_prefix('~') {
             Some(rest) if rest.is_empty() || rest.starts_with('/') => {

@@ -1,5 +1,5 @@
-//! The settings of a host in a configuration file of OpenSSH: blocks, patterns, and files that it includes. The first value of
-//! a keyword counts, as ssh_config(5) has it.
+//! Lookup of a host's settings in an OpenSSH configuration file, with its blocks, patterns and included files. The first value of a
+//! keyword wins, as ssh_config(5) specifies.
 #![expect(clippy::disallowed_methods, reason = "reads configuration files")]
 
 use std::fs;
@@ -11,14 +11,14 @@ use formats::text::decode_lossy;
 use super::{ConfigFile, ErrorKind, Keyword, Location};
 use crate::ssh::known_hosts::{is_listed, matches};
 
-/// As many as ssh follows.
+/// Maximum nesting depth of `Include`, the same as in ssh.
 const MOST_DEPTH: usize = 16;
 
-/// A line that specifies something of the host.
+/// A configuration line that applies to the host.
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) keyword: Keyword,
-    /// At least one.
+    /// The keyword's arguments. Never empty.
     pub(super) words: Vec<String>,
     pub(super) location: Location,
 }
@@ -33,27 +33,27 @@ impl Setting {
     }
 }
 
-/// What is asked, and what was found so far.
+/// The parameters of a lookup, and the settings found so far.
 pub(super) struct Search<'a> {
     file: &'a ConfigFile,
     host: &'a str,
-    /// Who logs in where the file names no user.
+    /// The user to log in as if the file names none.
     user: &'a str,
     settled: Vec<Keyword>,
     found: Vec<Setting>,
 }
 
-/// Whether the lines of a block are about the host.
+/// The result of matching a `Host` or `Match` block against the host.
 #[derive(Clone)]
 enum Block {
     Applies,
     Skipped,
-    /// Only ssh can determine, by this criterion.
+    /// The block uses a `Match` criterion that only ssh can evaluate.
     Unclear(Location, String),
 }
 
 impl Search<'_> {
-    /// What the file states of the host, but for what is settled.
+    /// Returns the file's settings for `host`, except for the keywords in `settled`.
     pub(super) fn of(
         file: &ConfigFile,
         host: &str,
@@ -104,7 +104,7 @@ impl Search<'_> {
                 }
                 let paths: Vec<_> = values()?.iter().flat_map(|it| self.included(it)).collect();
                 for path in paths {
-                    // One that has gone is passed over.
+                    // Skip included files that are missing or unreadable.
                     if let bytes @ Ok(_) = fs::read(&path) {
                         self.read(&path, bytes, &block, depth + 1)?;
                     }
@@ -126,7 +126,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// The keyword of this name, if nothing has settled it yet.
+    /// Returns the keyword called `name`, if it is supported and still needs a value.
     fn wanted(&self, name: &str) -> Option<Keyword> {
         use Keyword as K;
         let all = [
@@ -149,7 +149,7 @@ impl Search<'_> {
         self.found.iter().find(|it| it.keyword == keyword).map(Setting::value)
     }
 
-    /// Whether all criteria of a `Match` are met, as far as that can be determined here.
+    /// Evaluates the criteria of a `Match` line, as far as that is possible without ssh.
     fn judge(&self, words: &[String], location: &Location) -> Block {
         let mut judged = Block::Applies;
         let mut words = words.iter().map(String::as_str);
@@ -180,7 +180,7 @@ impl Search<'_> {
         judged
     }
 
-    /// The files that a pattern of `Include` names, in the order of their names.
+    /// Returns the files that match an `Include` pattern, sorted by name.
     fn included(&self, pattern: &str) -> Vec<PathBuf> {
         let pattern = self.file.home.join(".ssh").join(self.file.expand(pattern));
         let mut found = vec![PathBuf::new()];
@@ -208,7 +208,7 @@ fn entries(directory: &Path, pattern: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// The keyword of a line and what follows, where there is one.
+/// Splits a line into its keyword and the rest. Returns `None` for blank lines and comments.
 fn split(line: &str) -> Option<(&str, &str)> {
     let line = line.trim();
     if line.is_empty() || line.starts_with('#') {
@@ -220,7 +220,7 @@ fn split(line: &str) -> Option<(&str, &str)> {
     Some((name, rest.strip_prefix('=').unwrap_or(rest).trim_start()))
 }
 
-/// The words of a line up to a comment, as `argv_split` of OpenSSH has them. `None`: a quote is not closed.
+/// Splits a line into words up to a comment, like `argv_split` in OpenSSH. Returns `None` if a quote is not closed.
 fn words(text: &str) -> Option<Vec<String>> {
     let (mut all, mut signs) = (Vec::new(), text.chars().peekable());
     loop {

@@ -1,4 +1,4 @@
-//! Tables of configuration files: what is asked, and where ssh would go.
+//! Table-driven tests that configuration files resolve to the same destination as in ssh.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use super::*;
 use crate::InstallDirectory;
 use crate::ssh::HostKeyPolicy;
 
-/// A home with `.ssh/config` and other files.
+/// Creates a temporary home directory with the given files in `.ssh`.
 fn home(files: &[(&str, &str)]) -> TempDir {
     let home = tempfile::tempdir().unwrap();
     for (name, text) in files {
@@ -57,7 +57,7 @@ fn ask(home: &Path, host: &str, connection: Connection) -> Result<Target, String
     locate(target, &[]).map_err(|it| it.to_string().replace(&home.display().to_string(), "~"))
 }
 
-/// `ops@10.0.0.1:22`, with the way behind it.
+/// Formats the target as `ops@10.0.0.1:22`, followed by its bastions.
 fn shown(target: &Target) -> String {
     let hop = |it: &Bastion| format!(" via {}@{}:{}", it.user, it.address, it.port);
     let hops: String = target.connection.bastions.iter().map(hop).collect();
