@@ -61,7 +61,7 @@ pub struct Connection {
     pub bastions: Vec<Bastion>,
     /// The timeout for connecting, verifying and logging in, for each hop.
     pub connect_timeout: Duration,
-    /// How long a create or an update waits for a host that may be starting.
+    /// The time that a create or an update waits for a host that may be booting.
     pub boot_wait: Duration,
     /// An OpenSSH configuration file, from which [`locate`] fills in the settings that are not set explicitly.
     pub config: Option<ConfigFile>,
