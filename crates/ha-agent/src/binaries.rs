@@ -1,4 +1,4 @@
-//! Where the binaries of a host lie, and whether its services run some from elsewhere.
+//! The install directory for binaries, and the detection of services that run from a different directory.
 #![expect(clippy::disallowed_methods, reason = "reads the unit files of the system")]
 
 use std::fs;
@@ -8,16 +8,16 @@ use std::path::Path;
 use super::error::AgentError;
 use super::path_handle::Root;
 
-/// Unless the provider specifies otherwise.
+/// The default install directory, used unless the provider specifies another.
 pub(super) const USUAL: &str = "/usr/local/lib/ha";
 const UNITS: &str = "/etc/systemd/system";
-/// How each unit of ours begins.
+/// The prefix of every unit file that the provider writes.
 const HEADER: &str = "# Written by terraform-provider-ha.";
 
-/// The directory of binaries that services of this host run, if it is another one than the agent was given. To write their units
-/// again would restart all of them.
+/// Returns the install directory that existing services use, if it differs from the directory that the agent was given. Rewriting their
+/// unit files for the new directory would restart all of them.
 pub(super) fn other_directory(root: &Root) -> Result<Option<String>, AgentError> {
-    // There is one for each host in a directory.
+    // A local host, whose root is a directory, has its own install directory.
     if root.is_own() {
         return Ok(None);
     }
@@ -33,12 +33,12 @@ fn find(units: &Path, binaries: &str) -> io::Result<Option<String>> {
     for entry in entries {
         let entry = entry?;
         let is_unit = entry.path().extension().is_some_and(|it| it == "service");
-        // Links lead to units of the distribution.
+        // Symlinks point to unit files of the distribution.
         if !is_unit || !entry.file_type()?.is_file() {
             continue;
         }
         let unit = match fs::read(entry.path()) {
-            // Removed meanwhile.
+            // The file was removed after the directory was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             unit => unit?,
         };
@@ -50,14 +50,15 @@ fn find(units: &Path, binaries: &str) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// The directory of binaries that a unit of ours has.
+/// Returns the install directory that a unit file uses, or `None` if the provider did not write the file.
 fn started_from(unit: &str) -> Option<&str> {
     let commands = unit.strip_prefix(HEADER)?.lines().filter(|it| it.starts_with("ExecStart"));
-    // Each word of a command is in quotes.
+    // Each word of a command is quoted.
     commands.flat_map(|it| it.split('"').skip(1).step_by(2)).find_map(directory)
 }
 
-/// `/opt/ha/bin` of `/opt/ha/bin/etcd/3.6.16/etcd` and of `/opt/ha/bin/probe/ha-agent`.
+/// Returns the install directory of a known binary: `/opt/ha/bin` for `/opt/ha/bin/etcd/3.6.16/etcd` and for
+/// `/opt/ha/bin/probe/ha-agent`.
 fn directory(program: &str) -> Option<&str> {
     let (above, name) = program.strip_prefix('/').and(program.rsplit_once('/'))?;
     let levels = match name {

@@ -1,5 +1,5 @@
-//! What all calls that change something have in common: a lock is shown, the journal has it before and after, and it
-//! continues to its end when the client is gone.
+//! The common wrapper of all calls that change the host. It verifies the client's lock, writes a journal entry before and after the
+//! change, and completes the change even if the client disconnects.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::life::Life;
 use super::lock::{Held, Locks};
 use super::path_handle::Root;
 
-/// What calls share.
+/// The agent's state, shared by all calls.
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) root: Arc<Root>,
@@ -24,7 +24,7 @@ pub(super) struct Host {
     pub(super) life: Life,
 }
 
-/// What is to be changed, for the journal.
+/// The description of a change in the journal.
 #[derive(Debug)]
 pub(super) struct JournaledChange {
     what: String,
@@ -32,7 +32,7 @@ pub(super) struct JournaledChange {
 }
 
 impl JournaledChange {
-    /// The digest is that of the request without its claim: the same spec has the same in every generation.
+    /// Describes a change. Pass `request` without its lock claim, so that the same request has the same digest in every lock generation.
     pub(super) fn new(what: impl Into<String>, request: &impl Message) -> Self {
         Self { what: what.into(), digest: Sha256::digest(request.encode_to_vec()).to_vec() }
     }
@@ -51,11 +51,11 @@ impl JournaledChange {
 }
 
 impl Host {
-    /// Makes a change under a lock.
+    /// Performs a change under the lock that `claim` names.
     ///
     /// # Guarantees
-    /// The work is not begun without its entry in the journal. Once begun it runs to its end, with the lock held, even
-    /// if no caller waits for it any more.
+    /// The work starts only after its journal entry is written. Once started, it runs to completion with the lock held, even if the
+    /// caller stops waiting.
     pub(super) async fn change<T, W>(
         self: &Arc<Self>,
         claim: Option<Claim>,
@@ -81,7 +81,7 @@ impl Host {
         task.await.map_err(AgentError::failed("finish the step"))?
     }
 
-    /// The same for work with files, which blocks.
+    /// Like [`Self::change`], but runs blocking file operations on a separate thread.
     pub(super) async fn change_files<T: Send + 'static>(
         self: &Arc<Self>,
         claim: Option<Claim>,
@@ -93,7 +93,7 @@ impl Host {
             .await
     }
 
-    /// Notes what the client knows.
+    /// Appends an entry supplied by the client to the journal.
     pub(super) async fn append(
         self: &Arc<Self>,
         request: AppendJournalRequest,
@@ -117,7 +117,7 @@ impl Host {
         self.blocking(move |it| journal::append(&it.root, &entry)).await
     }
 
-    /// Work with files off the thread that answers pings.
+    /// Runs blocking work on a separate thread, so that the main thread keeps answering pings.
     pub(super) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, AgentError> + Send + 'static,
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
     use crate::lock::{Asker, Outcome};
 
-    /// An agent on the host in this directory.
+    /// Creates an agent whose root is `dir`.
     fn agent(dir: &Path) -> Arc<Host> {
         let root = Arc::new(Root::open(Some(dir)).unwrap());
         Arc::new(Host { root, locks: Locks::default(), life: Life::new() })

@@ -3,13 +3,13 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Nanoseconds since 1970. A clock before that reads as 0.
+/// Returns the Unix time in nanoseconds, or 0 if the clock is set before 1970.
 pub(super) fn now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Seconds since 1970.
+/// Returns the Unix time in seconds.
 pub(super) fn seconds() -> i64 {
     now() / 1_000_000_000
 }

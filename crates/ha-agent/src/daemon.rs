@@ -1,11 +1,11 @@
-//! What the services of the agent share: how they end, and how they log.
+//! Shutdown and logging for the subcommands that run as services.
 
 use std::io::{self, Write as _};
 
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Works until SIGTERM. What blocks at that moment is not waited for.
+/// Runs `work` until it finishes or SIGTERM arrives. Does not wait for blocking tasks that are still running.
 pub(crate) fn run(work: impl Future<Output = ()>) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
@@ -19,10 +19,10 @@ pub(crate) fn run(work: impl Future<Output = ()>) -> io::Result<()> {
     ended
 }
 
-/// For the journal of the service.
+/// Writes a line to the service's log (standard error), unless `text` is blank.
 pub(crate) fn log(text: &str) {
     if !text.trim().is_empty() {
-        // Where standard error is closed, a line is lost.
+        // If standard error is closed, the line is lost.
         let _ = writeln!(io::stderr(), "{}", text.trim());
     }
 }

@@ -1,4 +1,4 @@
-//! Whether packets of this host reach others, and whether members of etcd are there.
+//! Connectivity checks from this host: TCP connections to other hosts, optionally verifying that an etcd member answers.
 #![expect(clippy::disallowed_methods, reason = "opens sockets")]
 
 use std::io;
@@ -17,11 +17,11 @@ use super::change::Host;
 use super::error::{AgentError, chain};
 use super::snapshot::credentials;
 
-/// The kernel sends a first packet four times until then, so a few lost ones are no silence.
+/// The maximum timeout. The kernel sends the SYN four times in this period, so a few lost packets do not fail the check.
 const LIMIT: Duration = Duration::from_secs(10);
 const MOST: usize = 64;
 
-/// Dials all of them at the same time.
+/// Connects to all targets of the request concurrently and reports the outcome for each.
 pub(super) async fn dial(host: &Arc<Host>, request: DialRequest) -> Result<DialReply, AgentError> {
     let DialRequest { targets, ca, certificate, key, limit } = request;
     let known = if ca.is_empty() {
@@ -34,7 +34,7 @@ pub(super) async fn dial(host: &Arc<Host>, request: DialRequest) -> Result<DialR
     reach_all(targets, known, limit).await
 }
 
-/// Each of them has so much time.
+/// Connects to all `targets` concurrently, each with the timeout `limit`. With credentials, also verifies that each is an etcd member.
 pub(super) async fn reach_all(
     targets: Vec<String>,
     known: Option<Credentials>,
@@ -66,7 +66,7 @@ pub(super) async fn reach_all(
     Ok(DialReply { dialled })
 }
 
-/// As the system chooses it. A datagram socket is given its address when it is connected, and nothing is sent.
+/// Returns the source address that the kernel chooses for `to`. Connecting a UDP socket assigns the address without sending a packet.
 fn source(to: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -97,7 +97,7 @@ async fn reach(
     }
 }
 
-/// That it answers us is proof for both: a member refuses whose certificate it does not know.
+/// Requests the member's status over TLS. An answer authenticates both sides, because a member rejects certificates it does not trust.
 async fn handshake(
     stream: TcpStream,
     address: SocketAddr,
@@ -119,7 +119,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let open = listener.local_addr().unwrap().to_string();
         let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        // No TCP goes there.
+        // TCP cannot connect to the broadcast address.
         let unreachable = "255.255.255.255:1".to_owned();
         let targets = vec![open, closed.to_string(), unreachable];
         let reply = reach_all(targets.clone(), None, LIMIT).await.unwrap();

@@ -1,4 +1,4 @@
-//! Why a call came to nothing, and how that is reported to the client.
+//! The agent's error type and its mapping to gRPC status codes.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -6,34 +6,34 @@ use std::io;
 
 use tonic::Status;
 
-/// A call that came to nothing, or stopped on its way.
+/// The reason why a call was rejected or failed partway.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AgentError {
-    /// The call makes no sense: it would be refused on every host.
+    /// The request is invalid and would be rejected on any host.
     #[error("{0}")]
     Invalid(String),
     /// The host is not in the state that the call needs. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// It was tried, and the system refused.
+    /// The operation was attempted, and the operating system returned an error.
     #[error("cannot {doing}")]
     Failed { doing: String, source: io::Error },
-    /// The host is going down, so the system refused. It may have happened.
+    /// The operation failed because the host is shutting down. It may still have taken effect.
     #[error("the host is going down: {0}")]
     GoingDown(String),
-    /// It was not begun.
+    /// The agent is shutting down and did not start the operation.
     #[error("the agent is ending")]
     Ending,
 }
 
 impl AgentError {
-    /// For `map_err`: what was being done.
+    /// Returns a closure for `map_err` that wraps an I/O error. `doing` completes the message "cannot …".
     pub(super) fn failed<E: Into<io::Error>>(doing: impl Into<String>) -> impl FnOnce(E) -> Self {
         move |source| Self::Failed { doing: doing.into(), source: source.into() }
     }
 }
 
-/// An error with all that led to it.
+/// Formats an error and all of its sources, separated by colons.
 pub(super) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -52,7 +52,7 @@ impl From<AgentError> for Status {
             AgentError::Invalid(_) => Self::invalid_argument(text),
             AgentError::Refused(_) => Self::failed_precondition(text),
             AgentError::Failed { .. } => Self::internal(text),
-            // The client takes it for a connection that was lost partway.
+            // The client treats this code as a connection that was lost during the call.
             AgentError::GoingDown(_) => Self::unavailable(text),
             AgentError::Ending => Self::aborted(text),
         }

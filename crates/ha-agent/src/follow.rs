@@ -1,7 +1,8 @@
-//! Announces to others where an address is: runs a command on the host that has it now, until that succeeds or the address leaves.
+//! The service that runs the user's command on the host that holds the virtual IP, to announce where the address is. The command is
+//! retried until it succeeds or the host loses the address.
 //!
-//! keepalived does not wait for it, nor know of it. It begins again whenever the address comes, when the service starts, and from time
-//! to time.
+//! keepalived neither knows of this service nor waits for it. The command runs when the host acquires the address, when the service
+//! starts, and periodically afterwards.
 
 use std::io;
 use std::net::IpAddr;
@@ -17,23 +18,24 @@ use super::options::Follow;
 use super::program::{self, Call};
 use crate::daemon::{self, log};
 
-/// How soon it is seen that the address came or left. It takes keepalived longer to move it.
+/// The interval at which the host's addresses are polled. keepalived takes longer than this to move the address.
 const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
-/// A command that takes longer hangs.
+/// The timeout of the command.
 const LIMIT: Duration = Duration::from_mins(1);
-/// After a failure, and twice as long after each further one.
+/// The delay before the first retry of a failed command. It doubles with each further failure.
 const PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// After a success. Two hosts that did not hear of each other both have the address, and the last one to notify others may be the one
-/// that gives it up: the other never learns of that.
+/// The delay before a successful command is repeated. During a partition two hosts can both hold the address. The host that announced it
+/// last may be the host that gives it up, and the remaining holder never learns of this.
 const AGAIN: Duration = Duration::from_mins(1);
 
-/// Stays until the process is ended.
+/// Runs the service until the process is terminated.
 pub(super) fn follow(args: &Follow) -> io::Result<()> {
     daemon::run(live(args, (OBSERVATION_LIMIT, AGAIN), || is_here(args.address)))
 }
 
-/// Whatever `ip_nonlocal_bind` allows: the addresses of the interfaces. While they cannot be listed, no host is given anything.
+/// Returns true if an interface of this host has `address`, regardless of `ip_nonlocal_bind`. Returns false if the addresses cannot be
+/// listed, so that the command does not run.
 fn is_here(address: IpAddr) -> bool {
     let address = address.to_string();
     network::addresses().is_ok_and(|all| all.iter().any(|it| it.address == address))
@@ -53,7 +55,7 @@ async fn live(args: &Follow, (interval, again): (Duration, Duration), is_here: i
                     (pause, longer) = (longer, LONGEST_PAUSE.min(2 * longer));
                 }
             }
-            // It may leave meanwhile.
+            // Stop waiting early if the host loses the address.
             let gone = until(interval, || !is_here());
             if tokio::time::timeout(pause, gone).await.is_ok() {
                 break;
@@ -68,7 +70,7 @@ async fn until(interval: Duration, is_so: impl Fn() -> bool) {
     }
 }
 
-/// It and all that it has started end when the address leaves: another host speaks then.
+/// Runs the command once. Kills it and its children if the host loses the address, because the new holder then announces it.
 async fn run(
     args: &Follow,
     interval: Duration,
@@ -125,7 +127,7 @@ mod tests {
     async fn repeats_failed_command_on_holder() {
         let dir = tempfile::tempdir().unwrap();
         let (log, is_here) = (dir.path().join("log"), AtomicBool::new(false));
-        // It has been noticed that the address is elsewhere.
+        // True once the service has seen that this host does not hold the address.
         let is_noticed = AtomicBool::new(false);
         let interval = || {
             let is_here = is_here.load(Ordering::SeqCst);
@@ -133,7 +135,7 @@ mod tests {
             is_here
         };
         let noticed = || until(SOON, || is_noticed.load(Ordering::SeqCst));
-        // It fails once.
+        // The command fails on its first run only.
         let args = sh("echo x >>\"$0\"; test $(wc -l <\"$0\") != 1", &log);
         let reported = async {
             noticed().await;

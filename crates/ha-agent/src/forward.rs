@@ -1,4 +1,4 @@
-//! Bytes between the client and a socket of this host.
+//! Byte streams forwarded between the client and a TCP or Unix socket on this host.
 #![expect(clippy::disallowed_methods, reason = "opens sockets")]
 
 use std::ffi::OsString;
@@ -29,7 +29,7 @@ type Answers = mpsc::Sender<Result<ForwardReply, Status>>;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const CHUNK: usize = 64 << 10;
 
-/// Carries bytes until both sides have ended, or one is broken.
+/// Forwards bytes in both directions until both have ended or the connection breaks.
 pub(super) async fn forward(
     root: &Root,
     mut requests: Streaming<ForwardRequest>,
@@ -38,7 +38,7 @@ pub(super) async fn forward(
     let (reader, writer) = match open(root, &mut requests).await {
         Ok(opened) => opened,
         Err(status) => {
-            // A client that is gone needs no answer.
+            // Sending fails only if the client has disconnected.
             let _ = answers.send(Err(status)).await;
             return;
         }
@@ -48,7 +48,7 @@ pub(super) async fn forward(
         return;
     }
     tokio::select! {
-        // The client may end its direction and still read; but when it is gone there is no client left to read for.
+        // The client may close its sending side and keep reading, so stop early only when it disconnects.
         () = answers.closed() => {}
         ((), ()) = async { tokio::join!(send(writer, requests), receive(reader, &answers)) } => {}
     }
@@ -75,7 +75,7 @@ async fn tcp(address: &str) -> Result<(Reader, Writer), AgentError> {
     Ok((Box::new(reader), Box::new(writer)))
 }
 
-/// A connection to a port of this host, and the address that it is.
+/// Connects to a TCP port and returns the stream with the parsed address. Refuses addresses that do not belong to this host.
 pub(super) async fn connect(address: &str) -> Result<(TcpStream, SocketAddr), AgentError> {
     let target: SocketAddr = address.parse().map_err(|_| {
         AgentError::Invalid(format!("{address:?} is not an IP address with a port"))
@@ -94,7 +94,7 @@ async fn unix(root: &Root, path: &[u8]) -> Result<(Reader, Writer), AgentError> 
         return Err(AgentError::Invalid("the root is not a socket".to_owned()));
     };
     let above = root.directory(&above).map_err(AgentError::failed(format!("open {above}")))?;
-    // Through the open directory: short enough for a socket whatever the length of the root, and within it.
+    // A path through the open directory stays inside the root, and fits into a socket address however long the root's path is.
     let mut short = OsString::from(format!("/proc/self/fd/{}/", above.as_raw_fd()));
     short.push(name);
     let stat = rustix::fs::statat(&above, name, rustix::fs::AtFlags::SYMLINK_NOFOLLOW);
@@ -116,7 +116,7 @@ async fn in_time<T>(
     connected.map_err(AgentError::failed(format!("connect to {target}")))
 }
 
-/// So that the agent is no way into the network behind its host.
+/// Returns true if `address` belongs to this host. The check keeps the agent from being a proxy into the host's network.
 fn is_own(address: IpAddr) -> Result<bool, AgentError> {
     if address.is_loopback() {
         return Ok(true);
@@ -125,7 +125,7 @@ fn is_own(address: IpAddr) -> Result<bool, AgentError> {
     Ok(own.iter().any(|it| it.address.parse() == Ok(address)))
 }
 
-/// Client to socket. The end of the client's direction is passed on.
+/// Copies data from the client to the socket, and shuts down the socket's write side when the client stops sending.
 async fn send(mut writer: Writer, mut requests: Streaming<ForwardRequest>) {
     while let Ok(Some(ForwardRequest { message: Some(In::Data(data)) })) = requests.message().await
     {
@@ -133,11 +133,11 @@ async fn send(mut writer: Writer, mut requests: Streaming<ForwardRequest>) {
             return;
         }
     }
-    // The other side may have closed before.
+    // The peer may have closed the socket already.
     let _ = writer.shutdown().await;
 }
 
-/// Socket to client, as fast as the client takes it.
+/// Copies data from the socket to the client, no faster than the client reads it.
 async fn receive(mut reader: Reader, answers: &Answers) {
     let mut buffer = BytesMut::new();
     loop {
@@ -145,7 +145,7 @@ async fn receive(mut reader: Reader, answers: &Answers) {
         let data: Result<Bytes, Status> = match reader.read_buf(&mut buffer).await {
             Ok(0) => {
                 let ended = ForwardReply { message: Some(Out::Ended(ForwardEnded {})) };
-                // A client that is gone need not know.
+                // Sending fails only if the client has disconnected.
                 let _ = answers.send(Ok(ended)).await;
                 return;
             }

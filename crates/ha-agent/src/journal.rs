@@ -1,4 +1,4 @@
-//! What was done to this host, by whom: one line an entry, only ever added to.
+//! The append-only journal of changes to this host and of who made them, with one line per entry.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -15,13 +15,13 @@ use super::state;
 
 const DIRECTORY: &str = "journal";
 const NAME: &str = "entries";
-/// The entries before those; the ones before that are gone.
+/// The previous journal file. Each rotation overwrites it, which discards older entries.
 const OLD_NAME: &str = "entries.old";
-/// From here on a new file is begun.
+/// The size in bytes above which the journal file is rotated.
 const FULL: u64 = 4 << 20;
-/// More than a full one can have, its last entry included.
+/// The maximum size to read. It exceeds the size of a full file including its last entry.
 const MOST_BYTES: u64 = 2 * FULL;
-/// A text of any length would fill the disk.
+/// The maximum length of a text field, so that entries cannot fill the disk.
 const LONGEST_TEXT: usize = 4096;
 
 const PHASES: [(Phase, &str); 4] = [
@@ -31,7 +31,7 @@ const PHASES: [(Phase, &str); 4] = [
     (Phase::Failed, "failed"),
 ];
 
-/// Adds an entry and makes it durable.
+/// Appends an entry and syncs it to disk.
 pub(super) fn append(root: &Root, entry: &Entry) -> Result<(), AgentError> {
     if entry.what.len() > LONGEST_TEXT || entry.caller.len() > LONGEST_TEXT {
         return Err(AgentError::Invalid(format!("a text is longer than {LONGEST_TEXT} bytes")));
@@ -42,20 +42,21 @@ pub(super) fn append(root: &Root, entry: &Entry) -> Result<(), AgentError> {
     let length = file.seek(SeekFrom::End(0)).map_err(failed("measure"))?;
     let mut text = render(entry);
     if length > 0 && !ends_line(&mut file).map_err(failed("read"))? {
-        // What a crash cut off stays a line of its own.
+        // Keep an entry that a crash truncated on its own line.
         text.insert(0, '\n');
     }
     file.write_all(text.as_bytes()).map_err(failed("write"))?;
     fsync(&file).map_err(handle.failed("make durable"))?;
     if length > FULL {
-        // Under the lock: a process that waits for it opens again.
+        // Rotate while holding the file lock. A process that waits for the lock then reopens the file.
         renameat(handle.parent(), NAME, handle.parent(), OLD_NAME)
             .map_err(handle.failed("rename"))?;
     }
     Ok(())
 }
 
-/// The newest entries, oldest first, and how many lines could not be read.
+/// Returns the newest `last` entries for `lock`, oldest first, and the number of unreadable lines. A `last` of 0 selects all entries,
+/// and an empty `lock` selects all locks.
 pub(super) fn read(root: &Root, last: usize, lock: &str) -> Result<(Vec<Entry>, u32), AgentError> {
     let (mut entries, mut unreadable) = (Vec::new(), 0);
     for name in [OLD_NAME, NAME] {
@@ -74,7 +75,7 @@ pub(super) fn read(root: &Root, last: usize, lock: &str) -> Result<(Vec<Entry>, 
     Ok((entries, unreadable))
 }
 
-/// Opens it for adding, alone: several agents may work on a host.
+/// Opens the journal for appending and locks it exclusively, because several agents may run on one host.
 fn open(handle: &PathHandle) -> Result<File, AgentError> {
     let flags = OFlags::RDWR | OFlags::APPEND | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     loop {
@@ -84,7 +85,7 @@ fn open(handle: &PathHandle) -> Result<File, AgentError> {
         let file = File::from(file);
         let opened = rustix::fs::fstat(&file).map_err(handle.failed("inspect"))?;
         let now = rustix::fs::statat(handle.parent(), handle.name(), rustix::fs::AtFlags::empty());
-        // It may have been renamed while the lock was waited for.
+        // The file may have been rotated while this process waited for the lock.
         if now.is_ok_and(|it| it.st_ino == opened.st_ino) {
             return Ok(file);
         }

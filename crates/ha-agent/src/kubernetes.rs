@@ -1,7 +1,7 @@
-//! The first right in a cluster of Kubernetes: who may administrate it.
+//! The initial role bindings of a Kubernetes cluster, which authorise its administrators.
 //!
-//! A user of the group `system:masters` has to give it away. Its certificate is signed here, for minutes, and is gone with
-//! the call.
+//! Creating them requires a user in the group `system:masters`. That user's certificate is signed on this host, is valid for minutes,
+//! and is discarded when the call ends.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::error::AgentError;
 use super::path_handle::HostPath;
 use super::{clock, forward, pki};
 
-/// `--goaway-chance` ends one connection in a thousand requests, whichever that is.
+/// The maximum number of reconnects. With `--goaway-chance`, the API server closes the connection on a random request in a thousand.
 const RECONNECTS: usize = 3;
 
-/// Binds both, or reports which of them was refused.
+/// Creates the role bindings for the administrators' group and for the kubelet client, or reports which binding was refused.
 pub(super) async fn bind(
     host: &Arc<Host>,
     mut request: BindAdministratorsRequest,
@@ -59,7 +59,7 @@ async fn through(
     Ok(changed)
 }
 
-/// Repeats a call that opens its own connection while that breaks. The outer error is that of connecting.
+/// Retries `call`, which opens its own connection, when that connection breaks. The outer error is a failure to connect.
 async fn reconnecting<T, A>(call: impl Fn() -> A) -> Result<Result<T, CallError>, AgentError>
 where
     A: Future<Output = Result<Result<T, CallError>, AgentError>>,

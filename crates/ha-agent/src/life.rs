@@ -1,4 +1,4 @@
-//! How long the agent lives, and that it does not end in the middle of a step.
+//! The agent's lifetime: client heartbeats, and a shutdown that waits for running steps.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use tokio::time::timeout;
 
 use super::error::AgentError;
 
-/// Shared by all calls.
+/// The heartbeat and shutdown state, shared by all calls.
 #[derive(Debug)]
 pub(super) struct Life {
-    /// A step that runs holds it for reading; the end takes it for writing.
+    /// Each running step holds a read lock. Shutdown takes the write lock.
     steps: Arc<RwLock<()>>,
     beat: Notify,
     ending: watch::Sender<bool>,
 }
 
-/// While it exists, the agent does not end.
+/// A guard that delays the agent's shutdown until it is dropped.
 #[derive(Debug)]
 pub(super) struct Step {
     _running: OwnedRwLockReadGuard<()>,
@@ -32,28 +32,30 @@ impl Life {
         self.beat.notify_one();
     }
 
-    /// Returns when there was no heartbeat for so long.
+    /// Waits until no heartbeat has arrived for `limit`.
     pub(super) async fn client_silence(&self, limit: Duration) {
         while timeout(limit, self.beat.notified()).await.is_ok() {}
     }
 
+    /// Registers a running step.
+    ///
     /// # Errors
-    /// The agent is ending, and begins nothing any more.
+    /// Fails if the agent is shutting down.
     pub(super) fn begin(&self) -> Result<Step, AgentError> {
-        // While the end waits for other steps, this fails.
+        // This also fails while shutdown is still waiting for other steps.
         let running = Arc::clone(&self.steps).try_read_owned().map_err(|_| AgentError::Ending)?;
         Ok(Step { _running: running })
     }
 
-    /// Becomes true when the end has begun: what can be broken off without harm checks it.
+    /// Returns a receiver that becomes true when shutdown begins. Work that is safe to abort watches it.
     pub(super) fn ending(&self) -> watch::Receiver<bool> {
         self.ending.subscribe()
     }
 
-    /// Begins the end and waits for the steps that run.
+    /// Begins shutdown and waits for the running steps.
     pub(super) async fn end(&self) {
         self.ending.send_replace(true);
-        // Forgotten, so that no step begins between this and the end of the process.
+        // Leak the write guard, so that no step can start before the process exits.
         std::mem::forget(Arc::clone(&self.steps).write_owned().await);
     }
 }

@@ -1,13 +1,13 @@
-//! Lines of text with fields: readable by people, exact for any text, and a torn one is noticed. Pure.
+//! A line format with tab-separated fields. It is human-readable, preserves any text, and lets a reader detect torn lines. Does no I/O.
 
-/// Fields with tabs between, and a line feed. What a field could break is escaped.
+/// Joins `fields` with tabs and appends a line feed. Escapes backslashes and control characters.
 pub(super) fn render(fields: &[&str]) -> String {
     let mut line = fields.iter().map(|it| escape(it)).collect::<Vec<_>>().join("\t");
     line.push('\n');
     line
 }
 
-/// The fields of a line without its line feed. None when there is another number of them, or an escape is broken.
+/// Splits a line, given without its line feed, into fields. Returns `None` if there are not `N` fields or an escape is malformed.
 pub(super) fn parse<const N: usize>(line: &str) -> Option<[String; N]> {
     let fields: Option<Vec<_>> = line.split('\t').map(unescape).collect();
     fields?.try_into().ok()

@@ -1,7 +1,7 @@
-//! Who else is on the network of an interface: who reports that an address is theirs, and which virtual routers there are.
+//! Detection of other hosts that claim an IP address, and of VRRP routers, on the network of an interface.
 //!
-//! The kernel itself asks for the address, as for any packet that goes there, and what the neighbours report is heard on raw
-//! sockets: all of them, where the kernel keeps the last. ARP is RFC 826, neighbour discovery RFC 4861, VRRP RFC 5798.
+//! The kernel resolves the address, as it would for any packet sent there. The replies are captured on raw sockets, because the kernel
+//! itself keeps only the last reply. ARP is RFC 826, neighbour discovery RFC 4861, VRRP RFC 5798.
 #![expect(clippy::disallowed_methods, reason = "opens sockets, and waits by the clock")]
 
 use std::collections::BTreeSet;
@@ -23,11 +23,11 @@ use tokio::task::spawn_blocking;
 use super::error::AgentError;
 use super::program::{self, Call};
 
-/// No user who is there needs longer to report it.
+/// The maximum listening time in milliseconds. Any host that is present answers sooner.
 const MOST: u32 = 10_000;
 const FORGET_LIMIT: Duration = Duration::from_secs(5);
 
-/// No process listens there (RFC 863). What counts is that the kernel asks for the address before it sends.
+/// The discard port (RFC 863). No listener is needed: the packet only makes the kernel resolve the address.
 const DISCARD: u16 = 9;
 
 const ALL_ROUTERS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
@@ -35,7 +35,7 @@ const ALL_ROUTERS_6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0x12);
 const VRRP: u32 = 112;
 const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 
-/// What is asked, read.
+/// A parsed and validated [`ListenRequest`].
 struct ListenTarget {
     address: IpAddr,
     own: IpAddr,
@@ -43,7 +43,7 @@ struct ListenTarget {
     limit: Duration,
 }
 
-/// Listens for as long as is asked for.
+/// Listens for the requested time, and returns the hosts that claim the address and the virtual routers that advertised.
 pub(super) async fn listen(request: ListenRequest) -> Result<ListenReply, AgentError> {
     let args = parse(request)?;
     forget(&args).await?;
@@ -71,7 +71,7 @@ fn parse(request: ListenRequest) -> Result<ListenTarget, AgentError> {
     Ok(ListenTarget { address, own, interface, limit: Duration::from_millis(limit.into()) })
 }
 
-/// What the kernel knows already it would not ask for.
+/// Flushes the address from the neighbour cache, because the kernel does not resolve an address that is cached.
 async fn forget(args: &ListenTarget) -> Result<(), AgentError> {
     let family = if args.address.is_ipv4() { "-4" } else { "-6" };
     let to = args.address.to_string();
@@ -104,7 +104,7 @@ fn hear(args: &ListenTarget) -> Result<ListenReply, AgentError> {
     };
     let adverts = raw(family, SocketType::RAW, vrrp)?;
     join(&adverts, args)?;
-    // A packet that does not get there is an answer too: no host has the address.
+    // Errors are ignored: an undeliverable packet means that no host has the address.
     if let Ok(asks) = UdpSocket::bind(SocketAddr::new(args.own, 0)) {
         let _ = asks.send_to(&[], SocketAddr::new(args.address, DISCARD));
     }
@@ -145,7 +145,7 @@ fn join(socket: &OwnedFd, args: &ListenTarget) -> Result<(), AgentError> {
     joined.map_err(AgentError::failed("listen to virtual routers"))
 }
 
-/// The next packet that waits, and who has sent it.
+/// Returns the next queued packet and its sender's IP address, without blocking.
 fn receive(socket: &OwnedFd) -> Option<(Vec<u8>, Option<IpAddr>)> {
     let mut buffer = [0; 2048];
     let (_, length, from) = recvfrom(socket, &mut buffer[..], RecvFlags::empty()).ok()?;
@@ -153,11 +153,11 @@ fn receive(socket: &OwnedFd) -> Option<(Vec<u8>, Option<IpAddr>)> {
     Some((buffer.get(..length)?.to_vec(), from))
 }
 
-/// The host that reports in this packet that the address is theirs, by their link address.
+/// Returns the sender's MAC address if `packet` is an ARP packet or a neighbour advertisement that claims `address`.
 fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
     let link = match address {
         IpAddr::V4(address) => {
-            // Ethernet and IPv4, whether it asks, answers or announces.
+            // Accept any ARP packet for Ethernet and IPv4: request, reply or announcement.
             (packet.get(..6)? == [0, 1, 8, 0, 6, 4]).then_some(())?;
             (packet.get(14..18)? == address.octets()).then_some(())?;
             packet.get(8..14)?
@@ -165,7 +165,7 @@ fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
         IpAddr::V6(address) => {
             (*packet.first()? == NEIGHBOUR_ADVERTISEMENT).then_some(())?;
             (packet.get(8..24)? == address.octets()).then_some(())?;
-            // The option with the link address of who speaks.
+            // The target link-layer address option.
             (packet.get(24..26)? == [2, 1]).then_some(())?;
             packet.get(26..32)?
         }
@@ -173,10 +173,10 @@ fn owner(packet: &[u8], address: IpAddr) -> Option<String> {
     Some(link.iter().map(|it| format!("{it:02x}")).collect::<Vec<_>>().join(":"))
 }
 
-/// The number of the virtual router that this packet advertises. IPv4 has its own head before it.
+/// Returns the virtual router ID and the sender of a VRRP advertisement. An IPv4 packet begins with its IP header.
 fn router(packet: &[u8], from: IpAddr) -> Option<(u8, IpAddr)> {
     let head = if from.is_ipv4() { usize::from(packet.first()? & 15) * 4 } else { 0 };
-    // The version is in the upper half.
+    // The low four bits are the packet type (1 is an advertisement). The high four bits are the version.
     (packet.get(head)? & 15 == 1).then_some(())?;
     Some((*packet.get(head + 1)?, from))
 }

@@ -1,7 +1,7 @@
-//! Locks that die with the agent, and generations that only rise.
+//! Host locks that are released when the agent exits, with generation numbers that never decrease.
 //!
-//! A lock is the kernel's: an open file with `flock` on it, in a process that ends with its client. So no run has to
-//! judge whether a lock is stale. The file is never replaced or removed: two files would be two locks.
+//! A lock is an `flock` on an open file, held by a process that exits with its client, so no run has to decide whether a lock is stale.
+//! The file is never replaced or removed, because two files would be two independent locks.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -21,16 +21,16 @@ use super::path_handle::Root;
 use super::{line, name, state};
 
 const DIRECTORY: &str = "locks";
-/// What a holder writes below its line when its client is gone.
+/// The line that a holder appends to the lock file once its client has disconnected.
 const ENDING: &str = "ending";
-/// A lock file holds one short line.
+/// The maximum size to read from a lock or generation file, which is normally one short line.
 const MOST_BYTES: u64 = 64 << 10;
 
 /// The locks that this agent holds.
 #[derive(Debug, Default)]
 pub(super) struct Locks(Mutex<HashMap<String, Arc<Held>>>);
 
-/// A lock in our hands. Each step has a share in it, so that it outlasts them.
+/// A lock that this agent holds. Each running step keeps a reference to it, so the lock outlives the steps.
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) name: String,
@@ -39,12 +39,12 @@ pub(super) struct Held {
     locked: File,
 }
 
-/// What became of the spec for a lock.
+/// The result of an attempt to take a lock.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Held(Arc<Held>),
     Taken(Holder),
-    /// The last generation, which is later than the one asked for.
+    /// The requested generation is older than the last granted generation, which this variant holds.
     Outdated(u64),
 }
 
@@ -60,7 +60,7 @@ impl From<Outcome> for Reported {
     }
 }
 
-/// Who asks, and when.
+/// The client and agent process that request a lock, and the time of the request.
 #[derive(Clone, Debug)]
 pub(super) struct Asker {
     pub(super) caller: String,
@@ -70,7 +70,7 @@ pub(super) struct Asker {
 }
 
 impl Locks {
-    /// Takes a lock, or reports who has it. Never waits.
+    /// Takes a lock, or reports its current holder. Never waits.
     pub(super) fn take(
         &self,
         root: &Root,
@@ -108,22 +108,22 @@ impl Locks {
         Ok(Outcome::Held(held))
     }
 
-    /// Lets it go, as soon as the steps that share it are done.
+    /// Releases a lock. It becomes free once the steps that use it have finished.
     pub(super) fn release(&self, claim: Option<&Claim>) -> Result<(), AgentError> {
         let held = self.claimed(claim)?;
         self.held().remove(&held.name);
         Ok(())
     }
 
-    /// Informs the client that asks from now on that the steps at work are the last of this agent.
+    /// Marks all held locks as ending, which tells other clients that this agent will exit after its running steps.
     pub(super) fn report_end(&self) {
         for held in self.held().values() {
-            // One of which this cannot be read is refused, as if this agent went on.
+            // If the write fails, other clients are refused as though this agent were still active.
             let _ = (&held.locked).write_all(format!("{ENDING}\n").as_bytes());
         }
     }
 
-    /// The lock that a call shows.
+    /// Returns the lock that `claim` names. Fails unless this agent holds the lock in the claimed generation.
     pub(super) fn claimed(&self, claim: Option<&Claim>) -> Result<Arc<Held>, AgentError> {
         let Some(claim) = claim else {
             return Err(AgentError::Invalid(
@@ -144,12 +144,13 @@ impl Locks {
     }
 
     fn held(&self) -> std::sync::MutexGuard<'_, HashMap<String, Arc<Held>>> {
-        // A panic between two lines that only insert or remove leaves nothing half-done.
+        // Poisoning is harmless: the map is only changed by single inserts and removals.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Keeps runs out while the file is open, for a change of milliseconds. None: one is at work.
+/// Takes a lock without a new generation, for a change that lasts milliseconds. Runs are locked out until the returned file is closed.
+/// Returns `None` if the lock is already held.
 pub(super) fn try_hold(root: &Root, lock: &str) -> Result<Option<File>, AgentError> {
     let file = open(root, lock)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -175,10 +176,10 @@ fn note_holder(file: &mut File, generation: u64, asker: &Asker) -> std::io::Resu
     file.write_all(line.as_bytes())
 }
 
-/// As far as it can be read: for a moment after the lock is taken there is no line yet.
+/// Reads the holder from a lock file. Returns an empty holder if there is no line, as happens just after the lock is taken.
 fn holder(file: File) -> Holder {
     let mut text = String::new();
-    // Without a text the holder has no name, and is one nevertheless.
+    // If the file is unreadable, the lock is still held, by an unknown holder.
     let _ = file.take(MOST_BYTES).read_to_string(&mut text);
     let mut lines = text.lines();
     let Some([caller, generation, process, since]) = lines.next().and_then(line::parse) else {
@@ -199,7 +200,7 @@ fn last_generation(root: &Root, lock: &str) -> Result<u64, AgentError> {
     if text.is_empty() {
         return Ok(0);
     }
-    // To begin again could let an old run think that it is the newest.
+    // Restarting from 0 could let a superseded run pass as the newest.
     let number = String::from_utf8(text).ok().and_then(|it| it.trim_end().parse().ok());
     number.ok_or_else(|| AgentError::Refused(format!("{} holds no number", handle.path())))
 }
@@ -212,17 +213,17 @@ fn note_generation(root: &Root, lock: &str, generation: u64) -> Result<(), Agent
     put(&handle, wanted).map(drop)
 }
 
-/// Whether a run may begin or continue.
+/// The decision on whether a run may start or continue with a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Grant {
     Given(u64),
-    /// A later run has been at work since.
+    /// A later run has taken the lock in the meantime.
     Outdated,
     Exhausted,
 }
 
-/// 0 asks for a new generation, any other number for that one. The lock keeps two runs apart that live at the same
-/// time; this keeps out what a run still wants after it was overtaken.
+/// Decides which generation to grant. `asked` is 0 to request a new generation, or an earlier granted generation to continue it. The
+/// lock separates concurrent runs; this check rejects a run that resumes after a later run has superseded it.
 fn grant(asked: u64, last: u64) -> Grant {
     match asked {
         0 => last.checked_add(1).map_or(Grant::Exhausted, Grant::Given),
@@ -240,7 +241,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Runs follow each other on any of the hosts; one of them wakes up late and tries to continue.
+        /// Runs take the lock one after another on arbitrary hosts. One of them then resumes late and tries to continue.
         #[test]
         fn refuses_superseded_run(
             runs in vec(vec(0_usize..4, 1..4), 1..8),
@@ -290,7 +291,7 @@ mod tests {
         let Outcome::Taken(holder) = ask(&second, &root, 0, "bert") else { panic!("two holders") };
         let caller = "anna\t@\na".to_owned();
         assert_eq!(holder, Holder { caller, generation: 1, process: 7, since: 5, ending: false });
-        // Nor may the holder itself take it twice.
+        // The holder cannot take the lock a second time either.
         assert!(matches!(ask(&first, &root, 0, "anna"), Outcome::Taken(_)));
         drop(first);
         assert_eq!(generation(&ask(&second, &root, 0, "bert")), Some(2));
@@ -312,7 +313,7 @@ mod tests {
         assert_eq!(reported(), Some(("anna".to_owned(), true)));
         drop(step);
         assert_eq!(reported(), None);
-        // The next one begins with a line of its own.
+        // The next holder overwrites the file, including the `ending` line.
         let Outcome::Taken(holder) = ask(&Locks::default(), &root, 0, "cora") else {
             panic!("two")
         };
@@ -347,7 +348,7 @@ mod tests {
         let step = locks.claimed(Some(&claim(1))).unwrap();
         locks.release(Some(&claim(1))).unwrap();
         locks.claimed(Some(&claim(1))).unwrap_err();
-        // The step still has its share.
+        // The running step still holds the lock.
         assert!(matches!(ask(&Locks::default(), &root, 0, "bert"), Outcome::Taken(_)));
         drop(step);
         assert_eq!(generation(&ask(&Locks::default(), &root, 0, "bert")), Some(2));

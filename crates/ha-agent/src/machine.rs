@@ -1,4 +1,4 @@
-//! What distinguishes a machine from every other. A directory that stands for a host has an id of its own.
+//! The machine ID that uniquely identifies a host. A local host, whose root is a directory, gets a generated ID.
 
 use rustix::fs::Mode;
 
@@ -10,13 +10,13 @@ use super::files::put::{Wanted, put};
 use super::path_handle::Root;
 use super::state;
 
-/// Below the directory of the agent's state, in a root of its own.
+/// The directory of a local host's ID, relative to the agent's state directory.
 const DIRECTORY: &str = "machine";
 const FILE: &str = "id";
-/// A UUID and a line feed.
+/// The maximum size of the ID file, which holds a UUID and a line feed.
 const MOST_BYTES: u64 = 100;
 
-/// The machine-id; empty when there is none yet.
+/// Returns the machine ID, or an empty string if there is none yet.
 pub(super) fn id(root: &Root) -> Result<String, AgentError> {
     if !root.is_own() {
         return Ok(system::optional("/etc/machine-id")?.trim().to_owned());
@@ -26,7 +26,7 @@ pub(super) fn id(root: &Root) -> Result<String, AgentError> {
     Ok(String::from_utf8_lossy(&text).trim().to_owned())
 }
 
-/// Gives an id to a directory that has none. A machine gets its own when it is installed.
+/// Generates an ID for a local host that has none. A real machine gets its ID when its operating system is installed.
 pub(super) fn ensure(root: &Root) -> Result<(), AgentError> {
     if !root.is_own() || !id(root)?.is_empty() {
         return Ok(());

@@ -1,11 +1,12 @@
-//! What runs on a host: a small binary that the provider starts there and speaks to over its standard input and output.
+//! The host agent: a small binary that the provider starts on each host and calls over its standard input and output.
 //!
-//! `crates/agent-api/proto/agent.proto` is the whole list of what it can do. It is called over its input alone, and ends with its client; so do
-//! its locks. What it leaves running are services: under systemd, or each under a process of `supervise`. Each call that changes something shows a lock, is noted in a journal before and after,
-//! and continues to its end even when the client is gone.
+//! `crates/agent-api/proto/agent.proto` lists everything that the agent can do. The agent accepts calls only on its standard input. It
+//! exits when its client disconnects, which releases its locks. Only services keep running, under systemd or each under a `supervise`
+//! process. Every call that changes the host must name a held lock, is journaled before and after, and runs to completion even if the
+//! client disconnects.
 //!
-//! Reading order: `serve` starts and ends it; `rpc` is the table of calls; `change` is what all mutating calls
-//! have in common; the rest does the work, one module for each kind.
+//! Reading order: `serve` starts and stops the agent; `rpc` is the table of calls; `change` wraps all calls that change the host; each
+//! other module does one kind of work.
 
 mod artifacts;
 mod backup;

@@ -1,5 +1,5 @@
-//! What a system cannot do twice at once: its package manager, and systemd reading its units again. One agent of a host
-//! does it, and the others wait, whichever resource they work for.
+//! A host-wide mutex for operations that cannot run concurrently: running the package manager and reloading systemd's units. It is
+//! shared by all agents on the host, whichever resource they work for.
 
 use std::fs::File;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use super::state;
 
 const DIRECTORY: &str = "mutex";
 const NAME: &str = "system";
-/// No caller is notified when it is free.
+/// The polling interval. Waiters are not notified when the mutex becomes free.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// While it exists, no other agent has one on this host. It ends with the process.
+/// The guard of the host-wide mutex, which is released when the guard is dropped or the process exits.
 #[derive(Debug)]
 pub(super) struct Alone {
     _locked: File,
 }
 
-/// Waits until no other process is at it.
+/// Waits for the host-wide mutex and takes it.
 ///
 /// # Errors
-/// It took longer than the limit, or the agent ends.
+/// Fails if the wait exceeds `limit` or the agent is shutting down.
 pub(super) async fn alone(
     root: &Root,
     limit: Duration,

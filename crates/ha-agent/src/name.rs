@@ -1,14 +1,14 @@
-//! Names that become parts of a path or words of a command: what they may hold. Pure.
+//! Validation of names that become path components or command arguments. Does no I/O.
 
 use super::error::AgentError;
 
-/// A name that may stand as a file name: of a lock, a record, a move.
+/// Validates a name that is used as a file name, such as the name of a lock, a record or a move. `kind` appears in the error.
 pub(super) fn file(kind: &str, name: &str) -> Result<(), AgentError> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
     check(kind, name, 100, is_allowed, "letters, digits, `.`, `_` and `-`")
 }
 
-/// A systemd unit with its type, as `etcd.service`.
+/// Validates a systemd unit name, which must include its type, as in `etcd.service`.
 pub(super) fn unit(name: &str) -> Result<(), AgentError> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || ":._-@\\".contains(it);
     check("unit", name, 200, is_allowed, "letters, digits, `:`, `.`, `_`, `-`, `@` and `\\`")?;
@@ -18,7 +18,7 @@ pub(super) fn unit(name: &str) -> Result<(), AgentError> {
     Err(AgentError::Invalid(format!("the unit {name:?} has no type, such as `.service`")))
 }
 
-/// A user or group of the system.
+/// Validates the name of a system user or group.
 pub(super) fn account(name: &str) -> Result<(), AgentError> {
     let is_allowed = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "_-".contains(it);
     check("account", name, 31, is_allowed, "lower-case letters, digits, `_` and `-`")?;
@@ -28,7 +28,7 @@ pub(super) fn account(name: &str) -> Result<(), AgentError> {
     Ok(())
 }
 
-/// A package of a distribution.
+/// Validates the name of a distribution package.
 pub(super) fn package(name: &str) -> Result<(), AgentError> {
     let is_allowed =
         |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "+.-".contains(it);

@@ -1,5 +1,5 @@
-//! What a service would find on the network of this host, asked before it is there: whether others reach its ports, whom it
-//! reaches, where names lead, and how large packets may be.
+//! Network checks that run before a service is installed: opening its ports for other hosts to test, connecting to its peers, resolving
+//! names, and reading the MTU of each interface.
 #![expect(clippy::disallowed_methods, reason = "opens sockets")]
 
 use std::io;
@@ -20,13 +20,13 @@ use super::dial::reach_all;
 use super::error::AgentError;
 use super::facts::{network, system};
 
-/// Ports are closed then, whatever became of the client: a service may need them.
+/// The maximum time for which test ports stay open, even if the client is still connected. A service may need the ports.
 const OPEN: Duration = Duration::from_secs(30);
 const MOST_MILLISECONDS: u32 = 10_000;
-/// Of ports and of names.
+/// The maximum number of ports, and of names, in one request.
 const MOST: usize = 64;
 
-/// The one reply. The ports are open until this is dropped.
+/// A stream with a single reply. The test ports are closed when the stream is dropped.
 pub(super) type Replies = ReceiverStream<Result<CheckNetworkReply, Status>>;
 
 pub(super) async fn check(request: CheckNetworkRequest) -> Result<Replies, AgentError> {
@@ -47,7 +47,7 @@ pub(super) async fn check(request: CheckNetworkRequest) -> Result<Replies, Agent
     }
     let reply = CheckNetworkReply { ports, dialled, names: resolved, addresses: addresses()? };
     let (sender, replies) = mpsc::channel(1);
-    // There is room for the only one.
+    // This cannot fail: the channel has capacity for the single reply.
     let _ = sender.try_send(Ok(reply));
     if !listeners.is_empty() {
         tokio::spawn(async move {
@@ -58,7 +58,7 @@ pub(super) async fn check(request: CheckNetworkRequest) -> Result<Replies, Agent
     Ok(ReceiverStream::new(replies))
 }
 
-/// The kernel accepts connections for a socket that listens, so no process has to.
+/// Listens on `port` and adds the socket to `listeners`. The kernel completes incoming connections, so nothing needs to accept them.
 fn open(port: &str, listeners: &mut Vec<TcpListener>) -> Result<OpenedPort, AgentError> {
     let address: SocketAddr = port
         .parse()
@@ -96,7 +96,7 @@ async fn resolve(name: String, limit: Duration) -> ResolvedName {
 
 fn addresses() -> Result<Vec<InterfaceAddress>, AgentError> {
     let one = |it: agent_api::Address| {
-        // `eth0:1` is a label of an address, not an interface.
+        // `eth0:1` is an address label. Its interface is `eth0`.
         let interface = it.interface.split(':').next().unwrap_or_default().to_owned();
         let mtu = system::optional(&format!("/sys/class/net/{interface}/mtu"))?;
         let mtu = mtu.trim().parse().unwrap_or_default();
@@ -125,7 +125,7 @@ mod tests {
     async fn opens_ports_until_client_leaves() {
         let busy = TcpListener::bind("127.0.0.1:0").unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        // An address for documentation, which no host has.
+        // 192.0.2.1 is reserved for documentation, so no host has it.
         let ports =
             vec![free.clone(), busy.local_addr().unwrap().to_string(), "192.0.2.1:50000".into()];
         let request = CheckNetworkRequest { ports, ..CheckNetworkRequest::default() };

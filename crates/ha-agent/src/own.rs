@@ -1,4 +1,4 @@
-//! The agent itself as a binary that stays, when the one that speaks to a client is gone.
+//! Installation of a permanent copy of the agent's binary, for services that outlive the client's session.
 #![expect(clippy::disallowed_methods, reason = "reads its own program")]
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,13 +13,13 @@ use super::files::owner::Owner;
 use super::files::put::{Wanted, put};
 use super::path_handle::{HostPath, Root};
 
-/// It may have been replaced or removed since it was started: this is what runs.
+/// The running binary, even if its file has been replaced or removed since the process started.
 const PROGRAM: &str = "/proc/self/exe";
 
-/// The backups of a host share the copy, and one apply may update several of them at the same time.
+/// Serialises installations. The backups of a host share one copy, and an apply may update several of them concurrently.
 static INSTALLING: Mutex<()> = Mutex::new(());
 
-/// Puts a copy to a path.
+/// Copies the running agent binary to the requested path.
 pub(super) async fn install_agent(
     host: &Arc<Host>,
     mut request: InstallAgentRequest,
@@ -30,7 +30,7 @@ pub(super) async fn install_agent(
     Ok(InstallAgentReply { changed })
 }
 
-/// True when something else was there.
+/// Writes the running binary to `path`. Returns true if that changed the file.
 fn install(root: &Root, path: &HostPath) -> Result<bool, AgentError> {
     let _one_at_a_time = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
     let content = std::fs::read(PROGRAM).map_err(AgentError::failed("read the agent itself"))?;

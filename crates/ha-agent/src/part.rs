@@ -1,4 +1,5 @@
-//! A file that is not whole yet, next to where it is to lie: no reader takes it for what it will be.
+//! Temporary files for incomplete snapshots. Each is in its destination directory, under a name that no reader mistakes for the finished
+//! file.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -18,12 +19,12 @@ use super::artifacts::{available, full};
 use super::error::AgentError;
 use super::path_handle::{HostPath, OWN};
 
-/// How their names end.
+/// The suffix of temporary file names.
 const PART: &str = ".part";
-/// Stays free next to a snapshot: etcd makes files of its log by so much (`SegmentSizeBytes`).
+/// The disk space that must remain free after a snapshot is written. etcd allocates WAL files of this size (`SegmentSizeBytes`).
 pub(super) const SPARE: u64 = 64 << 20;
 
-/// The file, removed when this is dropped, unless it is in its place.
+/// A temporary file, which is removed on drop unless it has been renamed to its final name.
 #[derive(Debug)]
 pub(super) struct Part {
     directory: OwnedFd,
@@ -33,10 +34,10 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// For its owner alone. Those that were left by a process that was killed are swept.
+    /// Creates and locks a temporary file that only its owner can access. First removes temporary files left by killed processes.
     ///
     /// # Errors
-    /// There is no room for so many bytes, or another party writes the same.
+    /// Fails if there is no space for `needed` bytes plus [`SPARE`], or if another process is writing a file of the same name.
     pub(super) fn begin(
         directory: &OwnedFd,
         path: &HostPath,
@@ -69,13 +70,13 @@ impl Part {
         &self.file
     }
 
-    /// The same file, read from its beginning.
+    /// Seeks to the start of the file and returns it.
     pub(super) fn rewound(&self) -> io::Result<&File> {
         rustix::fs::seek(&self.file, rustix::fs::SeekFrom::Start(0))?;
         Ok(&self.file)
     }
 
-    /// Writes what comes until there is no more; `see` sees each piece before it is written. Blocks.
+    /// Writes all `pieces` to the file, passing each to `see` first. Blocks until the channel is closed.
     pub(super) fn fill(
         &self,
         mut pieces: mpsc::Receiver<Bytes>,
@@ -95,7 +96,8 @@ impl Part {
             .map_err(AgentError::failed(format!("make durable what is in {}", self.path)))
     }
 
-    /// Puts what is durable in its place. False: something is there, and stays.
+    /// Renames the file, which must already be synced, to `name` and syncs the directory. Returns false if `name` exists and `how`
+    /// forbids replacing it.
     pub(super) fn advance(&self, name: impl Arg, how: RenameFlags) -> Result<bool, AgentError> {
         let at = &self.directory;
         match renameat_with(at, &self.name, at, name, how) {
@@ -112,12 +114,12 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // It may be in its place. What stays is swept the next time.
+        // This fails if the file was renamed. After any other failure, the next `begin` removes the file.
         let _ = unlinkat(&self.directory, &self.name, AtFlags::empty());
     }
 }
 
-/// Who writes a part holds its lock.
+/// Removes abandoned temporary files. A file that is still being written is locked, and is skipped.
 fn remove_leftovers(directory: &OwnedFd, path: &HostPath) -> Result<(), AgentError> {
     let is_part = |it: &String| it.starts_with(OWN) && it.ends_with(PART);
     let all = names(directory).map_err(AgentError::failed(format!("list {path}")))?;
@@ -132,7 +134,7 @@ fn remove_leftovers(directory: &OwnedFd, path: &HostPath) -> Result<(), AgentErr
     Ok(())
 }
 
-/// What is in a directory.
+/// Lists the entries of a directory, including `.` and `..`.
 pub(super) fn names(directory: &OwnedFd) -> rustix::io::Result<Vec<String>> {
     Dir::read_from(directory)?
         .map(|it| Ok(it?.file_name().to_string_lossy().into_owned()))

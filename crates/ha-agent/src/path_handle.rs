@@ -1,7 +1,7 @@
-//! Paths as clients give them, and the directory that holds what they name.
+//! Validation of client-supplied paths, and their resolution to an open parent directory and a name.
 //!
-//! A directory on the way may be a symlink, as `/var/run` is. The last part is never followed. With a root of its own
-//! (a host of transport "local") no symlink leads out of it: the kernel resolves every path inside.
+//! An intermediate directory may be a symlink, as `/var/run` is. The last component is never followed. If the root is a directory (a
+//! host with the transport "local"), no symlink can escape it: the kernel resolves every path inside the root.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -15,18 +15,20 @@ use rustix::io::Errno;
 use super::binaries;
 use super::error::AgentError;
 
-/// Names that begin so are the agent's own.
+/// The prefix of file names that are reserved for the agent.
 pub(super) const OWN: &str = ".ha-agent-";
-/// What the kernel takes, less its NUL.
+/// The kernel's maximum path length, without the terminating NUL.
 const MOST_BYTES: usize = 4095;
 
-/// An absolute path that means the same to everybody who reads it.
+/// An absolute, normalised path on the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HostPath(Vec<u8>);
 
 impl HostPath {
+    /// Validates a path from a client.
+    ///
     /// # Errors
-    /// Whatever would be normalised on the way is refused, so that no path has two spellings.
+    /// Fails if the path is relative, too long, contains a NUL or is not normalised. Each path therefore has only one spelling.
     pub(super) fn parse(path: &[u8]) -> Result<Self, AgentError> {
         let parsed = Self(path.to_vec());
         let why = if path.first() != Some(&b'/') {
@@ -49,12 +51,12 @@ impl HostPath {
         &self.0
     }
 
-    /// Relative to the root; `.` is the root itself.
+    /// Returns the path relative to the root, or `.` for the root itself.
     fn below_root(&self) -> &OsStr {
         if self.0 == b"/" { OsStr::new(".") } else { OsStr::from_bytes(&self.0[1..]) }
     }
 
-    /// The path above and the last name. None for the root.
+    /// Returns the parent path and the last component, or `None` for the root.
     pub(super) fn split(&self) -> Option<(Self, &OsStr)> {
         let at = self.0.iter().rposition(|it| *it == b'/')?;
         let (above, name) = (&self.0[..at.max(1)], &self.0[at + 1..]);
@@ -69,7 +71,7 @@ impl HostPath {
     }
 }
 
-/// As it is where that can be read without doubt, escaped otherwise.
+/// Prints the path unchanged if it is UTF-8 without control characters, and escaped otherwise.
 impl fmt::Display for HostPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match std::str::from_utf8(&self.0) {
@@ -79,7 +81,7 @@ impl fmt::Display for HostPath {
     }
 }
 
-/// Where all paths begin.
+/// The directory in which all host paths are resolved: `/`, or the directory of a local host.
 #[derive(Debug)]
 pub(super) struct Root {
     top: OwnedFd,
@@ -88,7 +90,7 @@ pub(super) struct Root {
 }
 
 impl Root {
-    /// The system itself, or a directory that stands for it.
+    /// Opens `prefix` as the root, or `/` if there is no prefix.
     pub(super) fn open(prefix: Option<&Path>) -> Result<Self, AgentError> {
         let path = prefix.unwrap_or(Path::new("/"));
         let top = openat(CWD, path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
@@ -97,41 +99,41 @@ impl Root {
         Ok(Self { top, prefix, binaries: binaries::USUAL.to_owned() })
     }
 
-    /// With binaries in this directory, if there is one.
+    /// Overrides the install directory for binaries, if `directory` is set.
     pub(super) fn with_binaries(self, directory: Option<String>) -> Self {
         Self { binaries: directory.unwrap_or(self.binaries), ..self }
     }
 
-    /// Where binaries lie, by project.
+    /// Returns the install directory for binaries, which has a subdirectory for each project.
     pub(super) fn binaries(&self) -> &str {
         &self.binaries
     }
 
-    /// Whether this is a directory that stands for a host, and not the system.
+    /// Returns true for a local host, whose root is a directory other than the system's `/`.
     pub(super) fn is_own(&self) -> bool {
         self.prefix.is_some()
     }
 
-    /// The directory that stands for the host.
+    /// Returns the root directory of a local host, or `None` for a real host.
     pub(super) fn prefix(&self) -> Option<&Path> {
         self.prefix.as_deref()
     }
 
-    /// What the system calls a path of the host.
+    /// Converts a host path to the path that the operating system sees, by prepending the root directory.
     pub(super) fn outside(&self, path: &HostPath) -> OsString {
         let mut outside = self.prefix.clone().unwrap_or_default().into_os_string();
         outside.push(OsStr::from_bytes(path.bytes()));
         outside
     }
 
-    /// Opens a directory. Symlinks on the way and at its end are followed, within an own root.
+    /// Opens a directory, following all symlinks including the last component. On a local host they resolve inside the root.
     pub(super) fn directory(&self, path: &HostPath) -> rustix::io::Result<OwnedFd> {
         let (top, path) = (self.top.as_fd(), path.below_root());
         let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
         if !self.is_own() {
             return openat(top, path, flags, Mode::empty());
         }
-        // The kernel asks to try again when something was renamed meanwhile.
+        // The kernel returns `EAGAIN` if a concurrent rename interfered with the lookup.
         loop {
             let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
             match openat2(top, path, flags, Mode::empty(), within) {
@@ -141,7 +143,7 @@ impl Root {
         }
     }
 
-    /// The place that a path names. The directory above must be there.
+    /// Resolves `path` to a handle. The parent directory must exist.
     pub(super) fn handle(&self, path: &HostPath) -> Result<PathHandle, AgentError> {
         let Some(handle) = self.find(path)? else {
             return Err(AgentError::Refused(format!("there is no directory above {path}")));
@@ -149,7 +151,7 @@ impl Root {
         Ok(handle)
     }
 
-    /// The same; None when the directory above is proven to be absent.
+    /// Like [`Self::handle`], but returns `None` if the parent directory does not exist.
     pub(super) fn find(&self, path: &HostPath) -> Result<Option<PathHandle>, AgentError> {
         let Some((above, name)) = path.split() else {
             return Err(AgentError::Invalid("the root itself cannot be named here".to_owned()));
@@ -167,7 +169,7 @@ impl Root {
     }
 }
 
-/// A name in an open directory. Whatever happens to the path meanwhile, it stays in that directory.
+/// An open directory and a name in it. The handle keeps referring to that directory even if the path is changed concurrently.
 #[derive(Debug)]
 pub(super) struct PathHandle {
     parent: OwnedFd,
@@ -188,7 +190,7 @@ impl PathHandle {
         &self.path
     }
 
-    /// A name of the agent's own in the same directory, for what is not finished.
+    /// Returns a handle for a temporary file `name` in the same directory. Errors still show the original path.
     pub(super) fn sibling(&self, name: &OsStr) -> Result<Self, AgentError> {
         let above = self.parent.try_clone();
         let parent =
@@ -196,7 +198,7 @@ impl PathHandle {
         Ok(Self { parent, name: name.to_owned(), path: self.path.clone() })
     }
 
-    /// A name in the directory that is here.
+    /// Opens this entry as a directory and returns a handle for `name` inside it.
     pub(super) fn below(&self, name: &str) -> Result<Self, AgentError> {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let parent = openat(self.parent(), &self.name, flags, Mode::empty());
@@ -204,7 +206,7 @@ impl PathHandle {
         Ok(Self { parent: parent.map_err(self.failed("open"))?, name: name.into(), path })
     }
 
-    /// For `map_err`: what was being done to it.
+    /// Returns a closure for `map_err` that produces the error "cannot `doing` `path`".
     pub(super) fn failed(&self, doing: &str) -> impl FnOnce(Errno) -> AgentError + use<> {
         AgentError::failed(format!("{doing} {}", self.path))
     }

@@ -1,6 +1,7 @@
-//! Asks the proxy on this host whether it is alive, for keepalived: the node that has no living proxy gives the virtual IP
-//! away. Asks nothing about what is behind the proxy: when that is down everywhere, the address must not wander. Before
-//! keepalived starts, waits for the address from which it speaks.
+//! Helpers for keepalived: a liveness check of the local proxy, and a wait for the node's own address before keepalived starts.
+//!
+//! A node whose proxy is dead gives up the virtual IP. The check ignores the proxy's backends, so that the address does not keep moving
+//! when they are down for every node.
 #![expect(clippy::disallowed_methods, reason = "asks over a socket, within a time by the clock")]
 
 use std::io::{self, Read as _, Write as _};
@@ -13,14 +14,14 @@ use std::time::Duration;
 
 use super::options::Probe;
 
-/// The head of an answer; more is not read.
+/// The maximum number of bytes to read from the response.
 const MOST: u64 = 1024;
 
-/// Then the service manager is notified, which shows the reason in the log and tries again.
+/// The number of attempts before the wait fails. The service manager then logs the reason and tries again.
 const ADDRESS_PAUSES: u32 = 50;
 const ADDRESS_PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits until the host has the address, and may use it: one of IPv6 is checked for others first.
+/// Waits until the host has `address` and can bind to it. An IPv6 address must first pass duplicate address detection.
 pub(super) fn await_address(address: IpAddr) -> io::Result<()> {
     for _ in 0..ADDRESS_PAUSES {
         if has_address(address) {
@@ -35,17 +36,16 @@ fn has_address(address: IpAddr) -> bool {
     !UdpSocket::bind((address, 0)).is_err_and(|error| is_missing(&error))
 }
 
-/// Anything else proves nothing about the address, and is for keepalived to judge.
+/// Returns true if a bind error means that the host lacks the address. Other errors are inconclusive and are left to keepalived.
 fn is_missing(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
-/// Whether it has answered in time that it is alive.
+/// Succeeds if the proxy answers the liveness request with status 200 within the time limit.
 pub(super) fn probe(args: &Probe) -> io::Result<()> {
     let (printed, heard) = mpsc::channel();
     let (socket, limit) = (args.socket.clone(), args.limit);
-    // To connect to a socket whose queue is full waits permanently, and has no limit of its own. The thread ends with the
-    // process.
+    // Connecting to a Unix socket whose backlog is full blocks without a timeout, so use a thread. It ends with the process.
     thread::spawn(move || printed.send(ask(&socket, limit)));
     let answer = heard.recv_timeout(limit);
     let answer = answer.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)));
@@ -63,7 +63,7 @@ fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(limit))?;
     stream.set_write_timeout(Some(limit))?;
-    // Nginx answers without an observation at the question, and ends the connection, with which that fails.
+    // Nginx may answer and close the connection without reading the request, which makes this write fail.
     let asked = stream.write_all(b"GET /alive HTTP/1.0\r\n\r\n");
     let mut text = Vec::new();
     let read = stream.take(MOST).read_to_end(&mut text);
@@ -73,7 +73,7 @@ fn ask(socket: &Path, limit: Duration) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// From a status line: `HTTP/1.1 200 OK`.
+/// Returns true if `text` begins with a status line such as `HTTP/1.1 200 OK`.
 fn is_alive(text: &[u8]) -> bool {
     let line = text.split(|it| *it == b'\n').next().unwrap_or_default();
     let mut words = line.split(|it| *it == b' ');

@@ -17,17 +17,17 @@ pub(crate) struct Stat {
     is_stopped: bool,
     parent: i32,
     pub(crate) session: i32,
-    /// In clock ticks since the boot.
+    /// The start time, in clock ticks since boot.
     pub(crate) started: u64,
 }
 
 impl Stat {
-    /// Returns `None` if there is no such process.
+    /// Reads the status of a process. Returns `None` if there is no such process.
     pub(crate) fn of(id: i32) -> Option<Self> {
         Self::parse(id, &fs::read_to_string(format!("/proc/{id}/stat")).ok()?)
     }
 
-    /// The fields are numbered in proc_pid_stat(5); the second is a name in parentheses that may hold anything.
+    /// Parses `/proc/PID/stat`. Field numbers follow proc_pid_stat(5). Field 2 is a name in parentheses that may contain any character.
     fn parse(id: i32, text: &str) -> Option<Self> {
         let fields: Vec<_> = text.rsplit_once(')')?.1.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3).copied();
@@ -51,7 +51,7 @@ pub(crate) fn all() -> impl Iterator<Item = Stat> {
 /// Returns the seconds since a process started.
 pub(crate) fn age(id: u32) -> Option<u64> {
     let uptime = fs::read_to_string("/proc/uptime").ok()?;
-    // It has two decimals, so without the point it is in ticks.
+    // The uptime has two decimals, so removing the point converts it to ticks.
     let now: u64 = uptime.split(' ').next()?.replace('.', "").parse().ok()?;
     Some(now.saturating_sub(Stat::of(id.cast_signed())?.started) / TICKS_PER_SECOND)
 }
@@ -72,7 +72,7 @@ impl Stopped {
     }
 }
 
-/// Lets the stopped processes of a service continue.
+/// Sends SIGCONT to the stopped processes of the service whose main process is `main`.
 pub(crate) fn resume(main: u32) {
     for process in Stopped::find().of(main) {
         // The process may have ended meanwhile. The next observation shows whether the service is still frozen.

@@ -1,4 +1,4 @@
-//! Runs a binary with an argument vector: no shell, no environment of ours, a limit of time and of output.
+//! Execution of child processes: without a shell or the agent's environment, and with limits on time and output.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -21,28 +21,28 @@ use tokio::time::{sleep, timeout};
 use super::error::AgentError;
 use super::files::owner::Owner;
 
-/// Where binaries of the system lie.
+/// The directories that are searched for system binaries.
 pub(super) const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-/// Of each output so much is kept.
+/// The maximum number of bytes kept from each of stdout and stderr.
 const MOST_OUTPUT: usize = 1 << 20;
-/// How often a file that is busy is tried again.
+/// The number of retries when an executable is busy (`ETXTBSY`).
 const BUSY: usize = 100;
 
-/// What to run.
+/// A program to run, with its arguments, input and limits.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) program: PathBuf,
     pub(super) arguments: Vec<OsString>,
     pub(super) input: Bytes,
     pub(super) limit: Duration,
-    /// It is killed once it has written this. Empty: it ends on its own.
+    /// Text whose appearance in the output makes the agent kill the process. If empty, the process runs until it exits.
     pub(super) until: Bytes,
-    /// Becomes true when the agent ends. Absent: what runs is better waited for.
+    /// The agent's shutdown signal, which kills the process. `None` for a process that should be allowed to finish.
     pub(super) ending: Option<watch::Receiver<bool>>,
 }
 
-/// What came of it.
+/// The exit status and output of a finished process.
 #[derive(Debug)]
 pub(super) struct Ended {
     pub(super) status: ExitStatus,
@@ -52,8 +52,10 @@ pub(super) struct Ended {
 }
 
 impl Ended {
+    /// Returns `self` if the process succeeded.
+    ///
     /// # Errors
-    /// It did not end with 0.
+    /// Fails if the exit status is not 0. The message includes `doing` and the start of stderr.
     pub(super) fn success(self, doing: &str) -> Result<Self, AgentError> {
         if self.status.success() {
             return Ok(self);
@@ -64,7 +66,7 @@ impl Ended {
     }
 }
 
-/// How a process ended, for people.
+/// Formats an exit status for messages.
 pub(super) fn describe(status: ExitStatus) -> String {
     match status.signal() {
         Some(signal) => format!("ended by signal {signal}"),
@@ -72,13 +74,13 @@ pub(super) fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Finds a binary of the system by its name.
+/// Finds a system binary by name in [`DIRECTORIES`].
 pub(super) fn find(name: &str) -> Result<PathBuf, AgentError> {
     let found = find_in(&DIRECTORIES, name);
     found.ok_or_else(|| AgentError::Refused(format!("the binary {name} is not installed")))
 }
 
-/// The first binary of this name.
+/// Returns the first executable called `name` in `directories`.
 pub(super) fn find_in(directories: &[&str], name: &str) -> Option<PathBuf> {
     directories.iter().map(|it| Path::new(it).join(name)).find(|it| is_there(it))
 }
@@ -87,25 +89,25 @@ fn is_there(path: &Path) -> bool {
     rustix::fs::access(path, rustix::fs::Access::EXEC_OK).is_ok()
 }
 
-/// With what rights a binary runs that is only tried.
+/// The executable, user and environment for a trial run of a binary.
 #[derive(Debug)]
 pub(super) struct Confined {
-    /// The binary itself, as its standard input: others than the agent may see neither where it is nor what the agent
-    /// has open.
+    /// The open executable, passed as standard input, because another user may be unable to access its path or the agent's file
+    /// descriptors.
     pub(super) file: File,
-    /// None: the agent's own.
+    /// The user to run as. `None` keeps the agent's user.
     pub(super) user: Option<Owner>,
     pub(super) environment: HashMap<String, String>,
 }
 
-/// Runs it and waits. It and its children are killed when the time is over or the agent ends.
+/// Runs a program and waits for it. Kills the process and its children on timeout or when the agent shuts down.
 pub(super) async fn run(call: Call) -> Result<Ended, AgentError> {
     let mut command = command(&call.program, &call);
     command.stdin(Stdio::piped());
     finish(command, call).await
 }
 
-/// As [`run`], with the rights of a service. The binary of the call is only what it is called.
+/// Like [`run`], but executes `confined.file` with the privileges of a service. `call.program` only sets the process name.
 pub(super) async fn run_confined(call: Call, confined: Confined) -> Result<Ended, AgentError> {
     let mut command = command("/proc/self/fd/0".as_ref(), &call);
     command.arg0(&call.program).stdin(confined.file).envs(confined.environment);
@@ -137,7 +139,7 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
     let (input, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let feed = async {
         if let Some(mut input) = input {
-            // A binary that does not read all of it declares what it wants by its status.
+            // A program may exit without reading all of its input. Its exit status tells whether it failed.
             let _ = input.write_all(&call.input).await;
         }
     };
@@ -148,7 +150,7 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
             tokio::join!(child.wait(), feed, keep(stdout, until), keep(stderr, until));
         status.map(|status| (status, stdout, stderr))
     };
-    // Its end is for the caller that waits for it.
+    // This future never completes: after the kill, `work` collects the exit status and output.
     let has_written = async {
         written.notified().await;
         kill(group);
@@ -167,12 +169,13 @@ async fn finish(mut command: Command, call: Call) -> Result<Ended, AgentError> {
         () = ended(call.ending) => AgentError::Refused(format!("{name} was ended, as the agent ends")),
     };
     kill(group);
-    // Its end is waited for, so that nothing of it runs when the lock is free.
+    // Wait for the process to exit, so that it is not still running when the lock is released.
     let _ = timeout(Duration::from_secs(5), child.wait()).await;
     Err(stopped)
 }
 
-/// A file that was just written is busy while a child that was forked meanwhile still has it open, until that executes.
+/// Spawns `command`, retrying while the executable is busy. A newly written file stays busy until every child that was forked while the
+/// file was open has called exec.
 async fn start(command: &mut Command) -> io::Result<Child> {
     for _ in 0..BUSY {
         match command.spawn() {
@@ -187,12 +190,12 @@ async fn start(command: &mut Command) -> io::Result<Child> {
 
 fn kill(group: Option<Pid>) {
     if let Some(group) = group {
-        // It may be gone already.
+        // The process group may have exited already.
         let _ = kill_process_group(group, Signal::KILL);
     }
 }
 
-/// Waits for the end of the agent; without a way to hear of it permanently.
+/// Waits until the agent begins to shut down. Never returns if `ending` is `None`.
 pub(super) async fn ended(ending: Option<watch::Receiver<bool>>) {
     let Some(mut ending) = ending else { return std::future::pending().await };
     // The sender lives as long as the agent.
@@ -201,7 +204,8 @@ pub(super) async fn ended(ending: Option<watch::Receiver<bool>>) {
     }
 }
 
-/// Reads to the end and keeps the first part, in which a text may be looked for. True when there was more.
+/// Reads `stream` to its end and returns the first [`MOST_OUTPUT`] bytes, and true if there were more. Notifies `written` when those
+/// bytes contain `until`.
 async fn keep(
     stream: Option<impl AsyncRead + Unpin>,
     (until, written): (&[u8], &Notify),
@@ -209,7 +213,7 @@ async fn keep(
     let Some(mut stream) = stream else { return (Vec::new(), false) };
     let mut retained = Vec::new();
     let mut first = (&mut stream).take(MOST_OUTPUT as u64);
-    // What was read before an error is worth more than the error.
+    // On a read error, keep the output so far and ignore the error.
     while let Ok(1..) = first.read_buf(&mut retained).await {
         if !until.is_empty() && retained.windows(until.len()).any(|it| it == until) {
             written.notify_one();
@@ -219,7 +223,8 @@ async fn keep(
     (retained, more.is_ok_and(|it| it > 0))
 }
 
-/// A binary in a directory of ours: a regular file that only its owner, root or ourselves, can have written.
+/// Verifies that a binary is safe to run: it is a regular file, and both it and its directory are owned by root or the agent's user and
+/// are not writable by group or others.
 pub(super) fn vouch(directory: std::os::fd::BorrowedFd<'_>, name: &str) -> Result<(), AgentError> {
     use rustix::fs::{AtFlags, FileType, statat};
 
@@ -318,7 +323,7 @@ mod tests {
         };
         let ended = run(call).await.unwrap();
         assert_eq!((&ended.stdout[..], ended.status.signal()), (&b"is ready"[..], Some(9)));
-        // One that ends before has its status.
+        // A process that exits without printing the text reports its own exit status.
         let call = Call {
             until: Bytes::from_static(b"ready"),
             ..self::call("sh", &["-c", "echo no; exit 3"], b"")

@@ -1,5 +1,5 @@
-//! Records: what a host reports about itself, opaque to the agent but for the number of their format, and for who uses a
-//! etcd cluster, which goes into the manifests of its snapshots.
+//! Records: metadata that the provider stores on a host. The agent interprets only their format number, and the list of an etcd
+//! cluster's consumers, which it copies into snapshot manifests.
 
 use agent_api::Record;
 use agent_api::file::Kind;
@@ -17,7 +17,7 @@ const DIRECTORY: &str = "records";
 const MOST_BYTES: u64 = 1 << 20;
 const HEAD: &[u8] = b"format ";
 
-/// Writes a record as a whole. True when it was another.
+/// Writes a record atomically. Returns true if it changed.
 pub(super) fn put_record(root: &Root, record: &Record) -> Result<bool, AgentError> {
     name::file("record", &record.name)?;
     let content = [format!("format {}\n", record.format).as_bytes(), &record.content].concat();
@@ -29,13 +29,13 @@ pub(super) fn put_record(root: &Root, record: &Record) -> Result<bool, AgentErro
     put(&state::handle(root, DIRECTORY, &record.name)?, wanted)
 }
 
-/// Removes a record. True when there was one.
+/// Removes a record. Returns true if it existed.
 pub(super) fn remove_record(root: &Root, record: &str) -> Result<bool, AgentError> {
     name::file("record", record)?;
     state::find(root, DIRECTORY, record)?.map_or(Ok(false), |it| remove(&it, false))
 }
 
-/// The records with these names, as far as they exist, or all.
+/// Returns the named records that exist, or all records if `names` is empty.
 pub(super) fn get_records(root: &Root, names: &[String]) -> Result<Vec<Record>, AgentError> {
     let names = if names.is_empty() { all(root)? } else { names.to_vec() };
     let records = names.iter().map(|it| get(root, it));
@@ -61,7 +61,7 @@ fn parse(text: &[u8]) -> Option<(u32, &[u8])> {
     Some((std::str::from_utf8(&text[..at]).ok()?.parse().ok()?, &text[at + 1..]))
 }
 
-/// Sorted, so that the answer does not depend on the file system.
+/// Lists the names of all records, sorted so that the order does not depend on the file system.
 fn all(root: &Root) -> Result<Vec<String>, AgentError> {
     let Some(handle) = state::find(root, DIRECTORY, "any")? else { return Ok(Vec::new()) };
     let mut names = Vec::new();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     proptest! {
-        // Each case makes files durable.
+        // Few cases, because each one syncs files to disk.
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn round_trips_record(format: u32, content: Vec<u8>) {

@@ -1,4 +1,4 @@
-//! Keys that leave a host encrypted to people, and in no other form.
+//! Export of keys as a recovery bundle. The keys leave the host only encrypted to the given recipients.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use super::error::AgentError;
 use super::files::observe;
 use super::path_handle::{HostPath, Root};
 
-/// A file of keys has some 250 bytes, a certificate less than 2 KiB.
+/// The maximum file size. A key file has about 250 bytes, and a certificate less than 2 KiB.
 const MOST_BYTES: u64 = 64 << 10;
 
-/// Reads the files and seals them.
+/// Reads the requested files and returns them as a bundle encrypted to the recipients.
 pub(super) async fn seal_files(
     host: &Arc<Host>,
     request: SealFilesRequest,
@@ -54,7 +54,7 @@ fn text(root: &Root, path: &HostPath) -> Result<String, AgentError> {
     String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not a text")))
 }
 
-/// With a fresh key, which is gone afterwards.
+/// Performs an X25519 key agreement with a recipient, using an ephemeral key that is then discarded.
 fn share(to: Recipient) -> Result<Share, AgentError> {
     let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(unspecified)?;
     let public = own.compute_public_key().map_err(unspecified)?;
@@ -69,7 +69,7 @@ fn random() -> Result<[u8; 16], AgentError> {
     Ok(bytes)
 }
 
-/// It does not report why.
+/// Converts an error from `ring`, which carries no details.
 fn unspecified(_: ring::error::Unspecified) -> AgentError {
     AgentError::failed("seal a bundle")(std::io::Error::other("the cipher or the system refuses"))
 }

@@ -1,4 +1,4 @@
-//! Tests that read the files which the agents of earlier releases have written on a host.
+//! Compatibility tests that read the files written on a host by agents of earlier releases.
 
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -32,7 +32,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 async fn reads_own_files() {
-    // Binaries are asked for their version, which blocks.
+    // Asking binaries for their version blocks.
     tokio::task::spawn_blocking(read_own_files).await.unwrap();
 }
 
@@ -49,7 +49,7 @@ fn read_own_files() {
 
     continues_journal_and_lock(&root, "etcd_cluster-store");
 
-    // Binaries are not kept: one stands for those of the note.
+    // The fixture has no binaries, so create an empty file in place of one that the installation note lists.
     let program = dir.path().join("usr/local/lib/ha/etcd/3.6.16/etcd");
     fs::OpenOptions::new().write(true).create_new(true).mode(0o755).open(program).unwrap();
     let seen = artifacts::observe(&root, "etcd");
@@ -57,7 +57,7 @@ fn read_own_files() {
     assert_eq!((version.name.as_str(), version.error.as_str()), ("3.6.16", ""));
     assert_eq!((version.files[0].name.as_str(), version.files[0].digest.len()), ("etcd", 32));
 
-    // The machine has started again since.
+    // The machine has rebooted since the files were captured.
     let unit = supervise::observe(&root, "etcd-store.service").unwrap();
     assert_eq!((unit.load.as_str(), unit.active.as_str()), ("loaded", "inactive"));
 }
@@ -92,7 +92,7 @@ fn continues_journal_and_lock(root: &Root, lock: &str) {
     let (entries, unreadable) = journal::read(root, 0, lock).unwrap();
     assert_eq!(unreadable, 0);
     let last = entries.last().unwrap();
-    // A run that comes now is later than all that were.
+    // A new run gets a higher generation than all earlier runs.
     let asker = Asker { caller: "anna".to_owned(), process: 7, now: 0 };
     let claim = Claim { lock: lock.to_owned(), generation: 0 };
     let Outcome::Held(held) = Locks::default().take(root, &claim, &asker).unwrap() else {

@@ -1,4 +1,4 @@
-//! The table of calls: each is checked, handed on, and answered. No work is done here.
+//! The gRPC service. Each handler validates its request and delegates the work to another module.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,16 +22,16 @@ use super::{
     users,
 };
 
-/// Of the messages. Rises when an older client would misread.
+/// The version of the message format. Increase it when an older client would misinterpret a message.
 pub(super) const FORMAT: u32 = 1;
-/// The largest file, and room for what is around it.
+/// The maximum message size: the largest file plus room for the other fields.
 pub(super) const MESSAGE_LIMIT: usize = (16 << 20) + (64 << 10);
-/// Answers of a forwarded stream that wait for the client.
+/// The number of replies that a stream buffers for the client.
 const WAITING: usize = 4;
-/// Who calls is asked to others in a line.
+/// The maximum length of a caller's name, which is shown to other clients in a single line.
 const LONGEST_CALLER: usize = 200;
 
-/// Answers calls.
+/// The implementation of the `Agent` gRPC service.
 #[derive(Debug)]
 pub(super) struct Rpc {
     host: Arc<Host>,
@@ -54,7 +54,7 @@ fn answer<T>(reply: T) -> Answer<T> {
     Ok(Response::new(reply))
 }
 
-/// What a call returns.
+/// The result of a gRPC handler.
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -401,7 +401,7 @@ mod tests {
     use crate::life::Life;
     use crate::lock::Locks;
 
-    /// Why a call was not done; nothing if it was.
+    /// Returns the error message of a call, or an empty string if it succeeded.
     fn refusal<T>(answer: Answer<T>) -> String {
         answer.err().map(|it| it.message().to_owned()).unwrap_or_default()
     }
@@ -430,7 +430,7 @@ mod tests {
             refusal(rpc.append_journal(Request::new(AppendJournalRequest::default())).await),
         ];
         assert_eq!(refusals, ["a call that changes something shows a lock"; 7]);
-        // A certificate for one run of a client changes nothing here.
+        // Signing a short-lived client certificate changes nothing on the host, so it needs no lock.
         let missing = "there is no CA in /ca";
         assert_eq!(refusal(sign(false, 60).await), missing);
     }

@@ -1,4 +1,4 @@
-//! The few binaries that a client may run, by number and not by name.
+//! The `Run` call, which executes one of a fixed set of binaries. The client selects it by enum value, not by name.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd as _, AsRawFd as _};
@@ -36,7 +36,7 @@ pub(super) async fn serve(
     host.change(claim, journaled, work).await
 }
 
-/// Runs one of them.
+/// Runs the requested binary and returns its exit status and output.
 pub(super) async fn run(
     root: &Arc<Root>,
     request: RunRequest,
@@ -46,7 +46,7 @@ pub(super) async fn run(
     if request.arguments.iter().any(|it| it.contains(&0)) {
         return Err(AgentError::Invalid(format!("an argument of {name} holds a NUL")));
     }
-    // Kept open while it runs: the path below leads through it.
+    // The directory stays open while the binary runs, because the `/proc` path below refers to its descriptor.
     let directory = if request.directory.is_empty() {
         None
     } else {
@@ -89,7 +89,7 @@ pub(super) async fn run(
     })
 }
 
-/// Only root can become another party, and a host in a directory has no other user.
+/// Returns the account to run as, or `None` to keep the agent's. Only root can switch users, and a local host has no other users.
 async fn owner(root: &Arc<Root>, user: String) -> Result<Option<Owner>, AgentError> {
     if root.is_own() || !rustix::process::geteuid().is_root() {
         return Ok(None);

@@ -1,5 +1,4 @@
-//! What SELinux needs before systemd starts a service, where it is enforcing. `docs/adr/0021-selinux.md` names the rules of its
-//! policy that lead to this.
+//! Preparation of services for hosts on which SELinux is enforcing. `docs/adr/0021-selinux.md` lists the policy rules that require it.
 
 use std::ffi::OsString;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -23,29 +22,29 @@ use super::part::names;
 use super::path_handle::{HostPath, Root};
 use super::program::{self, Call};
 
-/// Where binaries lie on such a host, unless in a directory that the user has chosen: below `/usr/local/lib` none has a label with
-/// which they could be services.
+/// The directory of binaries on SELinux hosts, unless the user has chosen one. Files below `/usr/local/lib` get no label that lets them
+/// run as services.
 const BINARIES: &str = "/usr/local/bin/ha";
-/// The same, from the directory of all projects.
+/// [`BINARIES`] as a path relative to the default install directory.
 const LINK: &str = "../../bin/ha";
-/// Stays where it is: keepalived starts it, which may start everything.
+/// The directory of the probe, which is not moved: keepalived starts the probe, and is allowed to execute any file.
 const PROBE: &str = "probe";
-/// Lets HAProxy connect to every port, and listen on it. Without it those of HTTP are all that it has.
+/// The SELinux boolean that lets HAProxy connect to and listen on any port. Without it, HAProxy is limited to the HTTP ports.
 const PORTS: &str = "haproxy_connect_any";
-/// A changed boolean takes a build of the policy.
+/// The timeout, which is long because changing a boolean rebuilds the policy.
 const LIMIT: Duration = Duration::from_mins(5);
 
-/// Where the kernel reports SELinux, and where the binaries for it lie.
+/// The mount point of SELinux's file system and the search path of its tools. Tests substitute both.
 #[derive(Clone, Copy)]
 struct System<'a> {
     kernel: &'a str,
     programs: &'a [&'a str],
 }
 
-/// Lets systemd start a unit as a service that may connect and listen. Nothing is to be done where SELinux is not enforcing.
+/// Sets the labels and booleans that `unit` needs to connect and listen. Does nothing unless SELinux is enforcing.
 ///
 /// # Errors
-/// What it takes is missing, or fails. The text has the command.
+/// Fails if a required tool is missing or fails, or if the binaries get an unsuitable label. The message includes the command to run.
 pub(super) async fn admit(
     root: &Root,
     unit: &str,
@@ -65,7 +64,7 @@ impl System<'_> {
         if !self.is_on("enforce")? {
             return Ok(());
         }
-        // Two agents would move the same directory, one there and the other back.
+        // Without the mutex, two agents could exchange the same directory, and the second would undo the first's move.
         let _alone = mutex::alone(root, LIMIT, ending).await?;
         let binaries = binaries(root)?;
         let path = binaries.as_ref().map(|(path, _)| root.outside(path));
@@ -84,7 +83,8 @@ impl System<'_> {
         }
     }
 
-    /// From a file with a number, of which there is none where the kernel has no SELinux or the policy no such boolean.
+    /// Returns true if the SELinux flag in `file` is 1. The file is missing if the kernel has no SELinux or the policy has no such
+    /// boolean.
     fn is_on(self, file: &str) -> Result<bool, AgentError> {
         Ok(system::optional(&format!("{}/{file}", self.kernel))?.trim().starts_with('1'))
     }
@@ -98,7 +98,7 @@ impl System<'_> {
             ))
         })?;
         let arguments = arguments.iter().map(OsString::from).collect();
-        // Not ended with the agent: it would leave half of a policy.
+        // The command is not killed when the agent shuts down, because that would leave a partly written policy.
         let (input, until) = (Bytes::new(), Bytes::new());
         let call = Call { program, arguments, input, limit: LIMIT, until, ending: None };
         let doing = format!("run `{text}`, which SELinux needs");
@@ -106,7 +106,7 @@ impl System<'_> {
     }
 }
 
-/// What has to run before a unit starts. `binaries` is their directory, if there is one.
+/// Returns the commands to run before `unit` starts. `binaries` is the directory to relabel, if there is one.
 fn commands<'a>(unit: &str, binaries: Option<&'a str>, has_ports: bool) -> Vec<Vec<&'a str>> {
     let labels = binaries.map(|it| vec!["restorecon", "-R", it]);
     let is_proxy = unit.starts_with("haproxy-");
@@ -114,7 +114,8 @@ fn commands<'a>(unit: &str, binaries: Option<&'a str>, has_ports: bool) -> Vec<V
     labels.into_iter().chain(ports).collect()
 }
 
-/// The directory of binaries, and what it is called. None: there are none.
+/// Returns the path and descriptor of the directory to relabel, after moving binaries out of the default install directory. Returns
+/// `None` if there are no binaries.
 fn binaries(root: &Root) -> Result<Option<(HostPath, OwnedFd)>, AgentError> {
     let path = HostPath::parse(root.binaries().as_bytes())?;
     match root.directory(&path) {
@@ -127,8 +128,8 @@ fn binaries(root: &Root) -> Result<Option<(HostPath, OwnedFd)>, AgentError> {
     }
 }
 
-/// Moves binaries to where they get the label of services, and leaves a link in their place: units and processes know no other
-/// path.
+/// Moves the projects' directories to [`BINARIES`], where they get the label for services. Leaves symlinks behind, because units and
+/// processes use the old paths.
 fn gather(
     root: &Root,
     from: &HostPath,
@@ -150,13 +151,13 @@ fn gather(
     Ok(Some((to, after)))
 }
 
-/// At once, so that a unit finds its binary at any time.
+/// Moves a project's directory and replaces it with a symlink atomically, so that a unit can always find its binary.
 fn relocate(before: &OwnedFd, after: &OwnedFd, name: &str) -> rustix::io::Result<()> {
     let stat = statat(before, name, AtFlags::SYMLINK_NOFOLLOW)?;
     if FileType::from_raw_mode(stat.st_mode) != FileType::Directory {
         return Ok(());
     }
-    // No link leads there, so nothing runs from it: an agent was killed here, or an administrator has removed the links.
+    // No symlink points to this entry, so nothing runs from it. It remains from a killed agent, or an administrator removed the links.
     remove_tree(after.as_fd(), name, stat.st_dev)?;
     symlinkat(format!("{LINK}/{name}"), after, name)?;
     renameat_with(before, name, after, name, RenameFlags::EXCHANGE)?;
@@ -164,14 +165,14 @@ fn relocate(before: &OwnedFd, after: &OwnedFd, name: &str) -> rustix::io::Result
     fsync(before)
 }
 
-/// `system_u:object_r:bin_t:s0`. None: the file system has no labels.
+/// Returns the directory's SELinux label, such as `system_u:object_r:bin_t:s0`, or `None` if the file system has no labels.
 fn label(directory: &OwnedFd) -> Option<String> {
     let mut text = [0; 256];
     let length = fgetxattr(directory, "security.selinux", &mut text).ok()?;
     Some(String::from_utf8_lossy(&text[..length]).trim_end_matches('\0').to_owned())
 }
 
-/// Whether systemd starts binaries with this label in a domain that may connect.
+/// Returns true if systemd starts binaries with this label in a domain that may open connections.
 fn is_of_services(label: &str) -> bool {
     label.split(':').nth(2).is_some_and(|it| it == "bin_t" || it.ends_with("_exec_t"))
 }
@@ -216,7 +217,7 @@ mod tests {
         }
     }
 
-    /// A host with SELinux, whose binaries only write down how they were called.
+    /// A fake SELinux host whose tools only record their arguments.
     struct Recorded(TempDir);
 
     impl Recorded {
@@ -271,7 +272,7 @@ mod tests {
         let known = "root/usr/local/lib/ha/etcd/3.6.16/etcd";
         host.write(known, "etcd");
         host.write("root/usr/local/lib/ha/probe/ha-agent", "agent");
-        // The links were removed with all that they led to, as far as anybody saw.
+        // A directory left behind after an administrator removed the symlinks, and seemingly the binaries with them.
         host.write("root/usr/local/bin/ha/etcd/3.6.1/etcd", "old");
         let label = "restorecon -R /usr/local/bin/ha\n";
         for times in 1..=2 {

@@ -1,4 +1,4 @@
-//! Brings the agent up on its standard input and output, and ends it.
+//! The agent's entry point: subcommand dispatch, and the gRPC server on standard input and output.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -22,17 +22,18 @@ use super::path_handle::Root;
 use super::rpc::{FORMAT, MESSAGE_LIMIT, Rpc};
 use super::{backup, follow, nginx, probe, stdio, supervise};
 
-/// A partition frees the locks within twice this. sshd on its own would keep the connection for hours.
+/// The interval and timeout of HTTP/2 pings. A network partition releases the locks within twice this time, whereas sshd alone would
+/// keep the connection for hours.
 const PING: Duration = Duration::from_secs(2);
-/// The defaults of HTTP/2 make a slow upload over a long way.
+/// The flow control window. The HTTP/2 default makes uploads slow on links with high latency.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
-/// Runs the agent as its command line specifies, to its end.
+/// Runs the subcommand given on the command line and returns the exit code.
 pub(super) fn run() -> ExitCode {
-    // A dump would hold keys: its own, and those of the services that it keeps running.
+    // Disable core dumps, which would contain the keys of the agent and of the services that it supervises.
     let no_dump = Rlimit { current: Some(0), ..getrlimit(Resource::Core) };
-    // Everybody may lower it.
+    // Lowering a limit needs no privileges.
     let _ = setrlimit(Resource::Core, no_dump);
     let ended = match options::parse(std::env::args_os().skip(1)) {
         Some(Subcommand::Serve(options)) => serve(&options),
@@ -65,7 +66,7 @@ pub(super) fn run() -> ExitCode {
 }
 
 fn report(text: &str) {
-    // There is no other process to notify.
+    // If standard error fails, there is nowhere else to report to.
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
@@ -87,19 +88,20 @@ fn serve(options: &Options) -> io::Result<()> {
         host.life.end().await;
         ended
     });
-    // What still reads is not waited for.
+    // Do not wait for tasks that are still reading.
     runtime.shutdown_background();
     ended
 }
 
-/// Serves until the client is gone, is unreachable for too long, or the process is ended.
+/// Serves calls until the client disconnects, its heartbeats stop for `client_silence`, or SIGTERM arrives.
 async fn live(
     host: Arc<Host>,
     client_silence: Duration,
     stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 ) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
-    // A handler that nothing checks: Ctrl-C reaches the whole group of a terminal, and the client decides.
+    // Install handlers that ignore these signals. Ctrl-C reaches the terminal's whole process group, and the client decides when to
+    // stop.
     let _interrupt = signal(SignalKind::interrupt())?;
     let _hangup = signal(SignalKind::hangup())?;
     let service = AgentServer::new(Rpc::new(Arc::clone(&host)))
@@ -113,7 +115,7 @@ async fn live(
         .initial_connection_window_size(CONNECTION_WINDOW)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service));
     tokio::select! {
-        // However it ended, there is no client any more.
+        // With or without an error, the client is gone.
         _ = connection => Ok(()),
         () = host.life.client_silence(client_silence) => {
             Err(io::Error::other(format!("no heartbeat for {client_silence:?}")))

@@ -1,4 +1,4 @@
-//! Services: under systemd by `systemctl` with an argument vector, elsewhere under our own supervisor.
+//! Service control: through `systemctl` on hosts with systemd, and through the agent's own supervisor elsewhere.
 
 use std::ffi::OsString;
 use std::pin::pin;
@@ -21,28 +21,28 @@ use super::process::{self, Stopped};
 use super::program::{self, Call};
 use super::{selinux, supervise};
 
-/// There when systemd is what runs services.
+/// A directory that exists only if systemd is the service manager.
 const RUNS: &str = "/run/systemd/system";
 const LIMIT: Duration = Duration::from_secs(90);
-/// A host that goes down has time to do so, and the connection goes with it.
+/// The time to wait for a host that is shutting down to drop the connection.
 const GOES_DOWN: Duration = Duration::from_secs(15);
-/// To ask whether the system is going down.
+/// The timeout of the check for a system shutdown.
 const STATE_LIMIT: Duration = Duration::from_secs(5);
-/// What a service has to end on its own when no caller waits for it.
+/// The time that a service gets to stop on its own before `Action::End` kills it.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
-/// Lines of a log, when no caller specifies how many.
+/// The default number of log lines.
 const LINES: u32 = 100;
-/// More would not fit into the text.
+/// The maximum number of log lines. More would not fit into [`MOST_TEXT`] bytes.
 const MOST_LINES: u32 = 1000;
 const MOST_TEXT: usize = 64 << 10;
 const PROPERTIES: &str = "--property=LoadState,ActiveState,SubState,UnitFileState,MainPID,NRestarts,NeedDaemonReload,FreezerState";
 
-/// Whether systemd runs the services of this host.
+/// Returns true if systemd manages the services of this host.
 pub(super) fn are_systemd(root: &Root) -> bool {
     !root.is_own() && rustix::fs::access(RUNS, rustix::fs::Access::EXISTS).is_ok()
 }
 
-/// Does what is asked of a service, unless that is to observe alone, and reports how it is then.
+/// Performs the requested action on a service, unless the action is `Observe`, and returns the service's resulting state.
 pub(super) async fn serve(
     host: &Arc<Host>,
     mut request: ServiceRequest,
@@ -64,7 +64,7 @@ pub(super) async fn serve(
     Ok(ServiceReply { unit: observe(&host.root, &units).await?.pop() })
 }
 
-/// Does it and waits until it is done.
+/// Performs `action` on `unit` and waits for it to complete.
 async fn act(
     root: &Root,
     action: Action,
@@ -104,7 +104,7 @@ async fn act(
     let done = if action == Action::End { end(unit, work).await? } else { work.await? };
     match judge(done, &format!("{verb} {unit}")).await {
         Err(error @ AgentError::GoingDown(_)) => {
-            // The client that asks again at once hears the same, until he has asked too often.
+            // Delay the error. A client that retried at once would get the same error until it ran out of retries.
             sleep(GOES_DOWN).await;
             Err(error)
         }
@@ -112,7 +112,7 @@ async fn act(
     }
 }
 
-/// Kills what is left of a unit that does not stop soon. `stopping` continues to its end.
+/// Waits for `stopping` to complete, and sends SIGKILL to the unit if it has not stopped within [`GRACE`].
 async fn end(
     unit: &str,
     stopping: impl Future<Output = Result<program::Ended, AgentError>>,
@@ -121,12 +121,13 @@ async fn end(
     if let Ok(done) = timeout(GRACE, &mut stopping).await {
         return done;
     }
-    // It may have ended in this moment: whether it has is for systemd to report.
+    // The unit may have just stopped, so ignore errors. The result of `stopping` decides.
     let _ = systemctl(&["kill", "--signal=SIGKILL", "--", unit], LIMIT, None).await;
     stopping.await
 }
 
-/// What systemd reports while it goes down is no refusal: the same may work once the host is up again.
+/// Checks the exit status of `systemctl`. A failure during system shutdown becomes `GoingDown`, because the same command may succeed
+/// after the reboot.
 async fn judge(ended: program::Ended, doing: &str) -> Result<program::Ended, AgentError> {
     match ended.success(doing) {
         Err(error) if is_going_down().await => Err(AgentError::GoingDown(error.to_string())),
@@ -139,8 +140,8 @@ async fn is_going_down() -> bool {
     reported.is_ok_and(|it| ends(&String::from_utf8_lossy(&it.stdout)))
 }
 
-/// From the word for the state of the system, where systemd was there a moment ago: one that cannot be asked any more
-/// has no word, or one of the last two (`systemctl(1)`).
+/// Returns true if the output of `systemctl is-system-running` indicates a shutdown. systemd was running a moment ago, so the answers of
+/// an unreachable systemd count too: no output, `offline` or `unknown` (see `systemctl(1)`).
 fn ends(state: &str) -> bool {
     matches!(state.trim(), "stopping" | "" | "offline" | "unknown")
 }
@@ -205,7 +206,7 @@ async fn states(root: &Root, units: &[String]) -> Result<Vec<Unit>, AgentError> 
     )))
 }
 
-/// The last lines that a unit has written, as many as fit into 64 KiB.
+/// Returns the last `lines` lines of a unit's log, limited to 64 KiB.
 pub(super) async fn logs(root: &Root, unit: &str, lines: u32) -> Result<Vec<u8>, AgentError> {
     name::unit(unit)?;
     let lines = if lines == 0 { LINES } else { lines.min(MOST_LINES) };
@@ -241,7 +242,7 @@ async fn run(
     program::run(Call { program, arguments, input, limit, until, ending }).await
 }
 
-/// One block of `name=value` lines for each unit, with an empty line between.
+/// Parses the output of `systemctl show`: a block of `name=value` lines for each unit, separated by empty lines.
 fn parse(text: &str, units: &[String]) -> Vec<Unit> {
     let blocks = text.split("\n\n").filter(|it| !it.trim().is_empty());
     blocks.zip(units).map(|(block, name)| unit(name, block)).collect()

@@ -1,4 +1,4 @@
-//! All data of a member of etcd on this host, kept as a file: from the member to the disk, and nowhere else.
+//! Snapshots of the etcd member on this host. The data goes directly to a local file and never leaves the host.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -25,17 +25,17 @@ use super::part::{Part, names};
 use super::path_handle::{HostPath, Root};
 use super::program::ended;
 
-/// How the names of snapshots end.
+/// The suffix of snapshot file names.
 const WHOLE: &str = ".db";
-/// Behind the pages.
+/// The size of the SHA-256 digest that follows the database pages.
 pub(super) const DIGEST: u64 = 32;
-/// A certificate or a key.
+/// The maximum size of a certificate or key file.
 const MOST_PEM: u64 = 64 << 10;
-/// Parts that wait for the disk, of 32 KiB as etcd sends them.
+/// The number of chunks buffered for writing. etcd sends chunks of 32 KiB.
 pub(super) const WAITING: usize = 32;
 const LONGEST_NAME: usize = 200;
 
-/// Keeps a snapshot, once its digest is proven. Otherwise nothing is kept, and what was kept before stays.
+/// Takes a snapshot and stores it once its digest is verified. If verification fails, nothing is stored and existing snapshots remain.
 pub(super) async fn save(
     host: &Arc<Host>,
     mut request: SaveSnapshotRequest,
@@ -86,12 +86,12 @@ async fn download(
     let sending = send(&api, &member, sender, Some(host.life.ending()));
     let filling = host.blocking(move |_| saving.fill(parts, keep, revision));
     let (sent, retained) = tokio::join!(sending, filling);
-    // What broke off on its way is damaged too. A disk that is full is not the member's fault.
+    // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
     sent?;
     retained
 }
 
-/// A snapshot is the database, followed by its digest.
+/// Creates a snapshot from the database file of a stopped member. A snapshot is the database followed by its digest.
 async fn copy(
     host: &Arc<Host>,
     request: SaveSnapshotRequest,
@@ -115,7 +115,7 @@ async fn copy(
     sent.and(retained)
 }
 
-/// Ends early if the receiver does, which reports why. Blocks.
+/// Sends a database file and then its digest. Stops early if the receiver is dropped; the receiver reports the reason. Blocks.
 fn send_file(mut file: File, to: &mpsc::Sender<Bytes>) -> io::Result<()> {
     let head = snapshot_head(&Pages(&file)).map_err(io::Error::other)?;
     file.seek(io::SeekFrom::Start(head.len() as u64))?;
@@ -131,12 +131,12 @@ fn send_file(mut file: File, to: &mpsc::Sender<Bytes>) -> io::Result<()> {
     }
 }
 
-/// What a member could not be asked, or has refused.
+/// Converts a failed or refused snapshot call to `member` into an [`AgentError`].
 pub(super) fn unasked(member: &str, error: CallError) -> AgentError {
     AgentError::failed(format!("take a snapshot of {member}"))(io::Error::other(error))
 }
 
-/// Sends all data of a member on, until the agent ends.
+/// Streams a member's snapshot into `to`. Aborts if the agent shuts down.
 pub(super) async fn send(
     api: &Api,
     member: &str,
@@ -151,7 +151,7 @@ pub(super) async fn send(
     }
 }
 
-/// The CAs to trust, what to show, and its key: files in PEM.
+/// Loads TLS credentials from three PEM files: the trusted CAs, the client certificate and its key.
 pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials, AgentError> {
     let read = |path| read_pem(root, path);
     let [ca, certificate, key] = paths;
@@ -159,7 +159,7 @@ pub(super) fn credentials(root: &Root, paths: [&[u8]; 3]) -> Result<Credentials,
         .map_err(|it| AgentError::Refused(format!("there is nothing to ask the member with: {it}")))
 }
 
-/// Empty: there is no such file.
+/// Reads a PEM file. Returns an empty string if the file does not exist.
 pub(super) fn read_pem(root: &Root, path: &[u8]) -> Result<String, AgentError> {
     let path = HostPath::parse(path)?;
     let handle = root.find(&path)?;
@@ -168,8 +168,8 @@ pub(super) fn read_pem(root: &Root, path: &[u8]) -> Result<String, AgentError> {
     String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not PEM")))
 }
 
-/// Writes what comes until there is no more, and proves that it is a snapshot with this revision at least: its size with
-/// the digest, and what is in it. Blocks.
+/// Writes all `pieces` to `into`, and verifies that they form an intact snapshot whose revision is at least `least`. Returns its size,
+/// including the digest, and the facts read from its pages. Blocks.
 pub(super) fn receive(
     into: &Part,
     pieces: mpsc::Receiver<Bytes>,
@@ -185,7 +185,7 @@ pub(super) fn receive(
         AgentError::Refused(format!("the snapshot is damaged, and was not kept: {damage}"))
     };
     let size = proof.finish().map_err(|it| damaged(&it))?;
-    // The digest is of what the member sent; its own pages may have been damaged.
+    // The digest covers only the transfer. The member's own pages may already have been damaged.
     let facts = check(&Pages(into.file()), size - DIGEST).map_err(|it| damaged(&it))?;
     if facts.revision < least {
         return Err(AgentError::Refused(format!(
@@ -196,7 +196,7 @@ pub(super) fn receive(
     Ok((size, facts))
 }
 
-/// A snapshot on its way into a directory. Who holds the lock of the cluster is the only one here.
+/// A snapshot that is being written to a directory. Only the holder of the cluster's lock writes there.
 #[derive(Debug)]
 struct Saving {
     directory: OwnedFd,
@@ -214,7 +214,7 @@ impl Saving {
         Ok(Self { directory, path: path.clone(), name, part })
     }
 
-    /// Writes what comes until there is no more, and puts it in its place. Blocks.
+    /// Writes and verifies the snapshot, gives it its final name, and removes old snapshots. Blocks.
     fn fill(
         self,
         parts: mpsc::Receiver<Bytes>,
@@ -232,7 +232,7 @@ impl Saving {
         Ok(SaveSnapshotReply { path: at.bytes().to_vec().into(), size, revision })
     }
 
-    /// Removes all but this one and the newest others.
+    /// Removes all snapshots except `own` and the newest `keep - 1` others.
     fn forget(&self, own: &str, keep: u32) -> rustix::io::Result<()> {
         let mut others = Vec::new();
         let is_other = |it: &String| it.ends_with(WHOLE) && it != own;
@@ -250,7 +250,7 @@ impl Saving {
     }
 }
 
-/// The pages of a file.
+/// A [`Source`] that reads database pages from a file.
 pub(super) struct Pages<'a>(pub(super) &'a File);
 
 impl Source for Pages<'_> {
@@ -271,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// A database at revision 9; what its free page holds is no bucket's.
+    /// Returns a snapshot at revision 9. `seed` changes a byte in a free page, which belongs to no bucket.
     fn whole(seed: u8) -> Vec<u8> {
         let mut data = image();
         *data.last_mut().unwrap() = seed;
@@ -328,7 +328,7 @@ mod tests {
         check(|it| it[77] ^= 1, "its digest does not match");
         check(|it| it.truncate(3000), "3000 bytes are not pages with a digest at the end");
         check(Vec::clear, "it is empty");
-        // What a member with a damaged page sends.
+        // A member with a damaged page sends it with a valid digest.
         check(
             |it| {
                 it[4 * 4096] ^= 1;
@@ -337,7 +337,7 @@ mod tests {
             },
             "its page 4 has the number of another",
         );
-        // Nor does one that is to have the same name take the place of a good one.
+        // A damaged snapshot does not replace a good snapshot of the same name either.
         save(&dir, "a", &whole(2)[1..], 4096).unwrap_err();
         assert_eq!(fs::read(&file).unwrap(), whole(1));
     }

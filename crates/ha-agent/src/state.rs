@@ -1,4 +1,4 @@
-//! Where the agent keeps what must outlive it: generations of locks, the journal, records.
+//! The agent's persistent state directory, which holds lock generations, the journal and records.
 
 use rustix::fs::Mode;
 
@@ -7,10 +7,11 @@ use super::files::directory::{make, make_above};
 use super::files::owner::Owner;
 use super::path_handle::{HostPath, PathHandle, Root};
 
-/// Only its owner looks inside.
+/// The state directory, which only its owner can access.
 pub(super) const DIRECTORY: &str = "/var/lib/ha-agent";
 
-/// A file in a directory below, which is made when it is missing. The name was checked by the caller that asks.
+/// Returns a handle for the file `name` in a subdirectory of the state directory, creating the subdirectory if needed. The caller must
+/// have validated `name`.
 pub(super) fn handle(root: &Root, directory: &str, name: &str) -> Result<PathHandle, AgentError> {
     let top = HostPath::parse(DIRECTORY.as_bytes())?;
     let directory = HostPath::parse(format!("{DIRECTORY}/{directory}").as_bytes())?;
@@ -23,7 +24,7 @@ pub(super) fn handle(root: &Root, directory: &str, name: &str) -> Result<PathHan
     root.handle(&directory.join(name.as_ref()))
 }
 
-/// The same, where nothing is made: None when the directory is not there.
+/// Like [`handle`], but creates nothing and returns `None` if the subdirectory does not exist.
 pub(super) fn find(
     root: &Root,
     directory: &str,

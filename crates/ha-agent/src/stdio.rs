@@ -1,4 +1,4 @@
-//! Standard input and output as one stream that nothing else in the process can touch.
+//! Exclusive use of standard input and output for the connection to the client.
 #![expect(clippy::disallowed_methods, reason = "opens /dev/null")]
 
 use std::fs::File;
@@ -13,13 +13,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
 
-/// Numbers below are those of standard input, output and error.
+/// The first file descriptor after standard input, output and error.
 const FIRST_OTHER: i32 = 3;
 
 pub(super) type Reader = Pin<Box<dyn AsyncRead + Send>>;
 pub(super) type Writer = Pin<Box<dyn AsyncWrite + Send>>;
 
-/// Moves both away and leaves `/dev/null` in their places, so that no child and no stray print speaks to the client.
+/// Moves standard input and output to new descriptors and replaces them with `/dev/null`, so that no child process or stray print can
+/// write to the client.
 pub(super) fn take() -> io::Result<(OwnedFd, OwnedFd)> {
     let input = fcntl_dupfd_cloexec(stdin(), FIRST_OTHER)?;
     let output = fcntl_dupfd_cloexec(stdout(), FIRST_OTHER)?;
@@ -29,8 +30,8 @@ pub(super) fn take() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((input, output))
 }
 
-/// sshd gives a socket, sudo with a terminal of its own and a parent process give pipes. Anything else is a human, or
-/// a mistake.
+/// Wraps the descriptors in async streams. sshd provides a socket; sudo with its own terminal and a direct parent process provide pipes.
+/// Any other type is rejected, because it means an interactive start or a mistake.
 pub(super) fn streams(input: OwnedFd, output: OwnedFd) -> io::Result<(Reader, Writer)> {
     let reader: Reader = match kind(&input)? {
         FileType::Socket => Box::pin(socket(input)?),

@@ -1,4 +1,4 @@
-//! System users, made with the tools of the distribution.
+//! Creation of system users and groups with the distribution's tools.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -16,11 +16,11 @@ use super::name;
 use super::path_handle::{HostPath, Root};
 use super::program::{self, Call};
 
-/// The account files are locked by the tools themselves, and another may be at work.
+/// The timeout of `useradd` and `groupadd`. They lock the account files, and may have to wait for another process.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// Makes what is missing of a user and its group. What is there is kept. On a host in a directory every user is
-/// the agent's own.
+/// Creates the user and its group if they are missing, and leaves existing accounts unchanged. On a local host, every user maps to the
+/// agent's user.
 pub(super) async fn ensure(
     root: &Arc<Root>,
     wanted: &EnsureUserRequest,
@@ -54,7 +54,7 @@ pub(super) async fn ensure(
         call("useradd", arguments).await?;
         changed = true;
     }
-    // Checked again: what counts is what is there now.
+    // Look both accounts up again, to verify and report their actual state.
     let user = find(root, Database::Users, &wanted.name).await?;
     match (user, find(root, Database::Groups, &wanted.group).await?) {
         (Some(user), Some(group)) if user.group == Some(group.number) => {
@@ -71,7 +71,7 @@ pub(super) async fn ensure(
     }
 }
 
-/// Off the thread that answers pings: a name service may take its time.
+/// Looks up an account on a separate thread, so that a slow name service does not delay pings.
 async fn find(
     root: &Arc<Root>,
     database: Database,
@@ -84,7 +84,7 @@ async fn find(
 
 async fn call(name: &str, arguments: Vec<OsString>) -> Result<(), AgentError> {
     let program = program::find(name)?;
-    // Not ended with the agent: cut off, it leaves the account files locked.
+    // The tool is not killed when the agent shuts down, because that would leave the account files locked.
     let (input, until) = (Bytes::new(), Bytes::new());
     let call = Call { program, arguments, input, limit: LIMIT, until, ending: None };
     program::run(call).await?.success(&format!("run {name}")).map(drop)

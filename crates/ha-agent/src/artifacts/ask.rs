@@ -1,4 +1,4 @@
-//! Which version a binary is. Its file name, its directory and its checksum don't report, so it is asked.
+//! Detection of a binary's version by running it. Its file name, directory and checksum do not prove the version.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsString;
@@ -16,24 +16,24 @@ use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
 use crate::program::{self, Call, Confined};
 
-/// They answer within 0.2 s; a host that is busy takes longer.
+/// The timeout. The binaries normally answer within 0.2 s, but take longer on a busy host.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Who runs a binary that was never run here: the user of its service may not be there yet. The kernel's `overflowuid`.
+/// The user that runs a new binary (the kernel's `overflowuid`). The user of its service may not exist yet.
 const NOBODY: u32 = 65534;
 
-/// The version, or why the binary doesn't report it.
+/// A binary's version, or the reason why it could not be determined.
 pub(super) type Answer = Result<String, String>;
 
-/// A file that wasn't written since: device, inode, size, and time in nanoseconds.
+/// A key that changes when a file is written: device, inode, size, and modification time in seconds and nanoseconds.
 type Identity = (u64, u64, u64, i64, i64);
 
-/// What was answered since the agent started.
+/// The cache of answers, kept for the lifetime of the agent.
 static ANSWERS: Mutex<BTreeMap<Identity, Answer>> = Mutex::new(BTreeMap::new());
 
-/// The version of an open binary. None: no binary of this name is known to report it.
+/// Returns the version of an open binary, or `None` if no version command is known for `name`.
 ///
-/// Blocks, and must be called where that is allowed.
+/// Blocks, so it must be called on a thread that may block.
 pub(super) fn version(file: &File, name: &str) -> Option<Answer> {
     let arguments = arguments(name)?;
     let identity = match identity(file) {
@@ -48,7 +48,7 @@ pub(super) fn version(file: &File, name: &str) -> Option<Answer> {
     }))
 }
 
-/// Remembers what is known of a file from elsewhere, so that it isn't asked.
+/// Caches a version that is already known, so that the binary is not run.
 pub(super) fn remember(file: &File, version: &str) {
     if let Ok(identity) = identity(file) {
         learn(identity, Ok(version.to_owned()));
@@ -64,7 +64,7 @@ fn identity(file: &File) -> std::io::Result<Identity> {
     Ok((it.dev(), it.ino(), it.size(), it.mtime(), it.mtime_nsec()))
 }
 
-/// With which a binary prints its version and ends.
+/// Returns the argument that makes the binary `name` print its version and exit.
 fn arguments(name: &str) -> Option<&'static str> {
     match name {
         "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" | "kubelet" => {
@@ -104,12 +104,12 @@ fn ask(file: &File, name: &str, argument: &str) -> Answer {
     })
 }
 
-/// What an ELF file is built for, if that isn't this host. Anything else is left to the kernel to judge.
+/// Returns the architecture of an ELF file if it differs from the host's. Other problems are left for the kernel to report.
 fn other_architecture(file: &File) -> Option<String> {
     let mut head = [0; 20];
     file.read_exact_at(&mut head, 0).ok()?;
     let [0x7f, b'E', b'L', b'F', .., low, high] = head else { return None };
-    // `e_machine`, in the byte order of all systems that the agent is built for.
+    // `e_machine`, which is little-endian on all systems that the agent is built for.
     let name = match u16::from_le_bytes([low, high]) {
         3 => "x86",
         40 => "arm",
@@ -120,9 +120,9 @@ fn other_architecture(file: &File) -> Option<String> {
     (name != std::env::consts::ARCH).then(|| name.to_owned())
 }
 
-/// From `etcd Version: 3.6.16`, `etcdctl version: 3.6.16` or `Kubernetes v1.34.4`.
+/// Extracts the version from output such as `etcd Version: 3.6.16`, `etcdctl version: 3.6.16` or `Kubernetes v1.34.4`.
 ///
-/// A vendor's suffix is left out: `1.34.4+k3s1` is 1.34.4. A pre-release is a version of its own.
+/// Drops a vendor suffix, so `1.34.4+k3s1` is 1.34.4. Keeps a pre-release suffix.
 fn printed(output: &str) -> Option<String> {
     output.lines().find_map(|line| {
         let word = line.split_whitespace().next_back()?;

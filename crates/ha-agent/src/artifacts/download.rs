@@ -1,4 +1,4 @@
-//! Gets a file from a server.
+//! Download of an artifact over HTTP or HTTPS.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{Answer, Answers, Size};
 use crate::error::AgentError;
 
-/// How often the client hears how far it is.
+/// The interval between progress reports to the client.
 const PROGRESS: Duration = Duration::from_millis(300);
 
-/// Where a file is, and the way there.
+/// The URL of an artifact and the HTTP client that fetches it.
 #[derive(Debug)]
 pub(super) struct Source {
     url: Url,
@@ -40,7 +40,7 @@ impl Source {
         Ok(Self { url, client })
     }
 
-    /// Sends on what comes, to its end or until no reader takes it any more.
+    /// Streams the response body into `chunks` until the body ends or the receiver is dropped. Reports progress to `answers`.
     pub(super) async fn download(
         &self,
         chunks: mpsc::Sender<Bytes>,
@@ -71,7 +71,7 @@ impl Source {
                 _ = ticks.tick() => {
                     let progress = Progress { done, total };
                     let reply = FetchArtifactReply { message: Some(Answer::Progress(progress)) };
-                    // A client that is slow to read misses some.
+                    // A slow client misses some progress reports.
                     let _ = answers.try_send(Ok(reply));
                 }
             }
@@ -98,7 +98,7 @@ mod tests {
                 assert!(stream.read(&mut request).await.unwrap() > 0);
                 stream.write_all(head.as_bytes()).await.unwrap();
                 let mut rest = Vec::new();
-                // Until the client closes.
+                // Stall until the client closes the connection.
                 let _ = stream.read_to_end(&mut rest).await;
             });
             let url = format!("http://me:secret@{address}/x?token=secret");

@@ -1,4 +1,4 @@
-//! Makes a version of what was brought: all of it at once, or nothing.
+//! Atomic installation of a version from a received artifact.
 
 use std::fs::File;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -18,13 +18,13 @@ use super::wanted::{Members, Wanted};
 use crate::error::AgentError;
 use crate::path_handle::Root;
 
-/// What becomes a version. Only the process that has locked the project uses the name.
+/// The directory in which a version is assembled. Only the process that holds the project's lock uses it.
 const STAGING: &str = ".ha-agent-staging";
 
-/// Whether the version has all that is wanted, as it was installed. Reads the files: their names prove nothing.
+/// Returns true if all wanted binaries are installed and unmodified. Verifies their content, because file names prove nothing.
 ///
 /// # Errors
-/// What is there is what is wanted, but another version than it is called.
+/// Fails if the wanted binaries are installed but report a different version than the one requested.
 pub(super) fn is_there(root: &Root, wanted: &Wanted) -> Result<bool, AgentError> {
     let Some(project) = Project::find(root, &wanted.project)? else { return Ok(false) };
     let Some(rows) = note::read(&project, &wanted.version)? else { return Ok(false) };
@@ -41,11 +41,11 @@ pub(super) fn is_there(root: &Root, wanted: &Wanted) -> Result<bool, AgentError>
     Ok(true)
 }
 
-/// Installs what was brought, if it is what is wanted.
+/// Verifies the digest of a received artifact and installs its binaries.
 ///
 /// # Guarantees
-/// The version is afterwards there with the new files and those that it had before, or as it was. Nothing is unpacked,
-/// and nothing is executed, before its digest was found to be right.
+/// Afterwards the version either has the new files in addition to its previous files, or is unchanged. Nothing is unpacked or executed
+/// before the digest is verified.
 pub(super) fn install(
     root: &Root,
     wanted: &Wanted,
@@ -62,19 +62,19 @@ pub(super) fn install(
     let project = Project::make(root, &wanted.project)?.lock()?;
     let staging = make_staging(&project)?;
     let extracted = extract(&project, staging.as_fd(), wanted, &download);
-    // A file that is open for writing cannot be executed. And before the lock is free: the name of a part that was put in
-    // its place may be taken by another.
+    // Close the file now, because a file that is open for writing cannot be executed. This must also happen before the lock is released:
+    // once the temporary file has been renamed, another process may reuse its name.
     drop(download);
     let extracted = extracted.and_then(|(rows, is_new)| {
         finish(&project, staging.as_fd(), &rows, wanted)?;
         swap(&project, &wanted.version, is_new)
     });
-    // What stays after an error is swept with the next locking.
+    // If this fails, the leftovers are removed the next time the project is locked.
     let swept = project.remove_leftovers(STAGING);
     extracted.and(swept)
 }
 
-/// Writes the binary through to the disk, and makes it executable.
+/// Makes a binary executable and syncs it to disk.
 pub(super) fn seal(file: &File) -> rustix::io::Result<()> {
     fchmod(file, EXECUTABLE)?;
     fsync(file)
@@ -87,7 +87,8 @@ fn make_staging(project: &Locked) -> Result<OwnedFd, AgentError> {
     openat(project.fd(), STAGING, flags, Mode::empty()).map_err(failed())
 }
 
-/// What is there afterwards. True when there is no such version yet.
+/// Fills `staging` with the new binaries and links to the version's existing binaries. Returns their rows, and true if the version is
+/// new.
 fn extract(
     project: &Locked,
     staging: BorrowedFd<'_>,
@@ -107,7 +108,7 @@ fn extract(
     let present = note::read(project, &wanted.version)?;
     if let Some(directory) = project.version(&wanted.version)? {
         for row in present.iter().flatten().filter(|it| !wanted.has(&it.name)) {
-            // One that is gone or no binary any more is not carried over.
+            // Skip a file that is missing or no longer executable.
             if note::open_program(directory.as_fd(), row)?.is_some() {
                 linkat(&directory, &row.name, staging, &row.name, AtFlags::empty())
                     .map_err(failed())?;
