@@ -1,8 +1,9 @@
-//! Binaries of projects, side by side by version: brought here, verified, installed as a whole, switched at once.
+//! Installation of the binaries of projects such as etcd, with versions side by side. An artifact is transferred and verified, and both
+//! installing a version and switching to it are atomic.
 //!
-//! Reading order: `wanted` is what is asked for; `part` the file that it is brought into; `install` makes a version of
-//! it. `project` is the directory of a project, `note` what is remembered of each file, `version` what binaries report
-//! themselves, and `ask` how they are asked.
+//! Reading order: `wanted` is the validated request, `part` the temporary file that receives the artifact, and `install` turns that file
+//! into a version. `project` is a project's directory, `note` stores the digests of installed files, `version` verifies the versions
+//! that binaries report, and `ask` runs a binary to get its version.
 
 mod ask;
 mod download;
@@ -40,21 +41,21 @@ pub(super) use self::observation::observe;
 pub(super) use self::part::{available, full};
 pub(super) use self::version::running;
 
-/// Nothing came for so long.
+/// The time without data after which a transfer is aborted.
 const STALL: Duration = Duration::from_secs(30);
-/// Of an upload.
+/// The maximum size of one chunk of an upload.
 const LARGEST_CHUNK: usize = 256 << 10;
-/// Chunks on their way to the disk.
+/// The number of chunks buffered for writing.
 const WAITING: usize = 8;
 
 type Answers = mpsc::Sender<Result<FetchArtifactReply, Status>>;
 
-/// Downloads and installs. The outcome is the last answer.
+/// Downloads and installs an artifact. Sends progress to `answers`, and the result as the last message.
 pub(super) async fn fetch(host: &Arc<Host>, request: FetchArtifactRequest, answers: Answers) {
     let fetched = fetch_to_end(host, request, answers.clone()).await;
     let answer = fetched
         .map(|changed| FetchArtifactReply { message: Some(Answer::Fetched(Fetched { changed })) });
-    // A client that is gone needs no answer.
+    // Sending fails only if the client has disconnected.
     let _ = answers.send(answer.map_err(Status::from)).await;
 }
 
@@ -80,7 +81,7 @@ async fn fetch_to_end(
     host.change(claim, journaled, work).await
 }
 
-/// Takes what the client sends and installs it.
+/// Receives an artifact from the client and installs it. Returns false if it was already installed.
 pub(super) async fn upload(
     host: &Arc<Host>,
     mut requests: Streaming<UploadArtifactRequest>,
@@ -132,7 +133,8 @@ async fn receive(
     Err(AgentError::Refused(format!("{done} bytes came, of {expected}")))
 }
 
-/// Makes sure that a version has what is wanted. `source` sends what it has, and first its size if that is known.
+/// Installs the wanted binaries unless they are already installed, and returns true if it did. `source` announces the artifact's size,
+/// if known, and then sends its content.
 async fn ensure_installed<F>(
     host: &Arc<Host>,
     wanted: Wanted,
@@ -159,7 +161,7 @@ where
     };
     let filling = host.blocking(move |_| part.fill(approved, chunks));
     let (sent, downloaded) = tokio::join!(sending, filling);
-    // A source stops without an error of its own when its chunks are not taken.
+    // Report the writer's error first: a source stops without an error when its chunks are no longer received.
     let downloaded = downloaded?;
     sent?;
     host.blocking(move |it| install::install(&it.root, &wanted, downloaded)).await?;
@@ -170,7 +172,7 @@ fn broken_off(why: &str) -> AgentError {
     AgentError::Refused(format!("the transfer was broken off: {why}"))
 }
 
-/// Reports, once, how much is to come.
+/// A one-shot channel on which a source announces the artifact's size.
 #[derive(Debug)]
 struct Size(tokio::sync::oneshot::Sender<u64>);
 
@@ -180,17 +182,19 @@ impl Size {
         (Self(sender), receiver)
     }
 
+    /// Sends the expected size in bytes to the writer.
+    ///
     /// # Errors
-    /// More than any artifact has.
+    /// Fails if the size exceeds the maximum for an artifact.
     fn announce(self, size: u64) -> Result<(), AgentError> {
         part::check_size(size)?;
-        // The part may have come to its end already; its own error is the one to report.
+        // The writer may have stopped already, in which case it reports its own error.
         let _ = self.0.send(size);
         Ok(())
     }
 }
 
-/// Points `current` to a version. True when it was another.
+/// Points the `current` symlink to a version. Returns true if the link changed.
 pub(super) async fn switch(
     host: &Arc<Host>,
     mut request: SwitchArtifactRequest,
@@ -204,7 +208,7 @@ pub(super) async fn switch(
     host.change_files(claim, journaled, work).await
 }
 
-/// Removes a version. True when it was there.
+/// Removes a version. Returns true if it existed.
 pub(super) async fn remove(
     host: &Arc<Host>,
     mut request: RemoveArtifactRequest,

@@ -1,4 +1,4 @@
-//! What is remembered of the files of a version: which artifact each came in, and its digest.
+//! The installation note of a version: the digest of each file and of the artifact that it came from.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -12,24 +12,25 @@ use super::project::{EXECUTABLE, Project};
 use crate::error::AgentError;
 use crate::line;
 
-/// No binary can be called so.
+/// The note's file name. It cannot collide with a binary, whose name may not begin with a dot.
 const NAME: &str = ".digests";
 const MOST_BYTES: u64 = 1 << 20;
 
-/// A file of a version.
+/// The note's entry for one installed file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) digest: [u8; 32],
-    /// Of what it came in, and where it lay in there; empty when it is that itself.
+    /// The digest of the artifact that the file came from. `path` is the file's path in that archive, or empty if the artifact is the
+    /// file itself.
     pub(super) artifact: [u8; 32],
     pub(super) path: String,
 }
 
-/// The rows of a version. None when there is no such version.
+/// Reads the note of a version. Returns `None` if the version is not installed.
 ///
 /// # Errors
-/// The directory has no note that can be read: another party made it, or changed it.
+/// Fails if the directory has no readable note, which means that something other than the agent created or modified it.
 pub(super) fn read(project: &Project, version: &str) -> Result<Option<Vec<Row>>, AgentError> {
     let Some(directory) = project.version(version)? else { return Ok(None) };
     let foreign = || {
@@ -47,7 +48,7 @@ pub(super) fn read(project: &Project, version: &str) -> Result<Option<Vec<Row>>,
     text.lines().map(parse).collect::<Option<_>>().map(Some).ok_or_else(foreign)
 }
 
-/// Writes the note into a directory that no process reads yet.
+/// Writes the note into a staging directory. The write is not atomic, because no process reads that directory yet.
 pub(super) fn write(directory: BorrowedFd<'_>, rows: &[Row]) -> std::io::Result<()> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let mut file = File::from(openat(directory, NAME, flags, Mode::RUSR | Mode::WUSR)?);
@@ -58,7 +59,7 @@ pub(super) fn write(directory: BorrowedFd<'_>, rows: &[Row]) -> std::io::Result<
     Ok(fsync(&file)?)
 }
 
-/// Whether the file is there as it was installed. Reads all of it.
+/// Returns true if the file is unchanged since its installation. Hashes the whole file.
 pub(super) fn is_intact(directory: BorrowedFd<'_>, row: &Row) -> Result<bool, AgentError> {
     let Some(mut file) = open_program(directory, row)? else { return Ok(false) };
     let (mut hash, mut chunk) = (Sha256::new(), vec![0; 256 << 10]);
@@ -70,7 +71,8 @@ pub(super) fn is_intact(directory: BorrowedFd<'_>, row: &Row) -> Result<bool, Ag
     }
 }
 
-/// The file, if it is there as a binary, whatever it holds.
+/// Opens an installed binary without verifying its content. Returns `None` unless it is a regular file with mode 0755 that the agent's
+/// user owns.
 pub(super) fn open_program(
     directory: BorrowedFd<'_>,
     row: &Row,

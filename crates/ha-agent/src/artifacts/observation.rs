@@ -1,4 +1,4 @@
-//! Which versions of a project are here.
+//! Observation of the installed versions of a project.
 
 use std::os::fd::AsFd as _;
 
@@ -10,7 +10,8 @@ use super::version::Noted;
 use crate::error::AgentError;
 use crate::path_handle::Root;
 
-/// Everything about a project. A failure becomes an error in the answer, which is not "there is none".
+/// Returns a project's installed versions and its current version. A failure is reported in the `error` field, so that it is not
+/// mistaken for an absent project.
 pub(crate) fn observe(root: &Root, project: &str) -> Seen {
     let name = project.to_owned();
     see(root, project).unwrap_or_else(|error| Seen {
@@ -39,7 +40,7 @@ fn version(project: &Project, name: String) -> InstalledVersion {
 }
 
 fn files(project: &Project, version: &str) -> Result<Vec<InstalledFile>, AgentError> {
-    // Removed meanwhile: nothing is there.
+    // A version that was removed after it was listed has no files.
     let Some(rows) = note::read(project, version)? else { return Ok(Vec::new()) };
     let Some(directory) = project.version(version)? else { return Ok(Vec::new()) };
     let mut files = Vec::new();

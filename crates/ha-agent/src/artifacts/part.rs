@@ -1,4 +1,4 @@
-//! The temporary file that an artifact is brought into, before anybody may trust it.
+//! The temporary file that receives an artifact before it is verified.
 
 use std::fs::File;
 use std::io::{self, Seek as _, Write};
@@ -15,11 +15,11 @@ use super::wanted::Wanted;
 use crate::error::AgentError;
 use crate::path_handle::{OWN, Root};
 
-/// The largest artifact, and the most that is unpacked of one.
+/// The maximum size of an artifact, and of its unpacked content.
 pub(super) const MOST_BYTES: u64 = 2 << 30;
 
-/// A file that no process uses, removed when this is dropped. Locked while it is written: an unlocked one was left by an
-/// agent that was killed, and is swept.
+/// A temporary file that is removed on drop. It is locked while in use, so an unlocked file is the leftover of a killed agent and gets
+/// cleaned up.
 #[derive(Debug)]
 pub(super) struct Part {
     project: Project,
@@ -28,7 +28,7 @@ pub(super) struct Part {
     what: String,
 }
 
-/// One that is whole, and what it is.
+/// A completely received artifact, with its digest and size.
 #[derive(Debug)]
 pub(super) struct Downloaded {
     pub(super) part: Part,
@@ -44,7 +44,7 @@ impl Part {
         let flags =
             OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = match openat(locked.fd(), &name, flags, Mode::RUSR | Mode::WUSR) {
-            // What no process writes was swept with the locking.
+            // Locking the project removed all abandoned files, so another process is writing this file.
             Err(Errno::EXIST) => {
                 return Err(AgentError::Refused(format!(
                     "{wanted} is being installed by another process"
@@ -59,13 +59,13 @@ impl Part {
         Ok(Self { project, name, file: file.into(), what: wanted.to_string() })
     }
 
-    /// Writes what comes until there is no more. Blocks.
+    /// Writes all `chunks` to the file and computes its digest. Blocks until the channel is closed.
     pub(super) fn fill(
         mut self,
         size: oneshot::Receiver<u64>,
         mut chunks: mpsc::Receiver<Bytes>,
     ) -> Result<Downloaded, AgentError> {
-        // Without one it is not known, or there is nothing to come.
+        // If no size is announced, it is unknown or no data will arrive.
         let size = size.blocking_recv().unwrap_or_default();
         if size > available(self.project.fd()) {
             return Err(self.full(size));
@@ -101,13 +101,16 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // Still locked, so the name is still ours, or gone since it was put in its place. A part that stays is swept.
+        // The file is still locked, so the name still refers to it, or to nothing after a rename. If this fails, a later cleanup removes
+        // the file.
         let _ = unlinkat(self.project.fd(), &self.name, AtFlags::empty());
     }
 }
 
+/// Validates the size of an artifact.
+///
 /// # Errors
-/// More than any artifact has.
+/// Fails if `size` exceeds [`MOST_BYTES`].
 pub(super) fn check_size(size: u64) -> Result<(), AgentError> {
     if size <= MOST_BYTES {
         return Ok(());
@@ -117,18 +120,18 @@ pub(super) fn check_size(size: u64) -> Result<(), AgentError> {
     )))
 }
 
-/// The file system is full.
+/// Builds the error for a full file system, with the needed and the free space.
 pub(crate) fn full(directory: BorrowedFd<'_>, what: &str, needed: u64) -> AgentError {
     let free = available(directory);
     AgentError::Refused(format!("no space for {what}: {needed} bytes are needed, {free} are free"))
 }
 
-/// Bytes; without an answer as many as one likes.
+/// Returns the free bytes on the file system of `directory`, or `u64::MAX` if they cannot be determined.
 pub(crate) fn available(directory: BorrowedFd<'_>) -> u64 {
     fstatvfs(directory.as_fd()).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }
 
-/// Writes on, and hashes what was written.
+/// A writer that hashes and counts the bytes that it passes on.
 pub(super) struct Hashing<W> {
     inner: W,
     hash: Sha256,

@@ -1,4 +1,4 @@
-//! The directory of a project, and who may work in it.
+//! The directory that holds a project's versions, and the lock on it.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -16,7 +16,7 @@ use crate::files::remove::remove_tree;
 use crate::name;
 use crate::path_handle::{HostPath, OWN, Root};
 
-/// Of directories and binaries.
+/// The mode of directories and binaries.
 pub(super) const EXECUTABLE: Mode = Mode::from_bits_retain(0o755);
 
 /// An open directory with the versions of a project.
@@ -26,12 +26,12 @@ pub(super) struct Project {
     directory: OwnedFd,
 }
 
-/// No other process changes anything in the directory while this exists, whichever agent it is.
+/// A project directory that is exclusively locked against all other agents.
 #[derive(Debug)]
 pub(super) struct Locked(Project);
 
 impl Project {
-    /// None when it is proven to be absent.
+    /// Opens a project's directory. Returns `None` if it does not exist.
     pub(super) fn find(root: &Root, project: &str) -> Result<Option<Self>, AgentError> {
         let path = path(root, project)?;
         match root.directory(&path) {
@@ -41,7 +41,7 @@ impl Project {
         }
     }
 
-    /// Makes it if it is missing.
+    /// Opens a project's directory, creating it if it is missing.
     pub(super) fn make(root: &Root, project: &str) -> Result<Self, AgentError> {
         if let Some(found) = Self::find(root, project)? {
             return Ok(found);
@@ -54,7 +54,7 @@ impl Project {
         Ok(Self { path, directory })
     }
 
-    /// Waits until no other process works in it, and sweeps what killed agents left.
+    /// Waits for the exclusive lock on the directory, then removes the leftovers of killed agents.
     pub(super) fn lock(self) -> Result<Locked, AgentError> {
         loop {
             match flock(&self.directory, FlockOperation::LockExclusive) {
@@ -78,12 +78,12 @@ impl Project {
         &self.path
     }
 
-    /// For `map_err`: what was being done to it.
+    /// Returns a closure for `map_err` that produces the error "cannot `doing` `path`".
     pub(super) fn failed(&self, doing: &str) -> impl FnOnce(Errno) -> AgentError + use<> {
         AgentError::failed(format!("{doing} {}", self.path))
     }
 
-    /// The directory of a version. None when it is proven to be absent.
+    /// Opens the directory of a version. Returns `None` if it does not exist.
     pub(super) fn version(&self, version: &str) -> Result<Option<OwnedFd>, AgentError> {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(self.fd(), version, flags, Mode::empty()) {
@@ -93,7 +93,7 @@ impl Project {
         }
     }
 
-    /// The names of all versions, sorted.
+    /// Returns the names of all installed versions, sorted.
     pub(super) fn versions(&self) -> Result<Vec<String>, AgentError> {
         let mut names = self.names()?;
         names.retain(|it| wanted::version(it).is_ok());
@@ -101,10 +101,10 @@ impl Project {
         Ok(names)
     }
 
-    /// The version that `current` leads to.
+    /// Returns the version that the `current` symlink points to, or `None` if there is no such link.
     ///
     /// # Errors
-    /// It is no link to a version: then it is not known what is in use.
+    /// Fails if `current` is not a symlink to a version name, because the version in use is then unknown.
     pub(super) fn current(&self) -> Result<Option<String>, AgentError> {
         let target = match readlinkat(self.fd(), CURRENT, Vec::new()) {
             Err(Errno::NOENT) => return Ok(None),
@@ -129,7 +129,7 @@ impl Project {
 }
 
 impl Locked {
-    /// Removes what has a name of the agent's own, unless it is a file that a process still writes.
+    /// Removes the agent's temporary file or directory `name`, unless it is a file that another process has locked.
     pub(super) fn remove_leftovers(&self, name: &str) -> Result<(), AgentError> {
         let failed = || self.failed("clean up");
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;

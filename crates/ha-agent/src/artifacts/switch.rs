@@ -1,4 +1,4 @@
-//! Which version is in use, and the end of those that are not.
+//! Switching of a project's current version, and removal of unused versions.
 
 use std::os::fd::AsFd as _;
 
@@ -14,10 +14,10 @@ use crate::path_handle::Root;
 const NEW_LINK: &str = ".ha-agent-current";
 const REMOVED: &str = ".ha-agent-removed";
 
-/// Points `current` to a version at once. True when it was another.
+/// Atomically points the `current` symlink to a version. Returns true if the link changed.
 ///
 /// # Errors
-/// A file of the version is not as it was installed: it would be executed next.
+/// Fails if the version is not installed, or if one of its files has been modified, because that file would be executed next.
 pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, AgentError> {
     wanted::version(version)?;
     let absent = || AgentError::Refused(format!("{project} {version} is not installed"));
@@ -36,7 +36,7 @@ pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, 
     let failed = || project.failed("switch the version in");
     symlinkat(version, project.fd(), NEW_LINK).map_err(failed())?;
     if let Err(error) = renameat(project.fd(), NEW_LINK, project.fd(), CURRENT) {
-        // It would be swept; the error is the one to report.
+        // Report the rename error. If the removal fails too, a later cleanup removes the link.
         let _ = unlinkat(project.fd(), NEW_LINK, AtFlags::empty());
         return Err(failed()(error));
     }
@@ -44,10 +44,10 @@ pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, 
     Ok(true)
 }
 
-/// Removes a version. True when it was there.
+/// Removes a version. Returns true if it existed.
 ///
 /// # Errors
-/// It is the current one, or it is not known which one that is.
+/// Fails if the version is the current one, or if the current version cannot be determined.
 pub(super) fn remove(root: &Root, project: &str, version: &str) -> Result<bool, AgentError> {
     wanted::version(version)?;
     let Some(project) = Project::find(root, project)? else { return Ok(false) };
@@ -57,7 +57,7 @@ pub(super) fn remove(root: &Root, project: &str, version: &str) -> Result<bool, 
         return Err(AgentError::Refused(format!("{path} is the current version")));
     }
     let failed = || project.failed("remove a version from");
-    // At once: half of a version is none.
+    // Rename first, so that a partly deleted version is never visible.
     match renameat_with(project.fd(), version, project.fd(), REMOVED, RenameFlags::NOREPLACE) {
         Err(Errno::NOENT) => return Ok(false),
         renamed => renamed.map_err(failed())?,

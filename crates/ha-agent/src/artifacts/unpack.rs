@@ -1,4 +1,4 @@
-//! Takes named binaries out of a tar.gz, and nothing else.
+//! Extraction of selected binaries from a tar.gz archive.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -17,11 +17,11 @@ use crate::error::AgentError;
 
 const MOST_ENTRIES: usize = 100_000;
 
-/// Writes the members into a directory that no process reads yet.
+/// Extracts `members` into a staging directory and returns their rows for the installation note.
 ///
 /// # Errors
-/// Also when something in the archive that was not asked for would be harmful elsewhere: a path that leads out of the
-/// archive, a link, a device. Who made it did not mean well, or not this.
+/// Fails if the archive is unreadable or lacks a member. Also fails if any entry, even an unrequested one, is a link, a device or a path
+/// that escapes the archive, because such an archive is malicious or is not the intended one.
 pub(super) fn unpack(
     archive: &File,
     artifact: [u8; 32],
@@ -86,7 +86,7 @@ fn take<R: Read>(
     Ok(digest)
 }
 
-/// Without `.` parts.
+/// Returns an entry's path without `.` components. Rejects absolute paths and `..`.
 fn inner_path(path: &Path) -> Result<String, AgentError> {
     let mut parts = Vec::new();
     for part in path.components() {
@@ -103,7 +103,7 @@ fn evil(what: &str) -> AgentError {
     AgentError::Refused(format!("the archive {what}; nothing was installed"))
 }
 
-/// Ends with an error where others end with the data: some bytes can unpack to any number.
+/// A reader that fails after `left` bytes, because a small archive can decompress to any size.
 struct Limited<R> {
     inner: R,
     left: u64,
@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    /// Paths are written as they are: a builder would refuse some of them.
+    /// Builds an archive. Writes paths directly into the headers, because the builder would reject some of them.
     fn packed(entries: &[(&str, EntryType, &[u8])]) -> File {
         let mut builder = Builder::new(GzEncoder::new(tempfile().unwrap(), Compression::fast()));
         for (path, kind, content) in entries {

@@ -1,4 +1,4 @@
-//! Whether binaries are the version that they are installed as, and what is noted of that.
+//! Verification that binaries report the version under which they are installed, and the file that caches their answers.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -13,26 +13,26 @@ use super::wanted::Wanted;
 use crate::error::AgentError;
 use crate::line;
 
-/// In addition to the digests, which agents read that know nothing of versions. No binary can be called so.
+/// The name of the versions file. It is separate from the digests file, which older agents also read. No binary can have this name.
 const NAME: &str = ".versions";
 const MOST_BYTES: u64 = 1 << 20;
 
-/// What the binaries of a version have printed when they were installed.
+/// The versions that binaries reported at installation, as rows of name, digest and version.
 #[derive(Debug, Default)]
 pub(super) struct Noted(Vec<[String; 3]>);
 
 impl Noted {
-    /// Nothing is noted where an earlier agent has installed them: they are asked then.
+    /// Reads the versions file. The result is empty if an older agent installed the binaries; they are then run to get their versions.
     pub(super) fn read(directory: BorrowedFd<'_>) -> Self {
         let mut text = String::new();
-        // Of half a file the whole lines count: each has the digest that it is about.
+        // The complete lines of a truncated file are still valid, because each names the digest that it applies to.
         if let Ok(file) = note::open(directory, NAME) {
             let _ = file.take(MOST_BYTES).read_to_string(&mut text);
         }
         Self(text.lines().filter_map(line::parse).collect())
     }
 
-    /// The version of a binary that is open. None: it is none that reports it.
+    /// Returns the stored version of an open binary, or else runs the binary. Returns `None` if it has no known version command.
     pub(super) fn version(&self, file: &File, row: &Row) -> Option<Answer> {
         let digest = hex(&row.digest);
         let noted = self.0.iter().find(|it| it[0] == row.name && it[1] == digest);
@@ -44,10 +44,10 @@ impl Noted {
     }
 }
 
-/// Lets the binaries of a new version report what they are, and notes it.
+/// Runs the binaries of a new version to get their versions, and writes the versions file.
 ///
 /// # Errors
-/// One that is wanted is of another version, or doesn't report.
+/// Fails if a wanted binary reports a different version, or none.
 pub(super) fn note(
     directory: BorrowedFd<'_>,
     rows: &[Row],
@@ -78,10 +78,10 @@ pub(super) fn note(
     written.map_err(AgentError::failed("note the versions of what is installed"))
 }
 
-/// The same for what is installed already.
+/// Verifies that the wanted binaries, which are already installed, have the requested version.
 ///
 /// # Errors
-/// An earlier agent has installed another version under this name, and the same file is to be installed again.
+/// Fails if an older agent installed a different version under this name, and the same file is requested again.
 pub(super) fn check(
     directory: BorrowedFd<'_>,
     rows: &[Row],
@@ -108,7 +108,8 @@ fn judge(answer: Option<&Answer>, row: &Row, wanted: &Wanted) -> Result<(), Agen
     }
 }
 
-/// The version of the binary that a process runs, though another may lie in its place by now. Empty: it isn't known.
+/// Returns the version of the binary that a process runs, even if the file has since been replaced. Returns an empty string if the
+/// version is unknown.
 pub(crate) fn running(process: u32) -> String {
     answer(process).and_then(Result::ok).unwrap_or_default()
 }
@@ -121,7 +122,7 @@ fn answer(process: u32) -> Option<Answer> {
     let opened = openat(CWD, &path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
     let file = File::from(opened.ok()?);
     let stat = fstat(&file).ok()?;
-    // The user of a service may have put another process in its place. That one's binary isn't executed by this agent.
+    // The service's user may have replaced the process with another program. The agent must not execute an untrusted binary.
     let is_ours = stat.st_uid == 0 || stat.st_uid == rustix::process::geteuid().as_raw();
     let is_safe = is_ours && stat.st_mode & 0o022 == 0;
     let is_file = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;

@@ -1,4 +1,4 @@
-//! What is asked for, once it is known to be harmless. Pure.
+//! The validated form of a request to install an artifact. Does no I/O.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::name;
 pub(super) const CURRENT: &str = "current";
 const MOST_MEMBERS: usize = 100;
 
-/// An artifact and what is to be installed of it.
+/// An artifact and the binaries to install from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) project: String,
@@ -22,12 +22,12 @@ pub(super) struct Wanted {
     pub(super) members: Members,
 }
 
-/// What is to be installed.
+/// The binaries to install from an artifact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Members {
-    /// The artifact itself, under this name.
+    /// The artifact is itself the binary, and is installed under this name.
     Program(String),
-    /// These of a tar.gz; at least one.
+    /// The artifact is a tar.gz, from which these members (at least one) are installed.
     Archive(Vec<Member>),
 }
 
@@ -51,7 +51,7 @@ impl Wanted {
         })
     }
 
-    /// What the note of the version will state of each file, but for its digest if that is another than the artifact's.
+    /// Returns true if `rows` list every wanted file as installed from this artifact. Does not compare the files' own digests.
     pub(super) fn is_noted_in(&self, rows: &[Row]) -> bool {
         let is_noted = |path: &str, name: &str| {
             let is_so = |it: &Row| (it.path.as_str(), it.name.as_str()) == (path, name);
@@ -63,7 +63,7 @@ impl Wanted {
         }
     }
 
-    /// Whether a file is one of those.
+    /// Returns true if `file` is one of the wanted binaries.
     pub(super) fn has(&self, file: &str) -> bool {
         match &self.members {
             Members::Program(name) => name == file,
@@ -107,7 +107,7 @@ impl Members {
     }
 }
 
-/// The name of a version.
+/// Validates the name of a version.
 pub(super) fn version(text: &str) -> Result<(), AgentError> {
     name::file("version", text)?;
     if text == CURRENT {
