@@ -1,4 +1,4 @@
-//! The service: sleeps until a slot is due, and takes its snapshot when it is this host's turn.
+//! The backup service. It sleeps until a slot (a scheduled backup time) is due, and takes the snapshot when it is this host's turn.
 #![expect(clippy::disallowed_methods, reason = "sleeps by the clock, and reads its settings")]
 
 use std::io;
@@ -18,27 +18,28 @@ use crate::error::{AgentError, chain};
 use crate::options::BackupDaemon;
 use crate::path_handle::{HostPath, Root};
 
-/// The clock may be set, or the machine sleep: it is checked so often.
+/// The maximum sleep. The clock is checked this often, because it may be adjusted or the machine suspended.
 const LONGEST: Duration = Duration::from_secs(20);
-/// After something failed.
+/// The delay after a failure.
 const PAUSE: Duration = Duration::from_secs(10);
-/// A store is tried again twice as long after each failure, up to this: a snapshot may be sent in vain.
+/// The maximum delay between upload attempts. The delay doubles after each failure, because each attempt may transfer a whole snapshot
+/// in vain.
 const LONGEST_PAUSE: Duration = Duration::from_mins(2);
 
-/// What the service remembers.
+/// The state of the backup service.
 struct BackupLoop<'a> {
     root: &'a Arc<Root>,
     settings: &'a Settings,
     schedule: &'a Schedule,
-    /// Until then there is a snapshot, or this host has done what it could.
+    /// The time up to which all slots have a snapshot, or need nothing more from this host.
     covered: Option<UnixSeconds>,
-    /// When the store is tried again, and how long after it the next time.
+    /// The time of the next upload attempt, and the delay to apply if that attempt fails too.
     again: Option<(UnixSeconds, Duration)>,
-    /// What was logged last: the same is reported once.
+    /// The last logged error, kept so that a repeated error is logged once.
     printed: String,
 }
 
-/// Stays until the process is ended.
+/// Runs the backup service until the process is terminated.
 pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
     let root = Root::open(args.root.as_deref()).map_err(io::Error::other)?;
     let text = std::fs::read(&args.settings)?;
@@ -53,7 +54,7 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
         again: None,
         printed: String::new(),
     };
-    // A snapshot that is cut off is removed with the next one.
+    // An interrupted snapshot leaves a temporary file, which the next snapshot removes.
     daemon::run(live(backup_loop))
 }
 
@@ -71,11 +72,11 @@ async fn live(mut backup_loop: BackupLoop<'_>) {
 }
 
 impl BackupLoop<'_> {
-    /// How long to sleep after that.
+    /// Uploads pending snapshots and takes a snapshot if one is due. Returns the time to sleep until the next iteration.
     async fn step(&mut self) -> Result<Duration, AgentError> {
         let brought = self.upload().await;
         let due = match slot_decision(self.schedule, self.covered, None, clock::seconds()) {
-            // No server is asked while nothing can be due.
+            // etcd is not contacted while no slot can be due.
             SlotDecision::Wait(at) => at,
             SlotDecision::Take(_) => match self.take().await? {
                 Some(at) => at,
@@ -90,7 +91,7 @@ impl BackupLoop<'_> {
         Ok(Duration::from_secs(left.unwrap_or_default()).clamp(Duration::from_millis(200), LONGEST))
     }
 
-    /// What waits for the store, unless it has just refused.
+    /// Uploads pending snapshots to the store, unless the delay after a failed upload has not yet elapsed.
     async fn upload(&mut self) -> Result<(), ()> {
         let is_early = self.again.is_some_and(|it| clock::seconds() < it.0);
         if self.settings.store.is_none() || is_early {
@@ -112,7 +113,8 @@ impl BackupLoop<'_> {
         }
     }
 
-    /// A slot is due somewhere. None: this host has done what it could; otherwise when to look again.
+    /// Takes the snapshot of the due slot if it is this host's turn. Returns the time at which to check again, or `None` once this host
+    /// is done with the slot.
     async fn take(&mut self) -> Result<Option<UnixSeconds>, AgentError> {
         let voter = ask(self.root, self.settings).await?;
         let key = CoverKey::of(&self.settings.name);
@@ -133,12 +135,12 @@ impl BackupLoop<'_> {
                 Outcome::OnOtherHost => log("another host has the snapshot of this slot"),
             }
         }
-        // Whatever the cluster reports of it.
+        // This host is done with the slot, even if the cluster has not recorded it as covered.
         self.covered = Some(slot);
         Ok(None)
     }
 
-    /// Whether one of this slot waits for the store, which was taken before the service was started again.
+    /// Returns true if a snapshot of the slot `of` already awaits upload, having been taken before the service restarted.
     async fn has_waiting(&self, of: UnixSeconds) -> Result<bool, AgentError> {
         if self.settings.store.is_none() {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! What a client may ask for: a snapshot outside the schedule, what there is, and the end of it.
+//! The client's backup calls: taking an unscheduled snapshot, listing snapshots, and deleting them.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::program::ended;
 
 const MOST_SETTINGS: u64 = 1 << 20;
 
-/// Takes a snapshot now, as the settings in a file specify, and copies it to their store.
+/// Takes a snapshot now, using the given settings file, and uploads it if the settings name a store.
 pub(crate) async fn back_up(
     host: &Arc<Host>,
     mut request: BackUpRequest,
@@ -57,7 +57,7 @@ pub(crate) async fn back_up(
     host.change(claim, journaled, work).await
 }
 
-/// What is in a directory of a backup, or in a store.
+/// Lists the snapshots in a backup directory or in a store.
 pub(crate) async fn list(
     host: &Arc<Host>,
     request: ListBackupsRequest,
@@ -83,7 +83,7 @@ fn meant(request: &ListBackupsRequest) -> Selection<'_> {
     Selection { cluster, resource, backup }
 }
 
-/// Removes all of a backup from a store.
+/// Removes all snapshots of one backup from a store.
 pub(crate) async fn forget(
     host: &Arc<Host>,
     mut request: ForgetBackupsRequest,

@@ -1,4 +1,4 @@
-//! A bucket in memory, behind as much of the protocol of S3 as the store uses, on a loopback port.
+//! An in-memory S3 bucket for tests. It listens on a loopback port and implements the requests that the store uses.
 #![allow(clippy::disallowed_methods, reason = "a test serves on a loopback port")]
 
 use std::collections::BTreeMap;
@@ -9,12 +9,12 @@ use tokio::net::TcpListener;
 
 use formats::backup::{Bucket, Keys};
 
-/// What is in the bucket `b`, by keys.
+/// The objects in the bucket `b`, by key.
 pub(super) type Objects = Arc<Mutex<BTreeMap<String, Vec<u8>>>>;
-/// Of the requests that came, the oldest first.
+/// The request line and headers of each received request, oldest first.
 pub(super) type Heads = Arc<Mutex<Vec<String>>>;
 
-/// A service that gives each request a status and a body, by its head and its body.
+/// Starts an HTTP server and returns its URL and request log. `answer` maps a request's head and body to a status and a body.
 pub(super) async fn serve(
     mut answer: impl FnMut(&str, Vec<u8>) -> (u16, Vec<u8>) + Send + 'static,
 ) -> (String, Heads) {
@@ -39,7 +39,7 @@ pub(super) async fn serve(
                 "HTTP/1.1 {status} x\r\ncontent-length: {length}\r\netag: \"x\"\r\n\
                  last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close\r\n\r\n"
             );
-            // A HEAD has the length of what a GET would have.
+            // A response to HEAD has the content length of the GET response, but no body.
             let content = if head.starts_with("HEAD") { Vec::new() } else { content };
             heads.lock().unwrap().push(head);
             let _ = stream.write_all(&[begin.into_bytes(), content].concat()).await;
@@ -48,7 +48,7 @@ pub(super) async fn serve(
     (at, asked)
 }
 
-/// The same for answers that need no memory.
+/// Like [`serve`], for stateless answers that depend only on the request's head.
 pub(super) async fn service(answer: fn(&str) -> (u16, &'static str)) -> (String, Heads) {
     let answer = move |head: &str, _| {
         let (status, content) = answer(head);
@@ -57,7 +57,7 @@ pub(super) async fn service(answer: fn(&str) -> (u16, &'static str)) -> (String,
     serve(answer).await
 }
 
-/// The bucket `b` of such a service.
+/// Starts a server that implements the bucket `b`.
 pub(super) async fn serve_bucket() -> (String, Objects, Heads) {
     let objects = Objects::default();
     let all = Arc::clone(&objects);
@@ -89,7 +89,7 @@ pub(super) async fn serve_bucket() -> (String, Objects, Heads) {
     (at, objects, heads)
 }
 
-/// One page of a listing.
+/// Renders the listing that `query` requests, as a single page.
 fn listed(all: &BTreeMap<String, Vec<u8>>, query: &str) -> String {
     let value = |name: &str| {
         let found = query.split('&').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
@@ -111,13 +111,13 @@ fn listed(all: &BTreeMap<String, Vec<u8>>, query: &str) -> String {
             ),
         });
     }
-    // Those of one kind stand together, which the parser of the client wants.
+    // The client's parser requires elements of the same kind to be adjacent.
     entries.sort();
     entries.dedup();
     format!("<ListBucketResult>{}</ListBucketResult>", entries.concat())
 }
 
-/// The bucket `b` at this service.
+/// Returns the settings for the bucket `b` at the URL `at`.
 pub(super) fn bucket(at: &str) -> Bucket {
     let (name, endpoint) = ("b".to_owned(), Some(at.to_owned()));
     Bucket { name, endpoint, path_style: true, prefix: "x/".to_owned(), ..Bucket::default() }

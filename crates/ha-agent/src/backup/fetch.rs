@@ -1,4 +1,4 @@
-//! One snapshot from a store to a directory of this host.
+//! Download of a snapshot from a store into a directory on this host.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::part::Part;
 use crate::path_handle::{HostPath, Root};
 use crate::snapshot::WAITING;
 
-/// Copies it, proven by its manifest.
+/// Downloads a snapshot and verifies it against the digest in its manifest.
 pub(crate) async fn fetch(
     host: &Arc<Host>,
     mut request: FetchBackupRequest,
@@ -55,12 +55,12 @@ async fn download(
     let own = manifest.clone();
     let filling = host.blocking(move |it| fill(&it.root, &snapshot_dir, &part, parts, &own));
     let (sent, retained) = tokio::join!(store.fetch(&manifest, sender), filling);
-    // What broke off on its way is damaged too.
+    // Report a transfer error first, because an interrupted download also looks damaged.
     sent?;
     retained.map(|()| reply(true))
 }
 
-/// None: it is there.
+/// Creates the directory and a temporary file for the download. Returns `None` if the snapshot is already there.
 fn begin(
     root: &Root,
     path: &HostPath,

@@ -1,9 +1,9 @@
-//! Snapshots of etcd that this host takes automatically, as a file of settings specifies.
+//! Scheduled etcd snapshots, which this host takes according to a settings file.
 //!
-//! `backup_daemon` is the service: it sleeps until a slot is due. `take` takes one snapshot, from the member to the disk, and
-//! `upload` copies it to a store if there is one. `snapshot_dir` is the directory where they are, `store` the bucket, `objects` the
-//! client of its service, and `s3_error` what that answers; `calls` is what a client may ask for, and `fetch` the way back
-//! from a store.
+//! `backup_daemon` is the service, which sleeps until a slot (a scheduled backup time) is due. `take` writes one snapshot from the
+//! member to disk, and `upload` copies it to the store (an S3 bucket), if one is configured. `snapshot_dir` manages the local directory
+//! and `store` the snapshots in the bucket. `objects` is the S3 client, and `s3_error` interprets its errors. `calls` has the client's
+//! calls, and `fetch` downloads a snapshot from a store.
 
 mod backup_daemon;
 mod calls;

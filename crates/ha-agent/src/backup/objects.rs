@@ -1,4 +1,4 @@
-//! The objects of a bucket, by names without its prefix.
+//! Access to the objects of an S3 bucket, by names relative to the configured prefix.
 
 use std::time::Duration;
 
@@ -16,21 +16,21 @@ use rustls::crypto::ring;
 use super::s3_error::describe;
 use crate::error::AgentError;
 
-/// A part has so long to come through.
+/// The timeout for transferring one part.
 const STALL: Duration = Duration::from_mins(1);
 const RETRIES: usize = 3;
 const MOST_RETRYING: Duration = Duration::from_mins(1);
 
-/// The objects of a bucket.
+/// An S3 client for one bucket.
 #[derive(Debug)]
 pub(super) struct Objects {
     pub(super) bucket: Bucket,
     pub(super) current: AmazonS3,
-    /// The same bucket by [`Bucket::former_url`].
+    /// A client for the same bucket at [`Bucket::former_url`].
     former: Option<AmazonS3>,
 }
 
-/// All requests go by one client of our own: its TLS, its limits.
+/// A connector that sends all requests through the agent's own HTTP client, with its TLS settings and timeouts.
 #[derive(Debug)]
 struct Connector(reqwest::Client);
 
@@ -41,7 +41,7 @@ impl HttpConnector for Connector {
 }
 
 impl Objects {
-    /// No server is asked yet. No keys: what the machine may do by its role.
+    /// Creates the client without contacting the server. Without `keys`, it uses the credentials of the machine's role.
     pub(super) fn open(
         bucket: Bucket,
         keys: Option<Keys>,
@@ -60,12 +60,12 @@ impl Objects {
         };
         let mut builder = begin
             .with_bucket_name(&bucket.name)
-            // Not every service has it, and little is removed.
+            // Not every S3 implementation supports bulk deletes, and few objects are deleted.
             .with_disable_bulk_delete(true)
             .with_http_connector(Connector(client))
             .with_retry(retry);
         if !bucket.skip_checksum {
-            // A bucket with a lock on its objects takes none without.
+            // A bucket with Object Lock rejects uploads without a checksum.
             builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
         if let Some(region) = &bucket.region {
@@ -80,7 +80,7 @@ impl Objects {
         }
         let connect = |url: Option<String>| {
             let builder = match url {
-                // With such a request the client takes it as the URL of the bucket.
+                // In virtual-hosted style, the client treats the endpoint as the bucket's full URL.
                 Some(url) => {
                     builder.clone().with_endpoint(url).with_virtual_hosted_style_request(true)
                 }
@@ -94,7 +94,7 @@ impl Objects {
         Ok(Self { bucket, current, former })
     }
 
-    /// The names that begin so, each with its size in bytes.
+    /// Lists the object names that start with `begin`, each with its size in bytes.
     pub(super) async fn names(&self, begin: &str) -> Result<Vec<(String, u64)>, AgentError> {
         let mut found = Vec::new();
         let prefix = &self.bucket.prefix;
@@ -115,8 +115,8 @@ impl Objects {
         let mut page_token = None;
         loop {
             let options = PaginatedListOptions {
-                // A key of another party that is no path, such as `x//y`, fails its whole page. None of ours continues with
-                // `/`, nor begins with a sign, and these are all before `0`.
+                // An unrelated key that is not a valid path, such as `x//y`, makes its whole page fail. The delimiter and the offset
+                // skip such keys: snapshot names contain no `/` and do not begin with punctuation, which sorts before `0`.
                 delimiter: Some("/".into()),
                 offset: begin.is_empty().then(|| format!("{prefix}0")),
                 page_token,
@@ -136,7 +136,7 @@ impl Objects {
         }
     }
 
-    /// What it holds, or with `head` only what it is like.
+    /// Gets an object, or only its metadata if `head` is set. Falls back to the bucket's former URL.
     pub(super) async fn get(&self, at: &Path, head: bool) -> object_store::Result<GetResult> {
         let options = || GetOptions::new().with_head(head);
         match (self.current.get_opts(at, options()).await, &self.former) {
@@ -159,7 +159,7 @@ impl Objects {
         Ok(())
     }
 
-    /// Where the object of this name is.
+    /// Returns the full path of the object `name`, including the prefix.
     pub(super) fn at(&self, name: &str) -> Result<Path, AgentError> {
         let text = format!("{}{name}", self.bucket.prefix);
         Path::parse(&text)
@@ -197,7 +197,7 @@ mod tests {
     #[tokio::test]
     async fn finds_keys_behind_slash() {
         let (at, objects, _) = serve_bucket().await;
-        // Its URL has a `/` at the end, as that of a bucket by name had.
+        // This client's URL ends in `/`, as the former URL of a bucket addressed by name did.
         let former = open(Bucket { name: String::new(), ..bucket(&format!("{at}/b")) }).current;
         let it = Objects { former: Some(former), ..open(bucket(&at)) };
         let name = "p.n.1.json";
@@ -229,7 +229,7 @@ mod tests {
         let (proxy, _, heads) = serve_bucket().await;
         let (at, _, direct) = serve_bucket().await;
         let bucket = Bucket { proxy: Some(proxy), ..bucket(&at) };
-        // A proxy is given the whole URL, which this one takes for a listing of nothing.
+        // A proxy receives the full URL, which this fake answers with an empty listing.
         assert!(open(bucket).names("p.").await.unwrap().is_empty());
         let head = heads.lock().unwrap().pop().unwrap();
         assert!(head.starts_with(&format!("GET {at}/b?")), "{head}");

@@ -1,7 +1,7 @@
-//! What a service of S3 has reported, without what may be secret. Pure.
+//! Formatting of S3 errors without leaking secrets. Does no I/O.
 //!
-//! Its answers may name the access key, and what was signed with the other one: of them the status and the code are reported.
-//! The client hands them on as texts alone (object_store 0.14, `client/retry.rs`).
+//! An S3 error response may contain the access key and data signed with the secret key, so only its status and error code are reported.
+//! The client exposes responses only as text (object_store 0.14, `client/retry.rs`).
 
 use std::error::Error;
 
@@ -9,14 +9,14 @@ use object_store::client::HttpError;
 
 use crate::error::chain;
 
-/// Before the status of an answer, and its body.
+/// The text that precedes a response's status and body in the client's error message.
 const STATUS: &str = "status code: ";
-/// Before the body of an answer that claims to be a success.
+/// The text that precedes the body of an error response that came with a success status.
 const RESPONSE: &str = "error response: ";
-/// No status that HTTP knows has a longer name.
+/// The maximum length of a reported status or error code. No HTTP status has a longer name.
 const LONGEST: usize = 48;
 
-/// An error as a text.
+/// Formats an error of the S3 client, omitting the response body.
 pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
     let mut at = Some(error);
     while let Some(error) = at {
@@ -28,14 +28,14 @@ pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
     answer(&error.to_string())
 }
 
-/// Whether the service does not know what was asked of it.
+/// Returns true if the server does not support the request (status 501 or 405).
 pub(super) fn is_not_implemented(error: &object_store::Error) -> bool {
     let text = error.to_string();
     let status = text.split_once(STATUS).map(|it| it.1).unwrap_or_default();
     status.starts_with("501") || status.starts_with("405")
 }
 
-/// Whether the object is missing, and nothing else: not the bucket, nor who asks.
+/// Returns true if a "not found" error means that the object is missing, rather than the bucket or the caller's account.
 pub(super) fn is_absent(error: &dyn Error) -> bool {
     code(&error.to_string()).is_none_or(|it| it == "NoSuchKey")
 }
@@ -50,11 +50,11 @@ fn answer(text: &str) -> String {
     if text.contains(RESPONSE) {
         return format!("the service answered with a fault{code}");
     }
-    // Nothing of a body.
+    // Cut the message off where an XML body would begin.
     text.split('<').next().unwrap_or_default().trim_end().to_owned()
 }
 
-/// From the XML of an answer.
+/// Extracts the S3 error code from the XML of a response.
 fn code(text: &str) -> Option<&str> {
     let code = text.split_once("<Code>")?.1.split_once("</Code>")?.0;
     let is_word = !code.is_empty() && code.bytes().all(|it| it.is_ascii_alphanumeric());

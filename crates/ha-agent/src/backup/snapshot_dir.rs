@@ -1,4 +1,4 @@
-//! The directory where snapshots lie, each with its manifest next to it.
+//! The local backup directory, which holds snapshots and their manifests.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -22,21 +22,21 @@ use crate::part::{Part, names};
 use crate::path_handle::{HostPath, Root};
 use crate::record::{get_records, put_record};
 
-/// Reports why a store did not take what is here.
+/// The file that records why the last upload to the store failed.
 const WAITS: &str = "waits.txt";
 const OWNER_ONLY: Mode = Mode::RUSR.union(Mode::WUSR);
 
-/// The directory.
+/// An open backup directory.
 #[derive(Debug)]
 pub(super) struct SnapshotDir {
     directory: OwnedFd,
     path: HostPath,
 }
 
-/// The disk that a directory for snapshots is on. None: that of the system.
+/// Returns the disk that holds the backup directory, or `None` for the system disk.
 ///
 /// # Errors
-/// It was on another one, which is not mounted now.
+/// Fails if the directory was recorded as being on a separate disk that is not mounted now.
 pub(super) fn find_disk(root: &Root, path: &HostPath) -> Result<Option<Disk>, AgentError> {
     let directory = path.to_string();
     let now = disk::observe(root, path.bytes());
@@ -52,10 +52,10 @@ pub(super) fn find_disk(root: &Root, path: &HostPath) -> Result<Option<Disk>, Ag
     )
 }
 
-/// Remembers it, so that no snapshot fills the disk of the system when it is missing.
+/// Records the disk that holds the backup directory, so that snapshots do not fill the system disk when that disk is not mounted.
 ///
 /// # Errors
-/// As [`find_disk`].
+/// Fails in the same cases as [`find_disk`].
 pub(super) fn note_disk(root: &Root, path: &HostPath) -> Result<(), AgentError> {
     let Some(disk) = find_disk(root, path)? else { return Ok(()) };
     let content = serde_json::to_vec(&disk).map_err(AgentError::failed("note a disk"))?.into();
@@ -64,7 +64,7 @@ pub(super) fn note_disk(root: &Root, path: &HostPath) -> Result<(), AgentError> 
 }
 
 impl SnapshotDir {
-    /// None: there is no such directory.
+    /// Opens the directory. Returns `None` if it does not exist.
     pub(super) fn open(root: &Root, path: &HostPath) -> Result<Option<Self>, AgentError> {
         match root.directory(path) {
             Ok(directory) => Ok(Some(Self { directory, path: path.clone() })),
@@ -73,7 +73,7 @@ impl SnapshotDir {
         }
     }
 
-    /// Made for its owner alone, where there is none. One that is there is kept.
+    /// Opens the directory, creating it with mode 0700 if it is missing. An existing directory is left unchanged.
     pub(super) fn make(root: &Root, path: &HostPath) -> Result<Self, AgentError> {
         if let Some(found) = Self::open(root, path)? {
             return Ok(found);
@@ -84,14 +84,14 @@ impl SnapshotDir {
         found.ok_or_else(|| AgentError::Refused(format!("{path} was removed")))
     }
 
-    /// What is there of those that are meant, by name.
+    /// Lists the snapshots that match `of`, ordered by name.
     pub(super) fn list(&self, root: &Root, of: Selection<'_>) -> Result<Vec<Found>, AgentError> {
         let mut files = Vec::new();
         let all = names(&self.directory).map_err(self.failed("list"))?;
         for file in all.into_iter().filter(|it| !it.starts_with('.')) {
             match statat(&self.directory, &file, AtFlags::SYMLINK_NOFOLLOW) {
                 Ok(stat) => files.push((file, u64::try_from(stat.st_size).unwrap_or_default())),
-                // It has just gone.
+                // The file was removed after the directory was listed.
                 Err(Errno::NOENT) => {}
                 Err(error) => return Err(self.failed("list")(error)),
             }
@@ -107,11 +107,12 @@ impl SnapshotDir {
         Ok(own(found.collect::<Result<_, AgentError>>()?, of))
     }
 
-    /// It with a name that no snapshot of another cluster has there: a directory may be mounted on the hosts of several.
+    /// Returns `manifest` with a name that no other cluster's snapshot in the directory has. Hosts of several clusters may mount the
+    /// same directory.
     pub(super) fn named(&self, root: &Root, manifest: Manifest) -> Result<Manifest, AgentError> {
         let (cluster, backup) = (manifest.cluster.as_str(), manifest.backup.as_str());
         let all = self.list(root, Selection { cluster, backup, resource: "" })?;
-        // Two may be requested within one second.
+        // An unscheduled snapshot avoids all existing names, because two may be requested within one second.
         let is_other = |it: &&Found| {
             manifest.slot.is_none()
                 || it.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource)
@@ -126,7 +127,7 @@ impl SnapshotDir {
         Ok(observe::read(&handle, MOST_MANIFEST)?.1)
     }
 
-    /// The data of a snapshot that is there. None: it has just gone.
+    /// Opens a snapshot's data file. Returns `None` if it has been removed.
     pub(super) fn data(&self, manifest: &Manifest) -> Result<Option<File>, AgentError> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(&self.directory, manifest.file(), flags, Mode::empty()) {
@@ -135,13 +136,13 @@ impl SnapshotDir {
         }
     }
 
-    /// A file that no reader takes for a snapshot yet, with room for so many bytes.
+    /// Creates a temporary file for a snapshot, after checking that `needed` bytes are free.
     pub(super) fn part(&self, name: &str, needed: u64) -> Result<Part, AgentError> {
         Part::begin(&self.directory, &self.path, name, needed)
     }
 
-    /// Puts a snapshot that is whole in its place, with its manifest. It counts with the last of these steps, and none
-    /// that is there is replaced.
+    /// Writes the manifest of a complete snapshot, then gives the data file its final name. The snapshot becomes valid only with that
+    /// rename. Never replaces an existing snapshot.
     pub(super) fn keep(
         &self,
         root: &Root,
@@ -166,7 +167,7 @@ impl SnapshotDir {
         put(&at, Wanted { content, mode, owner: Owner::of_agent() }).map(drop)
     }
 
-    /// Removes all of one snapshot.
+    /// Removes all files of a snapshot.
     pub(super) fn forget(&self, found: &Found) -> Result<(), AgentError> {
         found.leaving().into_iter().try_for_each(|it| self.remove(it))?;
         fsync(&self.directory).map_err(self.failed("make durable"))
@@ -181,12 +182,12 @@ impl SnapshotDir {
         }
     }
 
-    /// Notes for those who ask why a store did not take what is here; None: nothing is in the way.
+    /// Records why the upload to the store failed, for clients that list backups. `None` clears the reason.
     pub(super) fn note(&self, root: &Root, why: Option<&str>) -> Result<(), AgentError> {
         why.map_or_else(|| self.remove(WAITS), |why| self.write(root, WAITS, why))
     }
 
-    /// What was noted; empty if nothing was.
+    /// Returns the recorded reason for a failed upload, or an empty string.
     pub(super) fn noted(&self, root: &Root) -> Result<String, AgentError> {
         let is_there = statat(&self.directory, WAITS, AtFlags::SYMLINK_NOFOLLOW).is_ok();
         let text = if is_there { self.read(root, WAITS)? } else { Vec::new() };
@@ -212,14 +213,14 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A host with a directory for snapshots.
+    /// A test host with a backup directory.
     pub(in crate::backup) struct Fixture {
         pub(in crate::backup) dir: TempDir,
         pub(in crate::backup) root: Arc<Root>,
         pub(in crate::backup) snapshot_dir: SnapshotDir,
     }
 
-    /// Settings of the backup `n` of the cluster `p`, with that directory.
+    /// Returns the settings of the backup `n` of the cluster `p`, which use the fixture's directory.
     pub(in crate::backup) fn settings() -> (Settings, Schedule) {
         let settings = json!({
             "format": 1, "name": "n", "cluster": {"name": "p", "resource": "1"},
@@ -261,7 +262,7 @@ pub(super) mod tests {
             names
         }
 
-        /// The names of its snapshots, and why one does not count.
+        /// Returns the snapshot names, with the reason appended for each invalid snapshot.
         pub(in crate::backup) fn listed(&self) -> Vec<String> {
             let stored = self.snapshot_dir.list(&self.root, settings().0.selection()).unwrap();
             let reported = |it: Found| match it.manifest {

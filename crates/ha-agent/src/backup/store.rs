@@ -1,4 +1,4 @@
-//! A bucket of S3 where snapshots lie, each with its manifest next to it.
+//! The snapshot store: an S3 bucket that holds snapshots and their manifests.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,36 +22,36 @@ use super::s3_error::{is_absent, is_not_implemented};
 use super::take::blocking;
 use crate::error::AgentError;
 
-/// What is sent at once, and the most of a snapshot that is in memory: the least that S3 takes for all parts but the last
-/// (Amazon S3 multipart upload limits). Ten thousand of them are more than etcd can hold.
+/// The part size of multipart uploads, and so the most snapshot data held in memory. It is the minimum that S3 accepts for all parts but
+/// the last (Amazon S3 multipart upload limits). The maximum of 10,000 parts is more than etcd can hold.
 const PART: usize = 5 << 20;
-/// Manifests that are asked for at the same time.
+/// The number of manifests fetched concurrently.
 const ASKED: usize = 8;
 
-/// The bucket.
+/// The snapshots in one S3 bucket.
 #[derive(Debug)]
 pub(super) struct Store {
     objects: Objects,
 }
 
-/// What became of a snapshot that was brought.
+/// The result of uploading a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Brought {
-    /// It is there.
+    /// The snapshot is in the bucket.
     Stored,
-    /// Another host of the cluster has brought one of the same moment, which stays.
+    /// Another host of the cluster has already uploaded a snapshot for the same time, and that snapshot is kept.
     OnOtherHost,
 }
 
 impl Store {
-    /// No server is asked yet. No keys: what the machine may do by its role.
+    /// Creates the client without contacting the server. Without `keys`, it uses the credentials of the machine's role.
     pub(super) fn open(bucket: Bucket, keys: Option<Keys>) -> Result<Self, AgentError> {
         Ok(Self { objects: Objects::open(bucket, keys, AmazonS3Builder::new())? })
     }
 
-    /// What is there of those that are meant, by name.
+    /// Lists the snapshots that match `of`, ordered by name.
     pub(super) async fn list(&self, of: Selection<'_>) -> Result<Vec<Found>, AgentError> {
-        // What all names begin with, as far as that is known.
+        // The longest name prefix that the selection determines.
         let begin = match (of.cluster, of.backup) {
             ("", _) => String::new(),
             (cluster, "") => format!("{cluster}."),
@@ -70,11 +70,11 @@ impl Store {
         Ok(own(found, of))
     }
 
-    /// Copies a snapshot of this host, whose digest is that of its manifest.
+    /// Uploads a local snapshot, and verifies it against the digest in its manifest.
     ///
     /// # Guarantees
-    /// It counts with the last step, and none that counts is replaced. What broke off does not count. Where another cluster has
-    /// its name, it gets the next one.
+    /// The snapshot becomes valid only when its manifest is written last, so an interrupted upload is never valid. A valid snapshot is
+    /// never replaced. If another cluster's snapshot has the same name, the next free name is used.
     pub(super) async fn upload(
         &self,
         file: File,
@@ -91,7 +91,7 @@ impl Store {
         Err(AgentError::Refused(why))
     }
 
-    /// None: another cluster has this name.
+    /// Uploads the snapshot under the name in `manifest`. Returns `None` if an unrelated snapshot has that name.
     async fn upload_as(
         &self,
         file: &Arc<File>,
@@ -109,14 +109,14 @@ impl Store {
             let why = format!("{name} is not in the bucket, which has taken it");
             return Err(AgentError::Refused(why));
         };
-        // A host was faster.
+        // Another host wrote its manifest first, so the data that was just uploaded is unused.
         if object(&there) != data {
             self.objects.remove(&data).await?;
         }
         Ok(brought(&there, manifest))
     }
 
-    /// Removes all of one snapshot.
+    /// Removes all objects of a snapshot.
     pub(super) async fn forget(&self, found: &Found) -> Result<(), AgentError> {
         for file in found.leaving() {
             self.objects.remove(file).await?;
@@ -124,7 +124,8 @@ impl Store {
         Ok(())
     }
 
-    /// A snapshot that is there, by its manifest, or why it does not count. None: there is no manifest.
+    /// Looks up a snapshot by its manifest. The result includes the reason if the snapshot is invalid. Returns `None` if there is no
+    /// manifest.
     pub(super) async fn find(&self, name: &str) -> Result<Option<Found>, AgentError> {
         Ok(self.described(name).await?.map(|it| it.1))
     }
@@ -145,7 +146,8 @@ impl Store {
         Ok(Some((manifest, Found::of(name.to_owned(), files, Some(&text), object))))
     }
 
-    /// The manifest that has the name of this one. One of the same cluster that does not count goes.
+    /// Returns the stored manifest that has the same name as `own`. If it describes an invalid snapshot of the same cluster, deletes it
+    /// and returns `None`.
     async fn there_is(&self, own: &Manifest) -> Result<Option<Manifest>, AgentError> {
         let Some((manifest, found)) = self.described(&own.name).await? else { return Ok(None) };
         if found.manifest.is_err() && manifest.cluster_resource == own.cluster_resource {
@@ -155,7 +157,7 @@ impl Store {
         Ok(Some(manifest))
     }
 
-    /// Sends the data of a snapshot on, as long as a reader takes it.
+    /// Streams a snapshot's data into `to`. Stops early if the receiver is dropped.
     pub(super) async fn fetch(
         &self,
         manifest: &Manifest,
@@ -173,7 +175,7 @@ impl Store {
         Ok(())
     }
 
-    /// In parts, and proven once more on the way.
+    /// Uploads a snapshot's data, in parts if it is large. Verifies its digest before completing the upload.
     async fn send(
         &self,
         file: Arc<File>,
@@ -209,20 +211,20 @@ impl Store {
             Err(error) => Err(error),
         };
         if done.is_err() {
-            // The first error is the one to report. What stays of it does not count, and the service may clean up.
+            // Report the first error. Parts left by a failed abort are not a valid snapshot, and the server may clean them up.
             let _ = upload.abort().await;
         }
         done
     }
 
-    /// Unless there is one.
+    /// Writes an object unless it already exists.
     async fn create(&self, name: &str, content: Bytes) -> Result<(), AgentError> {
         let at = self.objects.at(name)?;
         let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
         let putting = || failed(format!("put {name} into the bucket {}", self.objects.bucket.name));
         match self.objects.current.put_opts(&at, content.clone().into(), options).await {
             Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
-            // The service knows no condition. That there was none has just been seen.
+            // The server does not support conditional writes. The caller has just checked that the object does not exist.
             Err(error) if is_not_implemented(&error) => {
                 self.objects.current.put(&at, content.into()).await.map(drop).map_err(putting())
             }
@@ -246,7 +248,8 @@ impl Store {
     }
 }
 
-/// What became of one whose name is that of another. None: they are of two clusters, or of two moments.
+/// Compares an uploaded manifest with the stored manifest of the same name. Returns `None` if they belong to different clusters or
+/// times.
 fn brought(found: &Manifest, own: &Manifest) -> Option<Brought> {
     if found == own {
         return Some(Brought::Stored);
@@ -263,7 +266,7 @@ fn is_same(digest: Sha256, manifest: &Manifest) -> Result<(), AgentError> {
     Err(AgentError::Refused(format!("{name} is damaged on this host: its digest does not match")))
 }
 
-/// A part of a file, from there on.
+/// Reads up to [`PART`] bytes at the offset `from` of a file that has `size` bytes.
 async fn part(file: &Arc<File>, from: u64, size: u64) -> Result<Bytes, AgentError> {
     let file = Arc::clone(file);
     let length = usize::try_from(size.saturating_sub(from)).unwrap_or(usize::MAX).min(PART);
@@ -284,7 +287,7 @@ mod tests {
 
     const NAME: &str = "p.n.20261129T020000Z";
 
-    /// A file, and the manifest that a cluster with this id has of it.
+    /// Returns a snapshot file and its manifest for the cluster with the resource ID `resource`.
     fn snapshot(resource: &str, data: &str) -> (File, Manifest) {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(data.as_bytes()).unwrap();
@@ -312,7 +315,7 @@ mod tests {
         };
         assert_eq!(upload("1", "one").await, Brought::Stored);
         assert_eq!(upload("2", "two").await, Brought::Stored);
-        // Again, as after an answer that was lost; and from another host.
+        // Repeat the upload as after a lost response, then upload as another host would.
         assert_eq!(upload("2", "two").await, Brought::Stored);
         assert_eq!(upload("2", "too").await, Brought::OnOtherHost);
         assert_eq!(objects.lock().unwrap().len(), 4);
@@ -367,13 +370,13 @@ mod tests {
         let manifest = Manifest { name: text("p.n.1"), size: 4, sha256, ..Manifest::empty() };
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"data").unwrap();
-        // It has taken the manifest, and states that there is none: that is no success.
+        // The server accepts the manifest and then reports it missing, which must be an error.
         let printed = store.upload(file.try_clone().unwrap(), &manifest).await.unwrap_err();
         let printed = tonic::Status::from(printed).message().to_owned();
         assert_eq!(printed, "p.n.1 is not in the bucket, which has taken it");
         let line = |it: &String| it.lines().next().unwrap().to_owned();
         let mut lines: Vec<_> = asked.lock().unwrap().iter().map(line).collect();
-        // A refusal that sounds like a fault of the service is tried again.
+        // The client retries the 501 response as a server error.
         lines.dedup();
         let data = object(&manifest);
         let expected = [
@@ -384,7 +387,7 @@ mod tests {
         ];
         assert_eq!(lines, expected);
 
-        // What is damaged on its host is not brought at all.
+        // A snapshot that is damaged on the host is not uploaded.
         let before = asked.lock().unwrap().len();
         let manifest = Manifest { sha256: hex(&Sha256::digest(b"dada")), ..manifest };
         let printed = store.upload(file, &manifest).await.unwrap_err();

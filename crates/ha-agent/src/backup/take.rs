@@ -1,6 +1,6 @@
-//! One snapshot: from the member on this host to the disk, proven on the way and once more as it is there.
+//! Taking one snapshot from the local etcd member. It is verified as it is received, and again after it is written to disk.
 //!
-//! Where snapshots go to a store it stays on the disk until the store has it; `upload` brings it there.
+//! If a store is configured, the snapshot stays on disk until `upload` has copied it there.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -26,26 +26,26 @@ use crate::path_handle::{HostPath, Root};
 use crate::record::get_records;
 use crate::snapshot::{WAITING, credentials, receive, send, unasked};
 
-/// A step of reading.
+/// The size of the read buffer.
 const CHUNK: usize = 64 << 10;
-/// Of Zstandard: its own default, which keeps up with a disk.
+/// The Zstandard compression level. This is the library's default, which keeps up with a disk.
 const LEVEL: i32 = 3;
 
-/// What became of a snapshot.
+/// The result of taking a snapshot.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Stored(Box<Manifest>),
-    /// Another host has one of this slot.
+    /// Another host already has a snapshot for this slot.
     OnOtherHost,
 }
 
-/// A member, by its own report.
+/// A connection to an etcd member, and the status that the member reported.
 pub(super) struct Voter {
     pub(super) api: Api,
     pub(super) status: StatusResponse,
 }
 
-/// Asks the member on this host.
+/// Connects to the member on this host and requests its status.
 pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
     let member = &settings.member;
     let (at, paths) =
@@ -59,12 +59,12 @@ pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, 
     Ok(Voter { api, status })
 }
 
-/// Takes the snapshot of a slot, or one outside the schedule.
+/// Takes the snapshot for `slot`, or an unscheduled snapshot if `slot` is `None`.
 ///
 /// # Guarantees
-/// What is kept has a right digest, pages that hold together, and every change that a quorum had at the beginning.
-/// Of a slot one host at most keeps one, unless the cluster takes no note of it. What was kept stays until there is more
-/// than is specified, and a newer one is verified.
+/// A stored snapshot has a correct digest, consistent pages, and every change that a quorum had committed when the call began. At most
+/// one host keeps a snapshot for a slot, unless the slot cannot be recorded in the cluster. An older snapshot is removed only when it
+/// exceeds the retention and a newer snapshot has been verified.
 pub(super) async fn take(
     root: &Arc<Root>,
     settings: &Settings,
@@ -78,7 +78,7 @@ pub(super) async fn take(
         return Err(AgentError::Refused(format!("{endpoint} is a learner, whose data may be old")));
     }
     let key = CoverKey::of(&settings.name);
-    // A linearizable read: a quorum is there, and this is what it had.
+    // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
     let before = api.cover(&key).await.map_err(|it| unasked(endpoint, it))?;
     let taken = clock::seconds();
     let manifest = Manifest {
@@ -117,10 +117,10 @@ pub(super) async fn take(
         store(&at, &snapshot_dir, part, manifest).map(|it| (snapshot_dir, it))
     });
     let (sent, stored) = tokio::join!(sending, filling);
-    // What broke off on its way is damaged too. A disk that is full is not the member's fault.
+    // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
     sent?;
     let (snapshot_dir, manifest) = stored?;
-    // It is noted once the store has it: until then another host is welcome to take one.
+    // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
     let is_remote =
         settings.store.is_none() && !note(root, settings, &manifest).await && slot.is_some();
     let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
@@ -128,8 +128,8 @@ pub(super) async fn take(
     blocking(rest).await
 }
 
-/// Removes what is not to be kept now that there is a new snapshot. Where another host has one of its slot, that is the new
-/// one, and no other.
+/// Applies the retention after a new snapshot. If another host has covered the slot (`is_remote`), removes only the new snapshot
+/// instead.
 fn clean_up(
     root: &Root,
     snapshot_dir: &SnapshotDir,
@@ -147,7 +147,8 @@ fn clean_up(
     Ok(Outcome::Stored(Box::new(manifest)))
 }
 
-/// As this host remembers who uses the cluster. What it does not know or cannot read it does not report.
+/// Returns the encryption keys listed in this host's record of the cluster's consumers. The result is empty if the record is missing or
+/// cannot be parsed.
 async fn encryption_keys(
     root: &Arc<Root>,
     settings: &Settings,
@@ -159,8 +160,8 @@ async fn encryption_keys(
     Ok(known.unwrap_or_default().encryption_keys())
 }
 
-/// Reports in the cluster that there is this one. False: there was one of its moment, or a later one. What the cluster takes
-/// no note of counts all the same: one too many is better than none.
+/// Records in etcd that this snapshot covers its time. Returns false if that time or a later one is already covered. Returns true if
+/// etcd cannot be updated, because a duplicate snapshot is better than none.
 pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
     cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {
         log(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&error)));
@@ -175,7 +176,7 @@ async fn cover(
 ) -> Result<bool, AgentError> {
     let key = &CoverKey::of(&settings.name);
     let explain = |it| unasked(&settings.member.endpoint, it);
-    // Again: much may have happened to the connection while the data came.
+    // Reconnect, because the earlier connection may have broken during the transfer.
     let api = ask(root, settings).await?.api;
     loop {
         let found = api.cover(key).await.map_err(explain)?;
@@ -188,7 +189,7 @@ async fn cover(
     }
 }
 
-/// Puts what was proven where it counts.
+/// Compresses a verified snapshot if configured, verifies the result, and stores it with its manifest. Returns the completed manifest.
 fn store(
     root: &Root,
     snapshot_dir: &SnapshotDir,
@@ -209,7 +210,7 @@ fn store(
         }
     };
     let mut stored = Hashing::new(part.rewound().map_err(failed("read"))?);
-    // As it is there now.
+    // Verify the file as it was written.
     prove(&mut stored, manifest.compression).map_err(failed("read back"))?;
     let (sha256, size) = stored.finish().map_err(failed("read back"))?;
     let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
@@ -225,7 +226,7 @@ fn compress(mut from: &File, to: &File, size: u64) -> io::Result<()> {
     encoder.finish().map(drop)
 }
 
-/// Whether what is stored is a snapshot, by the digest at its end.
+/// Verifies a stored snapshot against the digest at the end of its uncompressed data.
 fn prove(stored: &mut impl Read, compression: Compression) -> io::Result<()> {
     let mut proof = Proof::default();
     unpack(stored, compression, |part| {
@@ -235,7 +236,7 @@ fn prove(stored: &mut impl Read, compression: Compression) -> io::Result<()> {
     proof.finish().map(drop).map_err(io::Error::other)
 }
 
-/// Hands on what was stored, part by part, as it was before it was compressed.
+/// Decompresses a stored snapshot and passes it to `to` in chunks.
 pub(crate) fn unpack(
     stored: &mut impl Read,
     compression: Compression,
@@ -247,7 +248,7 @@ pub(crate) fn unpack(
     }
 }
 
-/// Hands on what is read, part by part.
+/// Reads `from` to its end and passes each chunk to `to`.
 fn copy(from: &mut impl Read, mut to: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK];
     loop {
@@ -260,7 +261,7 @@ fn copy(from: &mut impl Read, mut to: impl FnMut(&[u8]) -> io::Result<()>) -> io
     }
 }
 
-/// Hashes and counts what is read.
+/// A reader that hashes and counts the bytes that it reads.
 pub(crate) struct Hashing<R> {
     reader: R,
     digest: Sha256,
@@ -272,7 +273,7 @@ impl<R: Read> Hashing<R> {
         Self { reader, digest: Sha256::new(), size: 0 }
     }
 
-    /// With what no reader has read.
+    /// Reads the remaining bytes, then returns the digest and size of the whole input.
     pub(crate) fn finish(mut self) -> io::Result<([u8; 32], u64)> {
         copy(&mut self, |_| Ok(()))?;
         Ok((self.digest.finalize(), self.size))
@@ -338,7 +339,7 @@ mod tests {
             for at in (0..bytes.len()).step_by(37) {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 1 << (at % 8);
-                // A bit that means nothing to Zstandard may be flipped; then the digest of the file is another.
+                // Zstandard ignores some bits. Flipping such a bit still changes the file's digest.
                 let is_same = prove(&mut &damaged[..], compression).is_ok();
                 assert!(!is_same || hex(&Sha256::digest(&damaged)) != stored.sha256);
                 assert!(!is_same || compression == Compression::Zstd, "at {at}");

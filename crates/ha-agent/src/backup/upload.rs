@@ -1,4 +1,4 @@
-//! From the disk of this host to the store: what the store has goes from the disk, and what it does not take waits there.
+//! Upload of local snapshots to the store. A snapshot is deleted from disk once the store has it, and otherwise waits for a retry.
 
 use std::sync::Arc;
 
@@ -14,12 +14,11 @@ use crate::path_handle::{HostPath, Root};
 
 const MOST_KEYS: u64 = 64 << 10;
 
-/// Copies all that waits on this host to the store, the newest first. The names of those that the store had from another
-/// host already.
+/// Uploads all pending snapshots, newest first. Returns the names of the snapshots that another host had already uploaded.
 ///
 /// # Guarantees
-/// A snapshot goes from this host when the store has one of its name, with its data. Nothing goes from the store before
-/// that; then what is more than is specified. Where the store does not take all, that is noted next to what waits.
+/// A local snapshot is deleted only when the store has a snapshot of that name, including its data. Only after that are snapshots beyond
+/// the retention removed from the store. If an upload fails, the reason is recorded in the backup directory.
 pub(super) async fn upload(
     root: &Arc<Root>,
     settings: &Settings,
@@ -29,7 +28,7 @@ pub(super) async fn upload(
     let (at, own) = (Arc::clone(root), settings.clone());
     let observation = move || {
         let Some(snapshot_dir) = SnapshotDir::open(&at, &path)? else { return Ok(None) };
-        // What an earlier cluster of this name has left here is wanted in the store, too.
+        // Also upload snapshots left by an earlier cluster of the same name.
         let all = snapshot_dir.list(&at, Selection { resource: "", ..own.selection() })?;
         Ok(Some((Arc::new(snapshot_dir), all)))
     };
@@ -50,7 +49,7 @@ async fn upload_waiting(
     snapshot_dir: &Arc<SnapshotDir>,
     waiting: Vec<Found>,
 ) -> Result<Vec<String>, AgentError> {
-    // No server is asked for nothing.
+    // Do not contact the store if there is nothing to upload.
     if waiting.is_empty() {
         return Ok(Vec::new());
     }
@@ -59,12 +58,12 @@ async fn upload_waiting(
     for found in waiting {
         let Ok(manifest) = found.manifest.clone() else { continue };
         let (at, own) = (Arc::clone(snapshot_dir), manifest.clone());
-        // Who was asked for a snapshot may have brought it meanwhile, and the service what was asked for.
+        // The service and a client's backup call upload concurrently, so the other may already have uploaded this snapshot.
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
         match store.upload(data, &manifest).await {
             Ok(Brought::Stored) => {
                 log(&format!("the store has {}", manifest.name));
-                // One of an earlier cluster covers nothing of this one.
+                // A snapshot of an earlier cluster does not cover a slot of the current cluster.
                 if manifest.cluster_resource == settings.cluster.resource {
                     note(root, settings, &manifest).await;
                 }
@@ -73,7 +72,7 @@ async fn upload_waiting(
                 log(&format!("the store has {} from another host", manifest.name));
                 uploaded.push(manifest.name);
             }
-            // That is of this one alone.
+            // This error concerns only this snapshot, so continue with the others.
             Err(error @ AgentError::Refused(_)) => {
                 refused.get_or_insert(error);
                 continue;
@@ -83,7 +82,7 @@ async fn upload_waiting(
         let at = Arc::clone(snapshot_dir);
         blocking(move || at.forget(&found)).await?;
     }
-    // Keys that may not remove anything are no error: what is more than is specified stays.
+    // The credentials may not permit deletes. That is not an error: the surplus snapshots remain.
     if let Err(error) = tidy(&store, settings, schedule).await {
         log(&format!("surplus snapshots stay: {}", chain(&error)));
     }
@@ -133,7 +132,7 @@ mod tests {
         let (endpoint, _) = service(|_| (404, "<Error><Code>NoSuchKey</Code></Error>")).await;
         let at = Fixture::new();
         at.keep("p.n.1").unwrap();
-        // As long as before: only its digest shows the change.
+        // The size is unchanged, so only the digest reveals the damage.
         fs::write(at.dir.path().join("srv/backups/p.n.1.db.zst"), "dada").unwrap();
         fs::write(at.dir.path().join("keys"), keys().print().unwrap()).unwrap();
         let (mut settings, schedule) = settings();
