@@ -1,4 +1,4 @@
-//! The file systems that paths are on.
+//! Facts about the file system that holds a path.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
@@ -13,7 +13,7 @@ use crate::error::AgentError;
 use crate::files::mount::is_mount_point;
 use crate::path_handle::{HostPath, Root};
 
-/// The file system that the path is on, or would be: it is asked before anything is made.
+/// Describes the file system that holds `path`. The path need not exist yet, because the provider asks before creating it.
 pub(crate) fn observe(root: &Root, path: &[u8]) -> Disk {
     let disk = HostPath::parse(path).and_then(|it| observe_disk(root, &it));
     let path = path.to_vec().into();
@@ -46,7 +46,7 @@ fn observe_disk(root: &Root, path: &HostPath) -> Result<Disk, AgentError> {
     })
 }
 
-/// The directory, or the first one above it that is there.
+/// Opens the directory `path`, or its nearest existing ancestor.
 fn nearest(root: &Root, path: &HostPath) -> rustix::io::Result<OwnedFd> {
     match (root.directory(path), path.split()) {
         (Err(Errno::NOENT | Errno::NOTDIR), Some((above, _))) => nearest(root, &above),
@@ -54,8 +54,7 @@ fn nearest(root: &Root, path: &HostPath) -> rustix::io::Result<OwnedFd> {
     }
 }
 
-/// Where the file system of a descriptor is mounted, and what it is on, by the words of `proc_pid_fdinfo(5)` and
-/// `proc_pid_mountinfo(5)`.
+/// Returns the mount point and device of a file descriptor, given the contents of `proc_pid_fdinfo(5)` and `proc_pid_mountinfo(5)`.
 fn mounted(descriptor: &str, mounts: &str) -> (String, String) {
     let id = descriptor.lines().find_map(|it| it.strip_prefix("mnt_id:")).unwrap_or_default();
     let mount = |line: &str| {
@@ -72,7 +71,7 @@ fn unescape(field: &str) -> String {
     escapes.iter().fold(field.to_owned(), |text, (code, sign)| text.replace(code, sign))
 }
 
-/// As the host calls it. What is mounted above a root of its own is the root there.
+/// Converts a mount point to a host path. For a local host, a mount point outside its root directory becomes `/`.
 fn inside(prefix: Option<&Path>, mount: &str) -> Vec<u8> {
     let Some(prefix) = prefix else { return mount.as_bytes().to_vec() };
     let below = Path::new(mount).strip_prefix(prefix).unwrap_or(Path::new(""));

@@ -1,15 +1,15 @@
-//! What the system grants to services.
+//! The resource limits that the system can grant to services.
 
 use super::system;
 use crate::error::AgentError;
 use crate::path_handle::Root;
 use crate::services;
 
-/// `CAP_SYS_RESOURCE`: who has it may raise limits (`capabilities(7)`).
+/// The bit of `CAP_SYS_RESOURCE`, which permits raising hard limits (`capabilities(7)`).
 const MAY_RAISE: u64 = 1 << 24;
 
-/// The most open files that a service may be given: the service manager may not have more than its own hard limit, unless it
-/// may raise that, up to what the kernel has at all.
+/// Returns the highest open-file limit that a service can be given. This is the service manager's own hard limit, or the kernel's
+/// maximum if the service manager may raise limits.
 pub(super) fn open_files(root: &Root) -> Result<u64, AgentError> {
     let starter = if services::are_systemd(root) { "1" } else { "self" };
     let all = system::read("/proc/sys/fs/nr_open")?;

@@ -1,4 +1,4 @@
-//! What is asked about the host, in one message.
+//! The `Facts` call, which returns all requested observations of the host in one reply.
 
 pub(super) mod disk;
 mod limits;
@@ -16,10 +16,10 @@ use super::files::{directory, observe, tree_owner};
 use super::path_handle::Root;
 use super::{artifacts, clock, machine, packages, pki, services};
 
-/// More in one message would hold up the heartbeat of the client.
+/// The maximum number of items in one request. A larger message would delay the client's heartbeats.
 const MOST_SUBJECTS: usize = 10_000;
 
-/// Checks everything at the same time.
+/// Collects the requested facts. Files, services and packages are inspected concurrently.
 pub(super) async fn observe(
     root: &Arc<Root>,
     request: FactsRequest,
@@ -79,7 +79,7 @@ pub(super) async fn observe(
     let mut reply = seen.map_err(AgentError::failed("inspect the host"))??;
     reply.units = units?;
     if are_versions_asked {
-        // After the projects: most of what runs is installed there, and known by now.
+        // This runs after the projects were observed, which has cached the versions of most running binaries.
         let units = std::mem::take(&mut reply.units);
         let versions = spawn_blocking(move || units.into_iter().map(with_version).collect());
         reply.units = versions.await.map_err(AgentError::failed("inspect the services"))?;

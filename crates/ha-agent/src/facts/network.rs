@@ -10,11 +10,11 @@ use nix::sys::socket::SockaddrStorage;
 use super::system;
 use crate::error::AgentError;
 
-/// The states of `/proc/net` in which a socket waits for others.
+/// The state codes of listening sockets in the tables of `/proc/net`.
 const TCP_LISTENS: &str = "0A";
 const UDP_UNCONNECTED: &str = "07";
 
-/// All addresses of all interfaces.
+/// Returns the IP addresses of all interfaces.
 pub(crate) fn addresses() -> Result<Vec<Address>, AgentError> {
     let all = getifaddrs().map_err(AgentError::failed("list the addresses"))?;
     let addresses = all.filter_map(|it| {
@@ -29,7 +29,7 @@ pub(crate) fn addresses() -> Result<Vec<Address>, AgentError> {
     Ok(addresses.collect())
 }
 
-/// The link addresses of all interfaces that have one.
+/// Returns the MAC addresses of all interfaces that have one.
 pub(super) fn links() -> Result<Vec<String>, AgentError> {
     let all = getifaddrs().map_err(AgentError::failed("list the addresses"))?;
     let links = all.filter_map(|it| it.address?.as_link_addr()?.addr());
@@ -42,7 +42,7 @@ fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
     v4.or_else(|| address.as_sockaddr_in6().map(|it| it.ip().into()))
 }
 
-/// Every port that something waits on, no matter who it is.
+/// Returns all listening TCP and UDP sockets, of any process.
 pub(super) fn listeners() -> Result<Vec<Listener>, AgentError> {
     let tables = [
         (Protocol::Tcp, "/proc/net/tcp", TCP_LISTENS),
@@ -52,7 +52,7 @@ pub(super) fn listeners() -> Result<Vec<Listener>, AgentError> {
     ];
     let mut found = Vec::new();
     for (protocol, path, state) in tables {
-        // Without IPv6 its tables are absent.
+        // The IPv6 tables are missing on a host without IPv6.
         found.extend(parse(&system::optional(path)?, protocol, state));
     }
     Ok(found)
@@ -72,7 +72,7 @@ fn parse(table: &str, protocol: Protocol, state: &str) -> Vec<Listener> {
     table.lines().filter_map(row).collect()
 }
 
-/// Words of 32 bits, each in the order of the machine.
+/// Parses an address from `/proc/net`: hexadecimal 32-bit words, each in native byte order.
 fn socket_ip(text: &str) -> Option<IpAddr> {
     let word = |at: usize| {
         let word = u32::from_str_radix(text.get(at * 8..at * 8 + 8)?, 16).ok()?;

@@ -1,4 +1,4 @@
-//! Whether a service would get to a directory: as its user, and past what systemd hides from it.
+//! The check that a service can reach a directory, given its user's permissions and the paths that systemd hides from it.
 #![expect(clippy::disallowed_methods, reason = "looks at the directories above a path")]
 
 use std::ffi::OsStr;
@@ -16,16 +16,16 @@ use crate::files::accounts::{Database, account, memberships};
 use crate::path_handle::{HostPath, Root};
 use crate::services;
 
-/// Whom the kernel sees.
+/// The user and group IDs with which a service runs.
 struct Identity {
-    /// None: there is no such user yet.
+    /// The user ID, or `None` if the user does not exist yet.
     user: Option<u32>,
     groups: Vec<u32>,
 }
 
-/// What is in the way first.
+/// Returns the first directory that blocks the service's access to the path, or an empty `Obstacle` if there is none.
 pub(super) fn obstacle(root: &Root, passage: &Passage) -> Obstacle {
-    // In a directory that stands for a host, services are the agent's own user.
+    // On a local host, services run as the agent's user.
     if root.is_own() {
         return Obstacle::default();
     }
@@ -48,7 +48,7 @@ fn find(root: &Root, passage: &Passage, are_hidden: bool) -> Result<Obstacle, Ag
         }
     }
     let identity = identity(root, passage)?;
-    // The directory itself becomes that of the service.
+    // Skip the directory itself, because the service will own it.
     let own = usize::from(there == written);
     let mut above: Vec<_> = written.ancestors().skip(1).filter(|it| it.exists()).collect();
     above.extend(real.ancestors().skip(own));
@@ -74,7 +74,7 @@ fn identity(root: &Root, passage: &Passage) -> Result<Identity, AgentError> {
 }
 
 impl Identity {
-    /// The first class that fits decides, as in the kernel (path_resolution(7)).
+    /// Returns true if this identity may traverse a directory. As in the kernel, the first matching class decides (path_resolution(7)).
     fn may_enter(&self, mode: u32, (owner, group): (u32, u32)) -> bool {
         let bit = match () {
             () if self.user == Some(0) => return true,
@@ -86,7 +86,7 @@ impl Identity {
     }
 }
 
-/// An access control list may let in whom the mode does not.
+/// Returns true if the directory may have an access control list, which can grant access that the mode denies.
 fn has_list(directory: &Path) -> bool {
     let list = getxattr(directory, "system.posix_acl_access", &mut [0_u8; 1024]);
     !matches!(list, Err(Errno::NODATA | Errno::OPNOTSUPP))
@@ -136,7 +136,7 @@ mod tests {
         let mode = |it: &Path, mode| set_permissions(it, Permissions::from_mode(mode)).unwrap();
         mode(&top, 0o755);
         mode(&disk, 0o755);
-        // Where tests have their files, a directory further above may be closed, too.
+        // An ancestor of the temporary directory may itself be inaccessible.
         let above = find(&root, &passage, false).unwrap();
         mode(&disk, 0o700);
         let found = find(&root, &passage, false).unwrap();

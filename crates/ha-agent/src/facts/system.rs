@@ -1,4 +1,4 @@
-//! The operating system and the machine.
+//! Facts about the operating system and the machine.
 #![expect(
     clippy::disallowed_methods,
     reason = "reads what the kernel and the distribution report about themselves"
@@ -12,12 +12,12 @@ use rustix::system::uname;
 
 use crate::error::AgentError;
 
-/// The part of the facts that has no subject.
+/// Returns the general facts that every reply contains, such as the kernel, the host name and the memory.
 pub(super) fn observe() -> Result<FactsReply, AgentError> {
     let kernel = uname();
     let text = |it: &std::ffi::CStr| it.to_string_lossy().into_owned();
     Ok(FactsReply {
-        // Absent in a bare container; then there is nothing to report about it.
+        // A minimal container has no `/etc/os-release`. The fields are then empty.
         os: Some(release()?),
         architecture: text(kernel.machine()),
         kernel: text(kernel.release()),
@@ -31,7 +31,7 @@ pub(super) fn observe() -> Result<FactsReply, AgentError> {
     })
 }
 
-/// What the distribution reports about itself.
+/// Reads the distribution's name and version from `/etc/os-release`.
 pub(crate) fn release() -> Result<OperatingSystem, AgentError> {
     Ok(operating_system(&optional("/etc/os-release")?))
 }
@@ -41,7 +41,7 @@ pub(crate) fn read(path: &str) -> Result<String, AgentError> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Empty when there is no such file.
+/// Reads a text file. Returns an empty string if it does not exist.
 pub(crate) fn optional(path: &str) -> Result<String, AgentError> {
     match fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
