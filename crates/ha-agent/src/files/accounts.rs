@@ -1,5 +1,5 @@
-//! Users and groups of the system, from wherever it has them. A static binary has no name service, so `getent` of the
-//! system is asked for what is not in the account files: LDAP, sssd, systemd-userdb.
+//! Lookup of users and groups. A static binary cannot use the name service switch, so accounts that are not in the account files (LDAP,
+//! sssd, systemd-userdb) are looked up with the system's `getent`.
 #![expect(clippy::disallowed_methods, reason = "starts getent")]
 
 use std::io::{self, Read as _};
@@ -13,16 +13,16 @@ use crate::error::AgentError;
 use crate::path_handle::{HostPath, Root};
 use crate::program;
 
-/// More than any account file has.
+/// The maximum size to read, which exceeds any real account file.
 const MOST_BYTES: u64 = 16 << 20;
-/// A name service waits for a directory server that is down.
+/// The timeout of `getent`, which hangs while a directory server is down.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// An entry of the user or the group database, as far as it matters.
+/// The numeric IDs of a user or group entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Account {
     pub(crate) number: u32,
-    /// The main group of a user; absent for a group.
+    /// The primary group of a user, or `None` for a group.
     pub(crate) group: Option<u32>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Database {
 }
 
 impl Database {
-    /// As files and `getent` call it.
+    /// Returns the database's name in `/etc` and for `getent`.
     fn name(self) -> &'static str {
         match self {
             Self::Users => "passwd",
@@ -42,7 +42,7 @@ impl Database {
         }
     }
 
-    /// What it has, for people.
+    /// Returns "user" or "group", for messages.
     pub(super) fn kind(self) -> &'static str {
         match self {
             Self::Users => "user",
@@ -51,8 +51,8 @@ impl Database {
     }
 }
 
-/// Looks an account up by its name. The account files come first, as in the `nsswitch.conf` of distributions, so that a
-/// directory server that is down holds up nothing that is local. It may block.
+/// Looks up an account by name. The account files come first, as in the `nsswitch.conf` of distributions, so that an unreachable
+/// directory server does not delay local lookups. May block.
 pub(crate) fn account(
     root: &Root,
     database: Database,
@@ -74,7 +74,7 @@ pub(crate) fn account(
     ask(command, LIMIT)
 }
 
-/// The numbers of the groups whose entry in `/etc/group` lists this user.
+/// Returns the IDs of the groups whose entry in `/etc/group` lists `user`.
 pub(crate) fn memberships(root: &Root, user: &str) -> Result<Vec<u32>, AgentError> {
     let Some(handle) = root.find(&HostPath::parse(b"/etc/group")?)? else { return Ok(Vec::new()) };
     let content = observe::follow(&handle, MOST_BYTES)?.unwrap_or_default();
@@ -90,7 +90,7 @@ fn listing(text: &str, user: &str) -> Vec<u32> {
     text.lines().filter_map(number).collect()
 }
 
-/// Status 2 is "no such name" (getent(1)).
+/// Runs a `getent` command and parses the entry that it prints. Exit status 2 means that the name does not exist (getent(1)).
 fn ask(mut command: Command, limit: Duration) -> Result<Option<Account>, AgentError> {
     let failed = || AgentError::failed::<io::Error>("look an account up by getent");
     let mut child = command
@@ -107,12 +107,12 @@ fn ask(mut command: Command, limit: Duration) -> Result<Option<Account>, AgentEr
         thread::spawn(move || {
             let mut text = Vec::new();
             let read = output.read_to_end(&mut text).map(|_| text);
-            // The other end has gone when this took too long.
+            // The receiver is gone after a timeout.
             let _ = sender.send(read);
         });
     }
     let Ok(text) = answer.recv_timeout(limit) else {
-        // It may just have ended.
+        // The process may have just exited.
         let _ = child.kill();
         let _ = child.wait();
         return Err(AgentError::Refused(format!(
@@ -176,7 +176,7 @@ mod tests {
         };
         let user = Account { number: 5001, group: Some(5002) };
         check("echo 'etcd:*:5001:5002:etcd:/:/bin/false'", Some(user));
-        // A domain may add itself to the name.
+        // A directory service may append its domain to the name.
         check("echo 'etcd@example.test:*:5001:5002::/:/bin/false'", Some(user));
         check("echo 'etcd:*:5002:'", Some(Account { number: 5002, group: None }));
         check("exit 2", None);

@@ -1,4 +1,4 @@
-//! Moves something aside instead of removing it.
+//! Moving a file or directory aside, as a reversible alternative to deleting it.
 
 use std::ffi::OsString;
 use std::os::fd::AsFd as _;
@@ -11,12 +11,12 @@ use crate::error::AgentError;
 use crate::name;
 use crate::path_handle::{HostPath, PathHandle};
 
-/// Renames to the name with `.aside-` and the label. Reports whether it did, and where it is, if anything is.
+/// Renames the entry to `<name>.aside-<label>`. Returns true if it moved anything, and the new path if that exists.
 ///
-/// What is in a mount point moves into a directory of that name inside of it.
+/// A mount point cannot be renamed, so its content moves into a subdirectory with that name.
 ///
 /// # Errors
-/// Both are there: something new stands at the path since the move with this label.
+/// Fails if both names exist, which means that the path was recreated after an earlier move with this label.
 pub(crate) fn move_aside(
     handle: &PathHandle,
     label: &str,
@@ -52,7 +52,7 @@ fn name_of(handle: &PathHandle, label: &str) -> Result<OsString, AgentError> {
     Ok(with_end(handle.name(), &format!("{ASIDE}{label}")))
 }
 
-/// The same for what is in a mount point. A call that was cut off is gone on with by the next one.
+/// Like [`move_aside`], for the content of a mount point. Calling it again completes an interrupted move.
 pub(crate) fn move_content(
     handle: &PathHandle,
     label: &str,
@@ -116,7 +116,7 @@ mod tests {
         move_aside(&handle, "../x").unwrap_err();
     }
 
-    /// As if another file system were mounted there.
+    /// Treats an ordinary directory as if it were a mount point.
     #[test]
     fn empties_mount_point() {
         let dir = tempfile::tempdir().unwrap();
@@ -134,7 +134,7 @@ mod tests {
         for name in ["lost+found", "member", "wal", "data.restore"] {
             fs::create_dir_all(data.join(name)).unwrap();
         }
-        // It was cut off after the first.
+        // Simulate a move that was interrupted after the first entry.
         fs::create_dir(data.join("data.aside-7")).unwrap();
         fs::rename(data.join("member"), data.join("data.aside-7/member")).unwrap();
         let there = Some(HostPath::parse(b"/data/data.aside-7").unwrap());

@@ -1,4 +1,4 @@
-//! The calls about files, each checked and done under its claim.
+//! Handlers of the file calls. Each validates its request, and makes any change under the client's lock.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
 use crate::path_handle::{HostPath, Root};
 
-/// What one message may hold.
+/// The maximum size of a file that fits into one message.
 const LARGEST: u64 = 16 << 20;
 
 fn mode(bits: u32) -> Result<Mode, AgentError> {
@@ -36,7 +36,7 @@ pub(crate) async fn put(host: &Arc<Host>, mut request: PutRequest) -> Result<Put
     Ok(PutReply { changed: host.change_files(claim, journaled, work).await? })
 }
 
-/// Also reports that there is nothing.
+/// Returns a file's metadata and content. A missing file is reported as absent, not as an error.
 pub(crate) async fn read(host: &Arc<Host>, request: ReadRequest) -> Result<ReadReply, AgentError> {
     let ReadRequest { path, limit } = request;
     let parsed = HostPath::parse(&path)?;

@@ -1,4 +1,4 @@
-//! Makes directories.
+//! Creation and listing of directories.
 
 use agent_api::Directory;
 use rustix::fs::{Mode, OFlags, fchmod, fchown, fstat, fsync, mkdirat, openat};
@@ -9,10 +9,11 @@ use crate::error::AgentError;
 use crate::part::names;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
-/// True when it was not there or not as wanted. Asked for again after being cut off, it finishes.
+/// Ensures that a directory exists with the given mode and owner. Returns true if anything changed. Calling it again completes an
+/// interrupted call.
 ///
 /// # Errors
-/// A symlink in the way is refused, even one to a directory.
+/// Fails if the path exists and is not a directory. A symlink is refused even if it points to a directory.
 pub(crate) fn make(handle: &PathHandle, mode: Mode, owner: Owner) -> Result<bool, AgentError> {
     let is_new = match mkdirat(handle.parent(), handle.name(), Mode::RWXU) {
         Ok(()) => true,
@@ -43,7 +44,7 @@ pub(crate) fn make(handle: &PathHandle, mode: Mode, owner: Owner) -> Result<bool
     Ok(is_new || !is_so)
 }
 
-/// Makes what is missing on the way to a path, 0755 and owned as the agent. What is there is kept.
+/// Creates the missing ancestors of `path`, with mode 0755 and the agent as owner. Existing directories are left unchanged.
 pub(crate) fn make_above(root: &Root, path: &HostPath) -> Result<(), AgentError> {
     let Some((above, _)) = path.split() else { return Ok(()) };
     match root.directory(&above) {
@@ -56,7 +57,7 @@ pub(crate) fn make_above(root: &Root, path: &HostPath) -> Result<(), AgentError>
     make(&root.handle(&above)?, mode, Owner::of_agent()).map(drop)
 }
 
-/// The names of all that is in a directory; none where there is no directory.
+/// Lists the names in a directory, sorted. The list is empty if the directory does not exist.
 pub(crate) fn list(root: &Root, path: &[u8]) -> Directory {
     let listed = HostPath::parse(path).and_then(|parsed| {
         let found = match root.directory(&parsed) {

@@ -1,4 +1,4 @@
-//! Files of the host. Works on open directories, so a path that changes meanwhile leads nowhere else.
+//! File operations on the host. They work relative to open directories, so a concurrent change of a path cannot redirect them.
 
 pub(super) mod accounts;
 pub(super) mod aside;

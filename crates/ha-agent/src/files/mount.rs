@@ -1,4 +1,4 @@
-//! Directories on which a file system is mounted. No process can rename or remove one: it is emptied and filled instead.
+//! Handling of mount points. A mount point cannot be renamed or removed, so its content is moved instead.
 
 use std::ffi::{CString, OsStr, OsString};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
@@ -13,14 +13,14 @@ use rustix::path::Arg;
 use crate::error::AgentError;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
-/// Behind the name of what was put aside, before the label.
+/// The text between the original name and the label of an entry that was moved aside.
 pub(super) const ASIDE: &str = ".aside-";
-/// Behind the name of what is to be replaced.
+/// The suffix of a directory that is prepared to replace the directory of the same name.
 pub(crate) const PREPARED: &str = ".restore";
-/// What fsck puts back is there. Each ext4 has it.
+/// The directory in which fsck places recovered files. Every ext4 file system has one.
 const FOUND: &[u8] = b"lost+found";
 
-/// Whether a file system is mounted at this very place.
+/// Returns true if a file system is mounted exactly at this path.
 pub(crate) fn is_mount_point(handle: &PathHandle) -> Result<bool, AgentError> {
     is_mounted(handle.parent(), handle.name()).map_err(handle.failed("inspect"))
 }
@@ -32,14 +32,15 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
             return Ok(it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
         }
         Err(Errno::NOENT) => return Ok(false),
-        // Linux before 5.8 does not report.
+        // Linux before 5.8 does not report the attribute, so compare device numbers.
         Ok(_) | Err(Errno::NOSYS) => {}
         Err(error) => return Err(error),
     }
     Ok(statat(parent, name, here)?.st_dev != fstat(parent)?.st_dev)
 }
 
-/// The name with this end, on the same file system: next to the path, or in it where it is a mount point.
+/// Returns a path on the same file system as `path`, named like `path` with the suffix `end`. It is next to `path`, or inside `path` if
+/// that is a mount point.
 pub(crate) fn sibling(root: &Root, path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
     let Some((above, name)) = path.split() else {
         return Err(AgentError::Invalid("nothing is next to the root".to_owned()));
@@ -55,13 +56,13 @@ pub(super) fn with_end(name: &OsStr, end: &str) -> OsString {
     name
 }
 
-/// Opens a directory, and no symlink to one.
+/// Opens a directory without following a symlink.
 pub(crate) fn open(parent: BorrowedFd<'_>, name: impl Arg) -> rustix::io::Result<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(parent, name, flags, Mode::empty())
 }
 
-/// What is in a directory.
+/// Lists the entries of a directory, sorted and without `.` and `..`.
 pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
     let all = Dir::read_from(directory)?.map(|it| Ok(it?.file_name().to_owned()));
     let mut all = all.collect::<rustix::io::Result<Vec<_>>>()?;
@@ -70,8 +71,7 @@ pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
     Ok(all)
 }
 
-/// What is in a mount point of this name, but for what belongs to the file system, what is there instead of a [`sibling`],
-/// and other mount points.
+/// Lists the entries of the mount point `name`, except `lost+found`, the [`sibling`] entries and nested mount points.
 pub(crate) fn content(directory: &OwnedFd, name: &OsStr) -> rustix::io::Result<Vec<CString>> {
     let is_sibling = |it: &[u8]| {
         it.strip_prefix(name.as_bytes())

@@ -1,4 +1,4 @@
-//! What is at a place, and what it holds.
+//! Reading the metadata and content of files.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -12,10 +12,10 @@ use sha256::Sha256;
 use crate::error::AgentError;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
-/// A step of reading.
+/// The size of the read buffer.
 const CHUNK: usize = 256 << 10;
 
-/// Everything about a path but the content. An error becomes "unobserved", which is not "absent".
+/// Returns the metadata of `path`, and the digest of a regular file. An error is reported as `StateUnknown`, never as `Absent`.
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Seen {
     let described = HostPath::parse(path).and_then(|parsed| {
         let Some(handle) = root.find(&parsed)? else { return Ok(absent(path)) };
@@ -41,7 +41,7 @@ fn observe(handle: &PathHandle) -> Result<Seen, AgentError> {
     let mut seen = seen(handle, &stat);
     match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => {
-            // It may have gone or changed its kind since.
+            // The file may have been removed or replaced since `statat`.
             let Some((file, stat)) = open(handle)? else {
                 return Ok(absent(handle.path().bytes()));
             };
@@ -58,9 +58,9 @@ fn observe(handle: &PathHandle) -> Result<Seen, AgentError> {
     Ok(seen)
 }
 
-/// Opens a regular file without following a symlink. None when nothing is there.
+/// Opens a regular file without following a symlink. Returns `None` if it does not exist.
 pub(crate) fn open(handle: &PathHandle) -> Result<Option<(File, Stat)>, AgentError> {
-    // Without waiting, as opening a FIFO would.
+    // `NONBLOCK` keeps the call from blocking on a FIFO.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = match openat(handle.parent(), handle.name(), flags, Mode::empty()) {
         Err(Errno::NOENT) => return Ok(None),
@@ -76,7 +76,7 @@ pub(crate) fn open(handle: &PathHandle) -> Result<Option<(File, Stat)>, AgentErr
     Ok(Some((file.into(), stat)))
 }
 
-/// The content of a regular file, and what it is. A larger file than `limit` is refused.
+/// Returns the metadata and content of a regular file. Fails if the file is larger than `limit`.
 pub(crate) fn read(handle: &PathHandle, limit: u64) -> Result<(Seen, Vec<u8>), AgentError> {
     let Some((file, stat)) = open(handle)? else {
         return Ok((absent(handle.path().bytes()), Vec::new()));
@@ -87,7 +87,8 @@ pub(crate) fn read(handle: &PathHandle, limit: u64) -> Result<(Seen, Vec<u8>), A
     Ok((seen, content))
 }
 
-/// The same for files of the system that a distribution may have made a symlink.
+/// Reads a file of at most `limit` bytes, following symlinks, because a distribution may have made a system file a symlink. Returns
+/// `None` if the file does not exist.
 pub(crate) fn follow(handle: &PathHandle, limit: u64) -> Result<Option<Vec<u8>>, AgentError> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
     match openat(handle.parent(), handle.name(), flags, Mode::empty()) {

@@ -1,4 +1,4 @@
-//! Whose a file is to be.
+//! File owners, resolved from user and group names.
 
 use rustix::fs::{Gid, Uid};
 use rustix::process::{getegid, geteuid};
@@ -19,13 +19,14 @@ impl Owner {
         Self { user: geteuid(), group: getegid() }
     }
 
-    /// Names or numbers; what is empty is the agent's own. So is every name on a host in a directory, which has no users.
+    /// Resolves a user and a group, each given by name or number. An empty string means the agent's own ID. On a local host, which has
+    /// no accounts, every name does too.
     pub(crate) fn named(root: &Root, user: &str, group: &str) -> Result<Self, AgentError> {
         let agent = Self::of_agent();
         let number = |name: &str, database: Database, own: u32| match name.parse::<u32>() {
             _ if name.is_empty() => Ok(own),
             Err(_) if root.is_own() => Ok(own),
-            // The kernel reads it as "unchanged".
+            // `chown` interprets this value as "leave unchanged".
             Ok(u32::MAX) => Err(AgentError::Invalid(format!("{name} is not a numeric account ID"))),
             Ok(number) => Ok(number),
             Err(_) => account(root, database, name)?.map(|it| it.number).ok_or_else(|| {

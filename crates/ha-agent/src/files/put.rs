@@ -1,4 +1,4 @@
-//! Writes a whole file or nothing.
+//! Atomic file writes.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -16,7 +16,7 @@ use super::owner::Owner;
 use crate::error::AgentError;
 use crate::path_handle::{OWN, PathHandle};
 
-/// How a file is to be.
+/// The desired content, mode and owner of a file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted<'a> {
     pub(crate) content: &'a [u8],
@@ -24,14 +24,14 @@ pub(crate) struct Wanted<'a> {
     pub(crate) owner: Owner,
 }
 
-/// True when it was not as wanted.
+/// Ensures that a file has the wanted content, mode and owner. Returns true if it had to be written.
 ///
 /// # Guarantees
-/// Who reads the path sees what was there before or what is wanted, whenever the process or the machine stops. What is
-/// as wanted is not written. A symlink in the way is replaced, not followed; a directory in the way is refused.
+/// A reader sees either the old file or the new file, even if the process or the machine crashes. A file that already matches is not
+/// rewritten. A symlink at the path is replaced, not followed. A directory at the path is refused.
 ///
 /// # Caveats
-/// Something cut off leaves one file next to, which the next put to the same path sweeps away.
+/// An interrupted write leaves a temporary file. The next write to that path removes it.
 pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
     if is_as_wanted(handle, wanted)? {
         return Ok(false);
@@ -42,7 +42,7 @@ pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, Agent
             .map_err(handle.failed("put in its place"))
     });
     if let Err(error) = written {
-        // It would do no harm there; the first error is the one to report.
+        // Report the first error. A leftover temporary file is harmless.
         let _ = unlinkat(handle.parent(), &name, AtFlags::empty());
         return Err(error);
     }
@@ -50,7 +50,7 @@ pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, Agent
     Ok(true)
 }
 
-/// Only a regular file can be. What cannot be read is not as wanted.
+/// Returns true if the path is a regular file with the wanted content, mode and owner.
 fn is_as_wanted(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentError> {
     let (file, stat) = match observe::open(handle) {
         Ok(Some(opened)) => opened,
@@ -71,7 +71,7 @@ fn is_as_wanted(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentEr
 
 fn write(handle: &PathHandle, mut file: File, wanted: Wanted<'_>) -> Result<(), AgentError> {
     let (user, group) = (wanted.owner.user, wanted.owner.group);
-    // The owner first: the kernel takes some bits of the mode away with a change of owner.
+    // Set the owner first, because changing it clears the setuid and setgid bits.
     fchown(&file, Some(user), Some(group)).map_err(handle.failed("give an owner to"))?;
     fchmod(&file, wanted.mode).map_err(handle.failed("give a mode to"))?;
     file.write_all(wanted.content)
@@ -79,8 +79,8 @@ fn write(handle: &PathHandle, mut file: File, wanted: Wanted<'_>) -> Result<(), 
     fsync(&file).map_err(handle.failed("make durable"))
 }
 
-/// A new file next to, named after the target, and locked while it is written. An unlocked one with this name was left
-/// by an agent that was killed.
+/// Creates and locks the temporary file next to the target. An unlocked file with the same name is the leftover of a killed agent, and
+/// is replaced.
 fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
     let name = temporary_name(handle);
     let flags = OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -109,7 +109,7 @@ fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
     Err(AgentError::Refused(format!("{} is being written by another process", handle.path())))
 }
 
-/// What becomes of this place is made under this name first. Short whatever the length of the name.
+/// Returns the temporary name under which the target is written. It is derived from a hash, so it is short for any target name.
 pub(crate) fn temporary_name(handle: &PathHandle) -> OsString {
     format!("{OWN}{}", hex(&Sha256::digest(handle.name().as_bytes())[..8])).into()
 }

@@ -1,4 +1,4 @@
-//! Removes a file, an empty directory, or a tree.
+//! Removal of files, empty directories and directory trees.
 
 use std::os::fd::{AsFd as _, BorrowedFd};
 
@@ -10,11 +10,11 @@ use super::mount;
 use crate::error::AgentError;
 use crate::path_handle::PathHandle;
 
-/// True when there was something. A symlink goes itself. A mount point stays, and what is in it goes, but for what was put aside
-/// there.
+/// Removes the entry, recursively if `tree` is set, and returns true if anything was removed. A symlink is removed, not followed. A
+/// mount point is emptied instead, except for entries that were moved aside there.
 ///
 /// # Errors
-/// A directory that is not empty, unless `tree`; anything below on another file system.
+/// Fails on a non-empty directory or a mount point unless `tree` is set, and if another file system is mounted inside the tree.
 pub(crate) fn remove(handle: &PathHandle, tree: bool) -> Result<bool, AgentError> {
     let stat = match statat(handle.parent(), handle.name(), AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => return Ok(false),
@@ -43,7 +43,7 @@ pub(crate) fn remove(handle: &PathHandle, tree: bool) -> Result<bool, AgentError
     Ok(removed)
 }
 
-/// Whether there was something.
+/// Removes the content of a mount point. Returns true if there was any.
 fn empty(handle: &PathHandle, device: u64) -> rustix::io::Result<bool> {
     let directory = mount::open(handle.parent(), handle.name())?;
     let content = mount::content(&directory, handle.name())?;
@@ -54,7 +54,8 @@ fn empty(handle: &PathHandle, device: u64) -> rustix::io::Result<bool> {
     Ok(!content.is_empty())
 }
 
-/// Never follows a symlink: each level is opened as a directory from the one above.
+/// Removes `name` recursively. Fails with `EXDEV` at an entry that is not on `device`. Never follows a symlink, because each level is
+/// opened as a directory relative to its parent.
 pub(crate) fn remove_tree(
     parent: BorrowedFd<'_>,
     name: impl Arg + Copy,
@@ -70,7 +71,7 @@ pub(crate) fn remove_tree(
     if is_directory(stat.st_mode) {
         let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let opened = openat(parent, name, flags, Mode::empty())?;
-        // The descriptor of a `Dir` is its own.
+        // `Dir` opens its own descriptor, so `opened` remains usable.
         for entry in Dir::read_from(&opened)? {
             let entry = entry?;
             if ![c".", c".."].contains(&entry.file_name()) {
@@ -116,7 +117,7 @@ mod tests {
         assert!(!remove(&handle, true).unwrap());
     }
 
-    /// As if another file system were mounted there.
+    /// Treats an ordinary directory as if it were a mount point.
     #[test]
     fn empties_mount_point() {
         let dir = tempfile::tempdir().unwrap();

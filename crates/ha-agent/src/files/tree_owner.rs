@@ -1,4 +1,4 @@
-//! The owner of all files in the data directory of a service: checked and corrected.
+//! Checking and correcting the ownership of the files in a service's data directory.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -14,7 +14,7 @@ use super::owner::Owner;
 use crate::error::AgentError;
 use crate::path_handle::{HostPath, Root};
 
-/// A data directory of etcd is three levels deep.
+/// The maximum recursion depth. A data directory of etcd is three levels deep.
 const MAX_DEPTH: usize = 8;
 
 /// Returns the first path in a tree that belongs to another user. Returns `None` too if the tree cannot be read.
@@ -30,7 +30,7 @@ pub(crate) fn first_misowned(root: &Root, tree: &OwnedTree) -> Option<Bytes> {
     first
 }
 
-/// Gives every file in a tree to this owner. Returns true if a file had another owner.
+/// Changes every file in a tree that belongs to another user to `owner`. Returns true if there was such a file.
 pub(crate) fn correct(root: &Root, path: &HostPath, owner: Owner) -> Result<bool, AgentError> {
     let mut is_changed = false;
     let mut change_owner = |_: &HostPath, file: &OwnedFd| {
@@ -69,7 +69,7 @@ fn visit(
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let below = path.join(OsStr::from_bytes(entry.as_bytes()));
         match openat(&directory, &entry, flags, Mode::empty()) {
-            // The service removes its old files at any time.
+            // The service may delete its old files at any time.
             Err(Errno::NOENT) => {}
             opened => visit(&opened?, &below, user, depth - 1, found)?,
         }
