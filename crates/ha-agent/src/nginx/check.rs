@@ -1,4 +1,4 @@
-//! One check of a backend: a connection, and over it a page if one is named.
+//! A single health check of a backend: a TCP connection, followed by an HTTPS request if a page is configured.
 #![expect(clippy::disallowed_methods, reason = "connects to backends")]
 
 use std::io;
@@ -16,10 +16,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// A status line is shorter.
+/// The maximum number of bytes to read, which is enough for a status line.
 const MOST: u64 = 64;
 
-/// How all backends are checked.
+/// The timeout and the optional HTTPS request with which all backends are checked.
 #[derive(Clone)]
 pub(super) struct Checker {
     limit: Duration,
@@ -27,8 +27,10 @@ pub(super) struct Checker {
 }
 
 impl Checker {
+    /// Creates a checker from the configured health checks.
+    ///
     /// # Errors
-    /// The CA cannot be read, or the name is none.
+    /// Fails if the CA file cannot be read or the server name is invalid.
     pub(super) fn new(checks: &Checks) -> io::Result<Self> {
         let page = checks
             .page
@@ -37,8 +39,10 @@ impl Checker {
         Ok(Self { limit: Duration::from_millis(checks.timeout), page: page.transpose()? })
     }
 
+    /// Checks the backend at `at` once.
+    ///
     /// # Errors
-    /// Why it fails.
+    /// Fails if the connection or the request fails or times out, or if the status is not 200.
     pub(super) async fn check(&self, at: SocketAddr) -> io::Result<()> {
         let late = || io::Error::from(io::ErrorKind::TimedOut);
         let stream = timeout(self.limit, TcpStream::connect(at)).await.map_err(|_| late())??;
@@ -115,7 +119,7 @@ mod tests {
             server_name: "kubernetes".to_owned(),
             path: "/readyz".to_owned(),
         };
-        // It accepts, and sends nothing.
+        // The listener accepts the connection but never responds.
         let checker = Checker::new(&Checks { page: Some(page), ..checks }).unwrap();
         let error = checker.check(at).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);

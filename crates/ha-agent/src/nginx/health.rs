@@ -1,4 +1,4 @@
-//! What rows of checks report of backends, by the rules of HAProxy. Pure.
+//! The health of backends, derived from consecutive check results by the rules of HAProxy. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -7,13 +7,13 @@ use std::time::Duration;
 use formats::nginx::Checks;
 use tokio::time::Instant;
 
-/// Backends that begin to fail within this time have one reason, such as etcd without a quorum.
+/// The window within which failures of backends are assumed to share a cause, such as etcd losing its quorum.
 const TOGETHER: Duration = Duration::from_secs(5);
 
-/// Between two checks of a backend that is out.
+/// The interval between checks of a backend that is down.
 const WHILE_DOWN: Duration = Duration::from_secs(1);
 
-/// All backends.
+/// The health state of all backends.
 #[derive(Debug)]
 pub(super) struct Health {
     checks: Checks,
@@ -22,14 +22,14 @@ pub(super) struct Health {
 
 #[derive(Debug)]
 struct Backend {
-    /// Since when it fails. None: it does not.
+    /// The time at which the backend was marked down, or `None` while it is up.
     failing: Option<Instant>,
-    /// Checks in a row that report otherwise.
+    /// The number of consecutive check results that contradict the current state.
     against: u8,
 }
 
 impl Health {
-    /// `out` are those that failed before.
+    /// Creates the state for the backends in `all`. The backends in `out` start as down.
     pub(super) fn new(
         checks: Checks,
         all: BTreeSet<SocketAddr>,
@@ -42,7 +42,7 @@ impl Health {
         Self { checks, backends: all.into_iter().map(backend).collect() }
     }
 
-    /// Whether this check has taken the backend in or out, and when the next one is due.
+    /// Records a check result. Returns true if the backend went up or down, and the delay until its next check.
     pub(super) fn note(
         &mut self,
         at: SocketAddr,
@@ -65,12 +65,13 @@ impl Health {
         (changes, pause)
     }
 
-    /// Those that fail.
+    /// Returns the backends that are down.
     pub(super) fn failing(&self) -> BTreeSet<SocketAddr> {
         self.failures().map(|it| it.0).collect()
     }
 
-    /// Those that are given no connections. While all fail, the last ones are: nothing would be gained without them.
+    /// Returns the backends that must receive no connections. If all backends are down, those that failed last keep receiving
+    /// connections, because excluding every backend would not help.
     pub(super) fn out(&self) -> BTreeSet<SocketAddr> {
         let is_in = |since: Instant| match self.failures().map(|it| it.1).max() {
             Some(last) => last.duration_since(since) <= TOGETHER,

@@ -1,5 +1,5 @@
-//! Nginx in front of API servers, with what it lacks for that: `start` gives it a socket for an address that another node may have
-//! at that time, and `watch` checks its backends, by `check` and `health`, and takes out those that fail.
+//! Features that Nginx lacks as a load balancer for API servers. `start` gives Nginx a socket for an address that another node may
+//! currently hold. `watch` checks the backends, using `check` and `health`, and disables those that fail.
 
 mod check;
 mod health;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 pub(super) use self::start::start;
 pub(super) use self::watch::watch;
 
-/// The copy of the configuration that Nginx reads.
+/// Returns the path of the configuration copy that Nginx reads.
 fn running(run: &Path) -> PathBuf {
     run.join("nginx.conf")
 }

@@ -1,7 +1,7 @@
-//! Becomes Nginx.
+//! The launcher that binds the listening sockets and then executes Nginx.
 //!
-//! Nginx binds to no address that its host does not have, and a virtual IP is with one node at a time. So the socket is made here,
-//! and handed over as from one version of Nginx to the next while it runs (`ngx_add_inherited_sockets`).
+//! Nginx cannot bind to an address that its host does not have, and only one node holds the virtual IP at a time. The sockets are
+//! therefore created here, and passed on with the mechanism that Nginx uses for live binary upgrades (`ngx_add_inherited_sockets`).
 #![expect(clippy::disallowed_methods, reason = "writes the file of Nginx, and becomes Nginx")]
 
 use std::fs;
@@ -17,12 +17,12 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use crate::options::Nginx;
 
 const PROGRAM: &str = "/usr/sbin/nginx";
-/// Numbers of sockets, each with a `;`.
+/// The environment variable that lists inherited sockets: descriptor numbers, each followed by `;`.
 const SOCKETS: &str = "NGINX";
-/// What Nginx asks for on its own.
+/// The listen backlog, which is the default of Nginx.
 const WAITING: i32 = 511;
 
-/// Returns only when it could not be done.
+/// Replaces this process with Nginx. Returns only on failure.
 pub(crate) fn start(args: &Nginx) -> io::Error {
     let sockets = match prepare(args) {
         Ok(sockets) => sockets,
@@ -40,7 +40,7 @@ fn prepare(args: &Nginx) -> io::Result<Vec<OwnedFd>> {
     fs::write(super::running(&args.run), &config)?;
     for entry in fs::read_dir(&args.run)? {
         let path = entry?.path();
-        // One that was killed leaves its socket, to which the next could not bind.
+        // A killed Nginx leaves its Unix socket behind, and the next Nginx could not bind to that path.
         if path.extension().is_some_and(|it| it == "sock") {
             fs::remove_file(path)?;
         }
@@ -52,7 +52,7 @@ fn prepare(args: &Nginx) -> io::Result<Vec<OwnedFd>> {
     listens(&config).into_iter().map(bound).collect()
 }
 
-/// Stays open in the binary that this one becomes.
+/// Creates a listening socket that stays open across `exec`. The host need not have `address`.
 fn bind(address: SocketAddr) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let flags = SocketFlags::NONBLOCK;
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn binds_to_address_of_other_node() {
-        // For documentation (RFC 5737): no host has it.
+        // This address is reserved for documentation (RFC 5737), so no host has it.
         let socket = bind("192.0.2.1:0".parse().unwrap()).unwrap();
         let flags = rustix::io::fcntl_getfd(&socket).unwrap();
         assert!(flags.is_empty(), "it would be closed in the next program");

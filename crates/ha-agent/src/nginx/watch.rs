@@ -1,5 +1,7 @@
-//! Checks the backends of Nginx, and lets it read its file again when one fails or is back. It reads the configuration once: the
-//! provider starts it again for another one, which reaches Nginx by it.
+//! The service that checks the backends of Nginx, and rewrites and reloads the Nginx configuration when a backend fails or recovers.
+//!
+//! The service reads the source configuration once. To change it, the provider restarts the service, which then passes the new
+//! configuration to Nginx.
 #![expect(clippy::disallowed_methods, reason = "checks by the clock, and writes the file of Nginx")]
 
 use std::fs;
@@ -19,18 +21,18 @@ use super::running;
 use crate::daemon::{self, log};
 use crate::options::Nginx;
 
-/// What the service knows.
+/// The state of the health check service.
 struct Watch {
-    /// With all backends in.
+    /// The source configuration, with all backends enabled.
     source: String,
-    /// Where Nginx runs.
+    /// The runtime directory of Nginx.
     run: PathBuf,
     health: Health,
-    /// Whether Nginx has read its file since it was written.
+    /// True if Nginx has been told to reload since its configuration was last written.
     is_reported: bool,
 }
 
-/// Stays until the process is ended.
+/// Runs the service until the process is terminated.
 pub(crate) fn watch(args: &Nginx) -> io::Result<()> {
     let source = fs::read_to_string(&args.config)?;
     let checks = Checks::of(&source)
@@ -42,7 +44,7 @@ pub(crate) fn watch(args: &Nginx) -> io::Result<()> {
 }
 
 impl Watch {
-    /// What was out before stays out until it is checked.
+    /// Creates the state. Backends that the running configuration marks as failing stay down until they pass their checks.
     fn new(source: String, checks: Checks, run: PathBuf) -> Self {
         let before = fs::read_to_string(running(&run)).unwrap_or_default();
         let health = Health::new(checks, backends(&source), &marked(&before), Instant::now());
@@ -75,10 +77,11 @@ impl Watch {
         }
     }
 
-    /// Looks each time: Nginx may have started again, with all backends in.
+    /// Updates the running configuration and reloads Nginx if necessary. Reads the file on every call, because Nginx may have restarted
+    /// with all backends enabled.
     fn apply(&mut self) {
         let path = running(&self.run);
-        // While it does not run, there is no file.
+        // The file does not exist while Nginx is not running.
         let Ok(found) = fs::read_to_string(&path) else { return };
         let wanted = mark(&self.source, &self.health.failing(), &self.health.out());
         if found != wanted {
@@ -92,11 +95,11 @@ impl Watch {
         self.is_reported = self.is_reported || self.report().is_some();
     }
 
-    /// None: it has not started yet.
+    /// Sends SIGHUP to Nginx so that it reloads. Returns `None` if Nginx is not running yet.
     fn report(&self) -> Option<()> {
         let number = fs::read_to_string(self.run.join("pid")).ok()?;
         let process = Pid::from_raw(number.trim().parse().ok()?)?;
-        // The number may be that of another process by now.
+        // The PID may have been reused by another process.
         let line = fs::read(format!("/proc/{}/cmdline", process.as_raw_nonzero())).ok()?;
         let config = running(&self.run).display().to_string();
         let is_nginx = line.windows(config.len()).any(|it| it == config.as_bytes());
@@ -124,12 +127,12 @@ mod tests {
         watch.health.note(a, false, now);
         watch.apply();
         assert!(!running(&run).exists(), "Nginx does not run");
-        // Nginx starts.
+        // Simulate the start of Nginx.
         fs::write(running(&run), &source).unwrap();
         watch.apply();
         let out = || marked(&fs::read_to_string(running(&run)).unwrap());
         assert_eq!(out(), BTreeSet::from([a]));
-        // The same for another configuration.
+        // The marks also survive a restart of the service with a new configuration.
         let mut next = Watch::new(format!("# new\n{source}"), checks, run.clone());
         next.apply();
         assert_eq!(out(), BTreeSet::from([a]));
