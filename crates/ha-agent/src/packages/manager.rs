@@ -1,4 +1,4 @@
-//! The package managers: what each is called with, and how its answers are read. Pure.
+//! The command lines of the supported package managers, and the parsing of their output. Does no I/O.
 
 use agent_api::OperatingSystem;
 
@@ -11,7 +11,7 @@ pub(super) enum Manager {
     Zypper,
 }
 
-/// The words that distributions use for themselves and for what they are made after.
+/// The package manager for each `ID` or `ID_LIKE` value in `/etc/os-release`.
 const DISTRIBUTIONS: [(&str, Manager); 9] = [
     ("debian", Manager::Apt),
     ("ubuntu", Manager::Apt),
@@ -24,20 +24,20 @@ const DISTRIBUTIONS: [(&str, Manager); 9] = [
     ("sles", Manager::Zypper),
 ];
 
-/// What a binary is called where it does not have its usual name. Its options are the same.
+/// Returns the alternative name of a binary on some distributions. The alternative takes the same options.
 pub(super) fn other_name(program: &str) -> Option<&'static str> {
     (program == "dnf").then_some("dnf5")
 }
 
 impl Manager {
-    /// By `ID`, then by `ID_LIKE` of `/etc/os-release`.
+    /// Selects the package manager by `ID`, then by `ID_LIKE`, of `/etc/os-release`.
     pub(super) fn of(os: &OperatingSystem) -> Option<Self> {
         let mut words = std::iter::once(&os.id).chain(&os.like);
         words.find_map(|word| Some(DISTRIBUTIONS.iter().find(|(name, _)| name == word)?.1))
     }
 
-    /// Binary and arguments, before the names. Asks nothing, waits up to five minutes for the process that has the packages,
-    /// keeps configuration files that were changed. `env` sets what has no option.
+    /// Returns the install command, to which the package names are appended. It is non-interactive, waits up to five minutes for the
+    /// package lock where supported, and keeps modified configuration files. `env` supplies the settings that have no option.
     pub(super) fn install(self) -> &'static [&'static str] {
         match self {
             Self::Apt => &[
@@ -76,7 +76,7 @@ impl Manager {
         }
     }
 
-    /// Gets new lists of packages. Absent: the installation does it automatically.
+    /// Returns the command that updates the package lists, or `None` if installing updates them automatically.
     pub(super) fn refresh(self) -> Option<&'static [&'static str]> {
         match self {
             Self::Apt => {
@@ -95,8 +95,8 @@ impl Manager {
         }
     }
 
-    /// The line of a failed run that reports that another process holds a lock. apt waits for those of dpkg alone
-    /// (`DPkg::Lock::Timeout`), and never for those of its lists and its downloads; dnf 5 never waits for that of rpm.
+    /// Returns the line of `stderr` that says another process holds a lock, if there is one. apt waits only for dpkg's locks
+    /// (`DPkg::Lock::Timeout`), never for the locks on its lists and downloads. dnf 5 never waits for rpm's lock.
     pub(super) fn locked(stderr: &[u8]) -> Option<String> {
         const LOCKED: [&str; 5] = [
             "Could not get lock",
@@ -110,7 +110,7 @@ impl Manager {
         Some(line.trim_start_matches("E: ").trim().to_owned())
     }
 
-    /// Asks for versions.
+    /// Returns the command that prints the installed versions of the packages appended to it.
     pub(super) fn query(self) -> &'static [&'static str] {
         match self {
             Self::Apt => &[
@@ -126,18 +126,18 @@ impl Manager {
         }
     }
 
-    /// Whether the question was answered: a package that is not known makes a status of its own.
+    /// Returns true if the query produced a valid answer. An unknown package causes a non-zero status but is not a failure.
     pub(super) fn is_answer(self, status: Option<i32>, stderr: &[u8]) -> bool {
         match self {
             Self::Apt | Self::Apk => matches!(status, Some(0 | 1)),
-            // The status is the number of packages that are not known; an error has a line of its own.
+            // rpm's status is the number of unknown packages, so a failure shows only as a line on stderr.
             Self::Dnf | Self::Zypper => {
                 status.is_some() && !String::from_utf8_lossy(stderr).contains("error:")
             }
         }
     }
 
-    /// The installed version in an answer.
+    /// Extracts the installed version of the package `name` from the query's output.
     pub(super) fn version(self, answer: &str, name: &str) -> Option<String> {
         let version = answer.lines().find_map(|line| match self {
             Self::Apk => {
@@ -215,7 +215,8 @@ mod tests {
             let printed = format!("warning\n{line}\nClose this application before trying again.\n");
             assert_eq!(Manager::locked(printed.as_bytes()).as_deref(), Some(line));
         }
-        // Otherwise it waits as long as the other one runs, and its own time ends in the middle of an installation.
+        // Without this option, dnf waits as long as the other process runs, and its own timeout could then expire during the
+        // installation.
         assert!(Manager::Dnf.install().contains(&"--setopt=exit_on_lock=True"));
         assert_eq!(Manager::locked(b"E: Unable to locate package haproxy\n"), None);
     }

@@ -1,4 +1,4 @@
-//! Packages of the distribution: what is missing is installed, what is there keeps its version.
+//! Installation of missing distribution packages. Installed packages keep their version.
 #![expect(clippy::disallowed_methods, reason = "measures how long another process holds a lock")]
 
 mod manager;
@@ -19,16 +19,16 @@ use super::path_handle::Root;
 use super::program::{self, Call, Ended};
 use super::{mutex, name};
 
-/// An installation over a slow line. What runs then is killed, and the package manager has to be repaired.
+/// The timeout of an installation, which allows for a slow link. After it the package manager is killed and needs repair.
 const LIMIT: Duration = Duration::from_mins(30);
 const OBSERVATION_LIMIT: Duration = Duration::from_mins(1);
-/// How long another process may hold a lock of the package manager, as in the options of [`Manager`].
+/// The maximum wait for another process's package lock. It matches the timeouts in the options of [`Manager`].
 const LOCK_LIMIT: Duration = Duration::from_mins(5);
-/// No caller is notified when it is free.
+/// The polling interval for the package lock. Waiters are not notified when it becomes free.
 const LOCK_PAUSE: Duration = Duration::from_millis(500);
 const MOST_PACKAGES: usize = 200;
 
-/// Installs what is missing.
+/// Installs the requested packages that are missing.
 pub(super) async fn ensure(
     host: &Arc<Host>,
     mut request: EnsurePackagesRequest,
@@ -45,7 +45,7 @@ pub(super) async fn ensure(
             return Ok(EnsurePackagesReply { changed: false, packages: before });
         }
         let _alone = mutex::alone(&here.root, LIMIT, here.life.ending()).await?;
-        // Checked again: the process that was at it before may have installed the same.
+        // Query again, because the previous holder of the mutex may have installed the same packages.
         let missing = absent(&query(manager, &request.names).await?);
         if !missing.is_empty() {
             install(manager, &missing).await?;
@@ -62,7 +62,8 @@ pub(super) async fn ensure(
     host.change(claim, journaled, work).await
 }
 
-/// The packages in the order of their names. A failure becomes an error of each, which is not "absent".
+/// Returns the state of each package, in the order of `names`. A failure is reported in each package's `error` field, so that it is not
+/// mistaken for an absent package.
 pub(super) async fn observe(root: &Root, names: &[String]) -> Vec<Package> {
     let seen = async {
         check(names)?;
@@ -121,7 +122,7 @@ fn absent(packages: &[Package]) -> Vec<String> {
     absent.map(|it| it.name.clone()).collect()
 }
 
-/// Tries with the lists of packages that the host has, and once more with new ones.
+/// Installs packages using the host's current package lists. If that fails, refreshes the lists and tries once more.
 async fn install(manager: Manager, names: &[String]) -> Result<(), AgentError> {
     let command = [manager.install(), &words(names)].concat();
     let first = call_unlocked(&command, LOCK_LIMIT).await?;
@@ -132,7 +133,7 @@ async fn install(manager: Manager, names: &[String]) -> Result<(), AgentError> {
     success(call_unlocked(&command, LOCK_LIMIT).await?, &format!("install {}", names.join(" ")))
 }
 
-/// Runs it again for as long as another process holds a lock that it needs.
+/// Runs `command`, and retries it for up to `limit` while another process holds a lock that it needs.
 async fn call_unlocked(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
     let began = Instant::now();
     loop {
@@ -149,7 +150,7 @@ async fn call_unlocked(command: &[&str], limit: Duration) -> Result<Ended, Agent
     }
 }
 
-/// A package manager prints at the end what went wrong.
+/// Converts a failed run into an error. Quotes the end of the output, where package managers print the cause.
 fn success(ended: Ended, doing: &str) -> Result<(), AgentError> {
     let tail = |text: &[u8]| text[text.len().saturating_sub(1500)..].to_vec();
     let (stderr, stdout) = (tail(&ended.stderr), tail(&ended.stdout));
@@ -161,7 +162,7 @@ fn words(names: &[String]) -> Vec<&str> {
     names.iter().map(String::as_str).collect()
 }
 
-/// The first word is the binary.
+/// Runs `command`, whose first word names the binary.
 async fn call(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
     let [name, arguments @ ..] = command else {
         return Err(AgentError::Invalid("no binary is named".to_owned()));
@@ -171,7 +172,7 @@ async fn call(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
         None => Err(error),
     })?;
     let arguments = arguments.iter().map(OsString::from).collect();
-    // Not ended with the agent: cut off, it leaves packages half installed.
+    // The command is not killed when the agent shuts down, because that would leave packages half installed.
     let (input, until) = (Bytes::new(), Bytes::new());
     program::run(Call { program, arguments, input, limit, until, ending: None }).await
 }
@@ -209,7 +210,7 @@ mod tests {
     #[tokio::test]
     async fn queries_this_machine() {
         let root = Root::open(None).unwrap();
-        // Nothing to ask on a machine whose distribution is not known.
+        // Skip the test on an unknown distribution.
         let Ok(manager) = manager(&root) else { return };
         let name = match manager {
             Manager::Apt => "dpkg",
