@@ -1,4 +1,4 @@
-//! A certificate CA: a directory with a key and a certificate of its own.
+//! A certificate authority (CA), stored as a directory with a private key and a certificate.
 
 use agent_api::file::Kind;
 use rcgen::{
@@ -19,23 +19,23 @@ use crate::path_handle::{HostPath, PathHandle, Root};
 
 const KEY: &str = "ca.key";
 const CERTIFICATE: &str = "ca.crt";
-/// A certificate has some 600 bytes.
+/// The maximum file size. A certificate has about 600 bytes.
 const MOST_BYTES: u64 = 64 << 10;
 
-/// A key with the certificate that it signs for. Not printable, as its key is not.
+/// A CA's private key and certificate. It does not implement `Debug`, so that the key cannot be printed.
 pub(super) struct Ca {
     pub(super) key: KeyPair,
-    /// PEM.
+    /// The certificate in PEM.
     pub(super) certificate: String,
-    /// The same in DER.
+    /// The certificate in DER.
     pub(super) der: Vec<u8>,
 }
 
 impl Ca {
-    /// What is in a directory. None when neither half is there.
+    /// Loads the CA in `directory`. Returns `None` if neither the key nor the certificate exists.
     ///
     /// # Errors
-    /// Half of a CA; a certificate that belongs to another key or may not sign.
+    /// Fails if only one of the files exists, or if the certificate is for another key or is not a CA certificate.
     pub(super) fn find(root: &Root, directory: &HostPath) -> Result<Option<Self>, AgentError> {
         let handle = |name: &str| root.find(&directory.join(name.as_ref()));
         let (Some(at_key), Some(at_certificate)) = (handle(KEY)?, handle(CERTIFICATE)?) else {
@@ -55,7 +55,7 @@ impl Ca {
         }
     }
 
-    /// A new one, valid for so many days.
+    /// Generates a self-signed CA that is valid for `days` days.
     pub(super) fn generate(common_name: &str, days: u32, now: i64) -> Result<Self, AgentError> {
         if days == 0 {
             return Err(AgentError::Invalid("a CA lives for a day at least".to_owned()));
@@ -76,14 +76,14 @@ impl Ca {
         Ok(Self { key, certificate: made.pem(), der: made.der().to_vec() })
     }
 
-    /// Writes both files into a temporary directory and renames that: a reader sees a whole CA or none. An empty
-    /// directory in the way is replaced.
+    /// Writes both files into a temporary directory and renames it, so that a reader sees either a complete CA or none. An empty
+    /// directory at the path is replaced.
     ///
     /// # Errors
-    /// A directory in the way that holds anything.
+    /// Fails if the path is a non-empty directory or a file.
     pub(super) fn put(&self, handle: &PathHandle) -> Result<(), AgentError> {
         let sibling = handle.sibling(&temporary_name(handle))?;
-        // What a killed agent left. No process has seen it, so nothing was signed with it.
+        // Remove the leftovers of a killed agent. No process has loaded that CA, so it has signed nothing.
         remove::remove(&sibling, true)?;
         let written = self.write(&sibling).and_then(|()| {
             renameat(sibling.parent(), sibling.name(), handle.parent(), handle.name()).map_err(
@@ -97,7 +97,7 @@ impl Ca {
             )
         });
         if let Err(error) = written {
-            // It would do no harm there; the first error is the one to report.
+            // Report the first error. A leftover temporary directory is harmless.
             let _ = remove::remove(&sibling, true);
             return Err(error);
         }
@@ -114,7 +114,7 @@ impl Ca {
         put(&sibling.below(CERTIFICATE)?, wanted).map(drop)
     }
 
-    /// None when they do not belong together, or the certificate is not that of a CA.
+    /// Combines a key and a certificate. Returns `None` if they do not match or the certificate is not a CA certificate.
     fn join(key: KeyPair, certificate: &[u8]) -> Option<Self> {
         let blocks: Vec<_> = Pem::iter_from_buffer(certificate).collect::<Result<_, _>>().ok()?;
         let [block] = blocks.as_slice() else { return None };
@@ -153,7 +153,7 @@ mod tests {
         assert!(found.der == made.der && found.certificate == made.certificate);
         let names = fs::read_dir(dir.path()).unwrap().map(|it| it.unwrap().file_name());
         assert_eq!(names.collect::<Vec<_>>(), ["ca"]);
-        // One that is there is not overwritten, no matter who asks.
+        // An existing CA is never overwritten.
         let another = Ca::generate("etcd-prod", 3652, NOW).unwrap();
         another.put(&handle).unwrap_err();
         assert!(Ca::find(&root, &path).unwrap().unwrap().der == made.der);

@@ -1,4 +1,4 @@
-//! Certificates of services and their clients, signed by a CA.
+//! Signing of server and client certificates with a CA.
 
 use agent_api::SignRequest;
 use rcgen::{
@@ -15,13 +15,13 @@ use super::ca::Ca;
 use super::{failed, subject};
 use crate::error::AgentError;
 
-/// A certificate as the request specifies, for the public key of its CSR. `now`: nanoseconds since 1970.
+/// Signs a certificate as `request` specifies, for the public key in its CSR. `now` is the Unix time in nanoseconds.
 ///
 /// # Guarantees
-/// It is never that of a CA, and ends no later than the one that signs it.
+/// The result is never a CA certificate, and expires no later than the CA.
 ///
 /// # Errors
-/// A CA that is not valid now; a CSR that was not signed with its own key, or is for another kind of key.
+/// Fails if the CA is not currently valid, or if the CSR is not signed with its own key or that key is not ECDSA P-256.
 pub(super) fn sign(ca: &Ca, request: &SignRequest, now: i64) -> Result<String, AgentError> {
     let key = public_key(request.csr.as_bytes()).ok_or_else(|| {
         AgentError::Invalid("the CSR is none for a key of ECDSA P-256".to_owned())
@@ -29,7 +29,7 @@ pub(super) fn sign(ca: &Ca, request: &SignRequest, now: i64) -> Result<String, A
     sign_key(ca, &key, request, now)
 }
 
-/// The same for this key, whatever CSR the request has.
+/// Like [`sign`], but certifies `key` and ignores the request's CSR.
 pub(super) fn sign_key(
     ca: &Ca,
     key: &SubjectPublicKeyInfo,
@@ -61,7 +61,7 @@ pub(super) fn sign_key(
     if request.client {
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
     }
-    // Without any it could be used for everything.
+    // A certificate without an extended key usage would be valid for every purpose.
     if params.extended_key_usages.is_empty() {
         return Err(AgentError::Invalid(
             "a certificate is for a server, a client or both".to_owned(),
@@ -72,7 +72,8 @@ pub(super) fn sign_key(
     Ok(signed.map_err(failed("sign a certificate"))?.pem())
 }
 
-/// None when it is no CSR, was signed with another key, or has a key of another kind.
+/// Extracts the public key from a CSR in PEM. Returns `None` if the CSR is malformed, its signature is invalid, or the key is not ECDSA
+/// P-256.
 fn public_key(csr: &[u8]) -> Option<SubjectPublicKeyInfo> {
     let blocks: Vec<_> = Pem::iter_from_buffer(csr).collect::<Result<_, _>>().ok()?;
     let [block] = blocks.as_slice() else { return None };

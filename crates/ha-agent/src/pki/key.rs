@@ -12,22 +12,22 @@ use crate::files::owner::Owner;
 use crate::files::put::{self, Wanted};
 use crate::path_handle::{HostPath, PathHandle, Root};
 
-/// A key has some 250 bytes.
+/// The maximum file size. A key has about 250 bytes.
 const MOST_BYTES: u64 = 64 << 10;
 
 pub(super) fn generate() -> Result<KeyPair, AgentError> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("make a key"))
 }
 
-/// The key at a place. None when nothing is there.
+/// Loads a private key. Returns `None` if the file does not exist.
 pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     let (seen, content) = observe::read(handle, MOST_BYTES)?;
     if seen.kind() == agent_api::file::Kind::Absent {
         return Ok(None);
     }
-    // Why it is none could repeat a part of it.
+    // Discard parse errors, because they could quote part of the key.
     let text = std::str::from_utf8(&content).ok();
-    // The CA of a company may have a key of another kind.
+    // An organisation's own CA may use another key algorithm.
     let is_allowed = |it: &KeyPair| {
         it.algorithm() == &PKCS_ECDSA_P256_SHA256 || handle.path().bytes().ends_with(b"/ca.key")
     };
@@ -38,14 +38,14 @@ pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     })
 }
 
-/// True when it was not there, or had another mode or owner.
+/// Writes a key with mode 0600. Returns true if the file was missing or differed, including in mode or owner.
 pub(super) fn put(handle: &PathHandle, key: &KeyPair, owner: Owner) -> Result<bool, AgentError> {
     let content = key.serialize_pem();
     let mode = Mode::RUSR | Mode::WUSR;
     put::put(handle, Wanted { content: content.as_bytes(), mode, owner })
 }
 
-/// What is seen from outside. An error becomes "unobserved", which is not "absent".
+/// Describes the key at `path` by the digest of its public key. A failure is reported in the `error` field, never as an absent key.
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Key {
     let found = HostPath::parse(path)
         .and_then(|it| root.find(&it)?.as_ref().map(find).transpose().map(Option::flatten));

@@ -1,4 +1,4 @@
-//! A certificate of a service as it was found, and the same with a later end. Times are nanoseconds since 1970.
+//! Parsing and renewal of a service's existing certificate. Each `now` is the Unix time in nanoseconds.
 
 use std::net::IpAddr;
 
@@ -15,19 +15,19 @@ use crate::error::AgentError;
 
 const SECOND: i64 = 1_000_000_000;
 
-/// One that a known CA has signed.
+/// A leaf certificate whose signature by a known CA has been verified.
 pub(super) struct Leaf {
-    /// What it reports, but for its times.
+    /// The certificate's subject and usages, without its validity period.
     request: SignRequest,
     public_key: Vec<u8>,
-    /// In seconds since 1970.
+    /// The validity period, in Unix seconds.
     valid: std::ops::Range<i64>,
-    /// The end of its CA, likewise.
+    /// The expiry of the CA, in Unix seconds.
     latest_end: i64,
 }
 
 impl Leaf {
-    /// Both are PEM. None: it is not a certificate of this CA.
+    /// Parses the certificate `pem`. Returns `None` unless it was signed by the CA whose PEM certificate is `ca`.
     pub(super) fn parse(pem: &str, ca: &str) -> Option<Self> {
         let [own, ca] = [pem, ca].map(|it| parse_x509_pem(it.as_bytes()).ok());
         let (own, ca) = (own?.1, ca?.1);
@@ -65,27 +65,27 @@ impl Leaf {
         })
     }
 
-    /// Stands for its key.
+    /// Returns the SHA-256 of the public key in hexadecimal, which identifies the certificate across renewals.
     pub(super) fn id(&self) -> String {
         hex(&Sha256::digest(&self.public_key))
     }
 
-    /// With two fifths of its time left, so that no plan sees the last third. One that a wrong clock has dated ahead is due too;
-    /// one that ends with its CA is not.
+    /// Returns true if less than two fifths of the lifetime remain, so that no plan sees a certificate in its last third. A certificate
+    /// that a wrong clock dated in the future is also due. A certificate that expires with its CA is not.
     pub(super) fn is_due(&self, now: i64) -> bool {
         let (now, begins, ends) = (now / SECOND, self.valid.start, self.valid.end);
         now < begins || (ends - now) * 5 < (ends - begins) * 2 && ends < self.latest_end
     }
 
-    /// Whether it reports the same as an earlier one, is valid, and ends later.
+    /// Returns true if this certificate can replace `earlier`: it has the same subject, usages and key, is valid now, and expires later.
     pub(super) fn succeeds(&self, earlier: &Self, now: i64) -> bool {
         (&self.request, &self.public_key) == (&earlier.request, &earlier.public_key)
             && self.valid.contains(&(now / SECOND))
             && earlier.valid.end < self.valid.end
     }
 
-    /// For how many seconds it is renewed when another host asks: as many as before. None: not at all, as it is not that of an API
-    /// server, is not due, or has expired.
+    /// Returns the lifetime in seconds to grant when another host requests a renewal, which equals the previous lifetime. Returns `None`
+    /// if this is not an API server's etcd client certificate, is not due, or has expired.
     pub(super) fn lifetime_on_request(&self, now: i64) -> Option<u32> {
         let is_granted = self.request.subject.as_ref()?.common_name
             == formats::renewal::ETCD_CLIENT
@@ -95,7 +95,7 @@ impl Leaf {
         seconds.try_into().ok().filter(|_| is_granted)
     }
 
-    /// The same for `lifetime` seconds from now, in PEM.
+    /// Signs a copy of this certificate that is valid for `lifetime` seconds from `now`, and returns it in PEM.
     pub(super) fn renew(&self, ca: &Ca, lifetime: u32, now: i64) -> Result<String, AgentError> {
         let key = SubjectPublicKeyInfo::from_der(&self.public_key)
             .map_err(failed("read a public key"))?;
@@ -121,7 +121,7 @@ mod tests {
         (20_000 + number) * 86_400 * SECOND
     }
 
-    /// A CA for 100 days from day 0, and a certificate of it for ten days from this one.
+    /// Returns a CA that is valid for 100 days from day 0, and a certificate from it that is valid for ten days from day `from`.
     fn issue(common_name: &str, from: i64) -> (Ca, Leaf) {
         let ca = Ca::generate("ca", 100, day(0)).unwrap();
         let subject = Some(Subject {

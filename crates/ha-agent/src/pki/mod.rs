@@ -1,6 +1,6 @@
-//! Certificates: keys that are born here, requests made from them, and a CA that signs.
+//! Certificate management: private keys generated on this host, certificate signing requests, and signing with a CA.
 //!
-//! A private key is read and written, and never part of an answer, an error or the journal.
+//! Private keys are read from and written to files, and never appear in a reply, an error or the journal.
 
 mod approver;
 mod ca;
@@ -27,7 +27,7 @@ use super::path_handle::{HostPath, Root};
 pub(super) use self::key::describe;
 pub(super) use self::renewal::renew_certificates;
 
-/// Makes sure that there is a key.
+/// Generates a private key at `path` unless one exists, and ensures its mode and owner.
 pub(super) fn make_key(
     root: &Root,
     path: &HostPath,
@@ -43,7 +43,7 @@ pub(super) fn make_key(
     Ok(MakeKeyReply { changed, public_key: public_digest(&key) })
 }
 
-/// A request for a certificate.
+/// Creates a certificate signing request for an existing key.
 pub(super) fn make_csr(root: &Root, request: &MakeCsrRequest) -> Result<MakeCsrReply, AgentError> {
     let path = HostPath::parse(&request.path)?;
     let params = subject::params(request.subject.as_ref())?;
@@ -56,7 +56,7 @@ pub(super) fn make_csr(root: &Root, request: &MakeCsrRequest) -> Result<MakeCsrR
     Ok(MakeCsrReply { csr: csr.map_err(failed("make a request for a certificate"))? })
 }
 
-/// Makes sure that there is a CA. `now`: nanoseconds since 1970.
+/// Creates a CA in `directory` unless one exists. `now` is the Unix time in nanoseconds.
 pub(super) fn make_ca(
     root: &Root,
     directory: &HostPath,
@@ -71,20 +71,21 @@ pub(super) fn make_ca(
     Ok(MakeCaReply { changed: true, certificate: made.certificate })
 }
 
-/// In seconds, of a certificate that needs no lock.
+/// The maximum lifetime, in seconds, of a certificate that can be signed without a lock.
 const SHORT_TIME: u32 = 24 * 3600;
 
-/// Whether a certificate is for one run of a client alone. To sign it changes nothing here, and leaves nothing to renew.
+/// Returns true if the request is for a client certificate that serves a single run. Signing it changes nothing on the host, and it is
+/// never renewed.
 pub(super) fn is_short_lived(request: &SignRequest) -> bool {
     request.client && !request.server && request.lifetime <= SHORT_TIME
 }
 
-/// Those who may do everything in a cluster of Kubernetes, and from whom nothing can be taken.
+/// The Kubernetes group with unrestricted access, whose permissions cannot be revoked.
 const MASTERS: &str = "system:masters";
-/// In seconds.
+/// The lifetime, in seconds, of the agent's own temporary client certificates.
 const MINUTES: u32 = 5 * 60;
 
-/// Signs a certificate. `now`: nanoseconds since 1970.
+/// Signs a certificate with the CA in `directory`, except for the group `system:masters`. `now` is the Unix time in nanoseconds.
 pub(super) fn sign(
     root: &Root,
     directory: &HostPath,
@@ -99,7 +100,7 @@ pub(super) fn sign(
     Ok(SignReply { certificate: certificate::sign(&ca, request, now)? })
 }
 
-/// What one of them asks an API server with, for some minutes, in this process. `now`: nanoseconds since 1970.
+/// Creates in-memory `system:masters` credentials for an API server, valid for a few minutes. `now` is the Unix time in nanoseconds.
 pub(super) fn of_masters(
     root: &Root,
     directory: &HostPath,
@@ -109,7 +110,7 @@ pub(super) fn of_masters(
     credentials(&ca, &ca.certificate, MASTERS, now)
 }
 
-/// The same for any group, and servers of the `trusted` CAs.
+/// Creates short-lived client credentials for `group`, signed by `ca`, that trust the CA certificates in `trusted`.
 fn credentials(ca: &Ca, trusted: &str, group: &str, now: i64) -> Result<Credentials, AgentError> {
     let key = key::generate()?;
     let subject = Some(Subject {
@@ -132,12 +133,12 @@ fn find(root: &Root, directory: &HostPath) -> Result<Ca, AgentError> {
     found.ok_or_else(|| AgentError::Refused(format!("there is no CA in {directory}")))
 }
 
-/// SHA-256 of the SubjectPublicKeyInfo.
+/// Returns the SHA-256 of the key's SubjectPublicKeyInfo.
 fn public_digest(key: &rcgen::KeyPair) -> bytes::Bytes {
     Sha256::digest(key.subject_public_key_info()).to_vec().into()
 }
 
-/// For `map_err`: the crate that makes certificates reports what it failed of, never what it was given.
+/// Returns a closure for `map_err` that wraps an `rcgen` error. Such an error describes the failure and never includes the input.
 fn failed(doing: &'static str) -> impl FnOnce(rcgen::Error) -> AgentError {
     move |error| AgentError::failed(doing)(std::io::Error::other(error))
 }

@@ -1,4 +1,4 @@
-//! The service that renews certificates between applies (ADR 0023). Their users read the files again, so nothing restarts.
+//! The service that renews certificates between applies (ADR 0023). The programs that use them reread the files, so nothing restarts.
 #![expect(clippy::disallowed_methods, reason = "connects to members of etcd")]
 
 use std::io;
@@ -21,7 +21,7 @@ use crate::path_handle::{HostPath, Root};
 use crate::snapshot::{credentials, read_pem};
 use crate::{clock, lock};
 
-/// After this the next member is asked.
+/// The connection timeout, after which the next etcd member is tried.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
 struct Renewal<'a> {
@@ -29,10 +29,10 @@ struct Renewal<'a> {
     settings: &'a Settings,
 }
 
-/// Runs until the process is ended.
+/// Runs the renewal service until the process is terminated.
 pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io::Result<()> {
     let renewal = Renewal { root: Root::open(root).map_err(io::Error::other)?, settings };
-    // A request takes three pauses, which have to fit between two fifths and a third of the lifetime.
+    // A renewal through etcd takes three passes, which must fit between two fifths and one third of the remaining lifetime.
     let pause = Duration::from_secs((settings.lifetime / 300).clamp(1, 30).into());
     let renew = async {
         let mut logged = Vec::new();
@@ -52,7 +52,7 @@ pub(crate) fn renew_certificates(settings: &Settings, root: Option<&Path>) -> io
 }
 
 impl Renewal<'_> {
-    /// What has failed. One certificate does not hold up another.
+    /// Renews all due certificates, answers other hosts' requests, and returns the error messages. One failure does not block the rest.
     async fn pass(&self) -> Vec<String> {
         let mut errors = Vec::new();
         for (path, ca) in &self.settings.certificates {
@@ -76,7 +76,7 @@ impl Renewal<'_> {
             None => self.request(&present).await?,
         };
         let Some(renewed) = renewed else { return Ok(()) };
-        // An apply may be giving it other names, or have done so meanwhile.
+        // An apply may be reissuing the certificate with other names, or may have done so since it was read.
         let Some(_lock) = lock::try_hold(&self.root, &self.settings.lock)? else { return Ok(()) };
         if read_pem(&self.root, path.as_bytes())? == present {
             let mode = Mode::from_raw_mode(0o644);
@@ -87,7 +87,7 @@ impl Renewal<'_> {
         Ok(())
     }
 
-    /// Leaves a certificate that is due in etcd, or collects the answer.
+    /// Requests the renewal of a due certificate by storing it in etcd. Returns the renewed certificate once another host has signed it.
     async fn request(&self, present: &str) -> Result<Option<String>, AgentError> {
         let ca = read_pem(&self.root, self.settings.credentials[0].as_bytes())?;
         let leaf = Leaf::parse(present, &ca).ok_or_else(|| {
@@ -130,7 +130,7 @@ impl Renewal<'_> {
         Ok(())
     }
 
-    /// With the first member that answers.
+    /// Runs `call` against each etcd member in turn until it succeeds.
     async fn with_etcd<T>(
         &self,
         call: impl AsyncFn(&Api) -> Result<T, CallError>,

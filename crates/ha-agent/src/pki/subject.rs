@@ -1,4 +1,4 @@
-//! Whom a certificate is for, and what all certificates have in common.
+//! Certificate subjects, and the parameters that all certificates share.
 
 use std::net::IpAddr;
 
@@ -9,14 +9,14 @@ use time::{Duration, OffsetDateTime};
 
 use crate::error::AgentError;
 
-/// Of a common name and of an organization: `ub-common-name` and `ub-organization-name` of RFC 5280.
+/// The maximum length of a common name or an organisation: `ub-common-name` and `ub-organization-name` in RFC 5280.
 const LONGEST_NAME: usize = 64;
-/// Of a DNS name, RFC 1035.
+/// The maximum length of a DNS name (RFC 1035).
 const LONGEST_DNS_NAME: usize = 253;
-/// Clocks of other hosts may be behind by so much.
+/// The time by which certificates are backdated, because the clocks of other hosts may be behind.
 pub(super) const BACKDATED: Duration = Duration::minutes(5);
 
-/// A certificate for a subject, with nothing else reported.
+/// Validates a subject and returns certificate parameters that contain only its names.
 pub(super) fn params(subject: Option<&Subject>) -> Result<CertificateParams, AgentError> {
     let Some(subject) = subject else {
         return Err(AgentError::Invalid("there is no subject in the request".to_owned()));
@@ -40,7 +40,7 @@ pub(super) fn params(subject: Option<&Subject>) -> Result<CertificateParams, Age
     Ok(params)
 }
 
-/// Gives it a serial number and a time. `now`: nanoseconds since 1970.
+/// Sets a random serial number and the backdated start of validity. Returns `now`, the Unix time in nanoseconds, as a date.
 pub(super) fn begin(
     params: &mut CertificateParams,
     now: i64,
@@ -52,10 +52,10 @@ pub(super) fn begin(
     Ok(now)
 }
 
-/// Sixteen bytes, 126 bits of them random: positive, and of one length.
+/// Returns a 16-byte serial number with 126 random bits. The two fixed bits make it positive and of constant length.
 fn serial() -> Result<SerialNumber, AgentError> {
     let mut bytes = [0; 16];
-    // The kernel gives so few as a whole.
+    // The kernel always fills a buffer this small completely.
     getrandom(&mut bytes, GetRandomFlags::empty())
         .map_err(AgentError::failed("get random bytes"))?;
     bytes[0] = bytes[0] & 0x3f | 0x40;
