@@ -1,4 +1,4 @@
-//! A snapshot on its way from host to host.
+//! Transfer of a snapshot between hosts: the client reads it from one agent and streams it to another.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -19,16 +19,16 @@ use crate::error::AgentError;
 use crate::files::observe;
 use crate::path_handle::HostPath;
 
-/// What one message holds.
+/// The maximum number of bytes in one message.
 const CHUNK: usize = 256 << 10;
-/// Chunks on their way to the disk.
+/// The number of chunks buffered for writing.
 const WAITING: usize = 8;
-/// Nothing came for so long.
+/// The time without data after which a transfer is aborted.
 const STALL: Duration = Duration::from_secs(30);
 
 type Answers = mpsc::Sender<Result<ReadSnapshotReply, Status>>;
 
-/// Sends a file, part by part.
+/// Opens the requested file and streams it to `answers` in the background.
 pub(crate) async fn read(
     host: &Arc<Host>,
     request: &ReadSnapshotRequest,
@@ -51,7 +51,7 @@ pub(crate) async fn read(
     Ok(())
 }
 
-/// Until there is no more, or no reader listens. Blocks.
+/// Sends `file` in chunks until it ends or the receiver is dropped. Blocks.
 fn send(mut file: File, answers: &Answers, path: &HostPath) {
     loop {
         let mut part = vec![0; CHUNK];
@@ -70,7 +70,7 @@ fn send(mut file: File, answers: &Answers, path: &HostPath) {
     }
 }
 
-/// Takes a file that the client sends. Whether it was not there.
+/// Receives a file from the client. Returns false if a file with the same digest was already at the path.
 pub(crate) async fn put(
     host: &Arc<Host>,
     mut requests: Streaming<PutSnapshotRequest>,
@@ -111,13 +111,13 @@ async fn receive(
             Err(status) => return Err(broken_off(status.message())),
         };
         if parts.send(data).await.is_err() {
-            // Why, is reported by who does not take them any more.
+            // The writer has stopped, and reports the reason itself.
             return Ok(());
         }
     }
 }
 
-/// Writes what comes until there is no more, and keeps it if it is what was announced. Blocks.
+/// Writes all `pieces`, and keeps the file if its size and digest match those announced in `open`. Blocks.
 fn fill(
     draft: Draft,
     pieces: mpsc::Receiver<Bytes>,

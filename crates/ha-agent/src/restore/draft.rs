@@ -1,4 +1,4 @@
-//! A file of any size that is not whole yet.
+//! A temporary file for a snapshot of any size that is being prepared for a restore.
 
 use std::ffi::OsString;
 
@@ -10,7 +10,7 @@ use crate::files::{directory, observe};
 use crate::part::Part;
 use crate::path_handle::{HostPath, Root};
 
-/// A part that knows what it is to be.
+/// A temporary file and its final name.
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) part: Part,
@@ -18,7 +18,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Of a file at this path, for its owner alone; its directory is made, 0700, where there is none.
+    /// Creates a temporary file for `path` that only its owner can access. Creates the parent directory with mode 0700 if it is missing.
     pub(super) fn begin(root: &Root, path: &HostPath, size: u64) -> Result<Self, AgentError> {
         let whole = || AgentError::Invalid(format!("{path} is not a file path"));
         let (above, name) = path.split().ok_or_else(whole)?;
@@ -31,14 +31,14 @@ impl Draft {
         Ok(Self { part, name: name.to_owned() })
     }
 
-    /// Puts it in its place.
+    /// Syncs the file and renames it to its final name, replacing any existing file.
     pub(super) fn keep(self) -> Result<(), AgentError> {
         self.part.make_durable()?;
         self.part.advance(&self.name, RenameFlags::empty()).map(drop)
     }
 }
 
-/// Whether a file has this SHA-256.
+/// Returns true if the file at `path` exists and has the SHA-256 `digest`.
 pub(super) fn has_digest(root: &Root, path: &HostPath, digest: &[u8]) -> Result<bool, AgentError> {
     let Some(handle) = root.find(path)? else { return Ok(false) };
     let Some((file, _)) = observe::open(&handle)? else { return Ok(false) };

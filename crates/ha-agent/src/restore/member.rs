@@ -1,4 +1,4 @@
-//! A data directory of a member, made next to the one that it is to replace.
+//! Preparation of a member's data directory from a snapshot, next to the directory that it will replace.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStringExt as _;
@@ -23,13 +23,13 @@ use crate::part::SPARE;
 use crate::path_handle::{HostPath, Root};
 use crate::run;
 
-/// Inside `member`, where etcd does not wonder about it.
+/// The marker file of a completely prepared directory. It is inside `member`, where etcd ignores it.
 const MARK: &str = "member/ha-restored";
 const MOST_MARK: u64 = 4 << 10;
-/// Seconds: a database has 8 GiB at most.
+/// The timeout of `etcdutl` in seconds, sized for a database of at most 8 GiB.
 const LIMIT: u32 = 1_800;
 
-/// Makes the directory, unless it was made with the same mark. Whether it was not.
+/// Restores a snapshot into a new data directory. Returns false if a directory with the same mark was already prepared.
 pub(crate) async fn prepare(
     host: &Arc<Host>,
     mut request: PrepareMemberRequest,
@@ -58,14 +58,15 @@ pub(crate) async fn prepare(
     host.change(claim, journaled, work).await
 }
 
-/// What is to be replaced: the log first, for the mark is with the data. A log that is there too goes with it.
+/// Returns the directories to replace. The WAL directory comes first, because the marker is in the data directory. A WAL directory
+/// inside the data directory is omitted, because it moves with its parent.
 pub(super) fn directories(data: &Bytes, log: &Bytes) -> Result<Vec<HostPath>, AgentError> {
     let all = [log, data].into_iter().filter(|it| !it.is_empty());
     let apart = all.filter(|it| below(data, it).is_none());
     apart.map(|it| HostPath::parse(it)).collect()
 }
 
-/// What of a path is below the data, with the sign before it.
+/// Returns the part of `path` after the data directory, including the leading `/`, or `None` if `path` is not inside that directory.
 fn below<'a>(data: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(data).filter(|it| it.starts_with(b"/"))
 }
@@ -81,7 +82,8 @@ pub(super) fn has_mark(root: &Root, directory: &HostPath, mark: &str) -> Result<
     Ok(observe::read(&handle, MOST_MARK)?.1 == mark.as_bytes())
 }
 
-/// Sweeps what was left. False: it is there.
+/// Removes the leftovers of an earlier attempt, and verifies the snapshot's digest and the free space. Returns false if the directory is
+/// already prepared.
 fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError> {
     let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;
     if has_mark(root, &data, &request.mark)? {
@@ -123,7 +125,7 @@ fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, Ag
         flag("--initial-cluster-token", request.token.as_bytes()),
         flag("--initial-advertise-peer-urls", request.peer_url.as_bytes()),
         flag("--data-dir", &outside(&data)),
-        // Clients that watch would miss what is between, so it is compacted: they list again.
+        // Watching clients would miss changes, so the skipped revisions are marked as compacted, which makes the clients list again.
         flag("--bump-revision", request.bump.to_string().as_bytes()),
         Bytes::from_static(b"--mark-compacted"),
     ];
@@ -148,7 +150,7 @@ fn command(root: &Root, request: &PrepareMemberRequest) -> Result<RunRequest, Ag
     Ok(run)
 }
 
-/// Gives all of it to the member, makes it durable, and marks it as whole.
+/// Gives the prepared directories to the member's user, syncs them, and writes the marker.
 fn finish(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError> {
     let owner = Owner::named(root, &request.user, &request.group)?;
     for path in directories(&request.data_dir, &request.wal_dir)? {
@@ -163,7 +165,7 @@ fn finish(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError>
     put(&mark, Wanted { content: request.mark.as_bytes(), mode, owner }).map(drop)
 }
 
-/// Only what etcdutl has made is there.
+/// Recursively sets the owner of `name` and syncs it. The tree contains only files that `etcdutl` created.
 fn hand_over(
     parent: BorrowedFd<'_>,
     name: impl Arg + Copy,

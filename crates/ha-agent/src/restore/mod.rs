@@ -1,7 +1,7 @@
-//! A snapshot of etcd becomes the data of a member on this host.
+//! Restoration of the etcd member on this host from a snapshot.
 //!
-//! `unpack` proves one that is stored and lays it open, `carry` copies it from host to host, `member` makes a data directory
-//! of it, `switch` puts that in the place of the one that is there. `draft` is a file that is not whole yet.
+//! `unpack` verifies and decompresses a stored snapshot, `carry` transfers it between hosts, `member` builds a data directory from it,
+//! and `switch` replaces the existing directory with the new one. `draft` is the temporary file that `unpack` and `carry` write.
 
 mod carry;
 mod draft;

@@ -1,4 +1,4 @@
-//! Puts a prepared data directory in the place of the one that is there, which is kept.
+//! Replacement of a member's data directory with a prepared directory. The old data is kept.
 
 use std::ffi::CStr;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::files::mount::{self, PREPARED, is_mount_point, sibling};
 use crate::files::remove::remove;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
-/// In what was prepared: nothing older is in the mount point any more.
+/// A marker in the prepared directory, created once all old data in the mount point has been moved aside.
 const CLEARED: &CStr = c"ha-cleared";
 
-/// Puts what was prepared in its place.
+/// Replaces the data and WAL directories with the prepared directories.
 pub(crate) async fn switch(
     host: &Arc<Host>,
     mut request: SwitchMemberRequest,
@@ -50,14 +50,14 @@ fn swap_in(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberRep
     Ok(reply)
 }
 
-/// Whether there was something to put, and where the previous one is.
+/// The result of replacing one directory: true if anything was moved into place, and the path of the old data if it was moved aside.
 type Put = (bool, Option<HostPath>);
 
 fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
     let rename = || renameat(prepared.parent(), prepared.name(), handle.parent(), handle.name());
     let mut aside = None;
     let renamed = match rename() {
-        // An empty directory is replaced; one with data is kept.
+        // The rename replaces an empty directory. A directory with data is moved aside first.
         Err(Errno::NOTEMPTY | Errno::EXIST) => {
             aside = move_aside(handle, label)?.1;
             rename()
@@ -66,7 +66,7 @@ fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Pu
     };
     let changed = match renamed {
         Ok(()) => true,
-        // An earlier call has done it.
+        // An earlier call has already moved the directory.
         Err(Errno::NOENT) => false,
         Err(error) => return Err(handle.failed("put what was prepared in the place of")(error)),
     };
@@ -74,8 +74,8 @@ fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Pu
     Ok((changed, aside))
 }
 
-/// The same for a mount point, which nothing can replace: what is in it moves, entry by entry. Wherever that was cut off, the
-/// next call continues.
+/// Like [`replace`], for a mount point, which cannot be renamed: moves the entries one by one. Calling it again completes an interrupted
+/// call.
 fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
     let failed = || handle.failed("put what was prepared into");
     let from = match mount::open(prepared.parent(), prepared.name()) {
@@ -84,14 +84,14 @@ fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, 
     };
     let mut entries = mount::entries(&from).map_err(failed())?;
     let mut aside = None;
-    // Once some of it has moved, what is there is no older data.
+    // Once the marker exists, the mount point may hold new entries, which must not be moved aside as old data.
     if !entries.is_empty() && !entries.iter().any(|it| it.as_c_str() == CLEARED) {
         aside = move_content(handle, label)?.1;
         mkdirat(&from, CLEARED, Mode::RWXU).map_err(failed())?;
         fsync(&from).map_err(failed())?;
     }
     entries.retain(|it| it.as_c_str() != CLEARED);
-    // It has the mark, which states that all is there.
+    // Move `member` last, because it contains the marker which says that the restore is complete.
     entries.sort_by_key(|it| it.as_c_str() == c"member");
     let into = mount::open(handle.parent(), handle.name()).map_err(failed())?;
     for entry in &entries {
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(names(dir), ["data", "data.aside-1", "log", "log.aside-1"]);
     }
 
-    /// Wherever the agent was ended, the next call continues from there.
+    /// The next call completes a switch that was interrupted after any step.
     #[test]
     fn continues_interrupted_switch() {
         let steps: [fn(&Path); 4] = [
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(names(dir), ["data", "log"]);
     }
 
-    /// As if a disk were mounted there. Each call is cut off after one more change, until none is left.
+    /// Treats a directory as a mount point, and simulates an interruption after each step in turn.
     #[test]
     fn continues_interrupted_fill() {
         let steps: [fn(&Path); 8] = [

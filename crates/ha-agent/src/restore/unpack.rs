@@ -1,4 +1,4 @@
-//! A stored snapshot, proven and laid open.
+//! Verification and decompression of a stored snapshot.
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
@@ -17,7 +17,7 @@ use crate::files::observe;
 use crate::path_handle::{HostPath, Root};
 use crate::snapshot::{DIGEST, Pages};
 
-/// Proves what is stored by all that is known of it, and keeps the data as it was before it was compressed.
+/// Verifies a stored snapshot by its digest, its pages and its manifest, if there is one, and writes the decompressed data to a file.
 pub(crate) async fn unpack_snapshot(
     host: &Arc<Host>,
     mut request: UnpackSnapshotRequest,
@@ -77,7 +77,7 @@ fn lay_open(
     })
 }
 
-/// The manifest of this very file.
+/// Reads the manifest at the path `manifest`, and verifies that it describes the file `from`.
 fn described(root: &Root, from: &HostPath, manifest: &HostPath) -> Result<Manifest, AgentError> {
     let file = from.split().map(|it| it.1.to_string_lossy().into_owned()).unwrap_or_default();
     let name = Compression::before_end(&file).unwrap_or(&file);
@@ -91,7 +91,7 @@ fn described(root: &Root, from: &HostPath, manifest: &HostPath) -> Result<Manife
     Ok(found)
 }
 
-/// Writes what was stored, but not more than it can be.
+/// Decompresses `stored` into `to`, and returns the SHA-256 and the `Proof` of the output. Fails if the output exceeds `most` bytes.
 fn lay(
     stored: &mut impl Read,
     compression: Compression,
@@ -121,7 +121,7 @@ mod tests {
 
     use super::*;
 
-    /// A snapshot at revision 9, stored with its manifest.
+    /// Stores a snapshot at revision 9 with its manifest in a temporary directory.
     fn stored(compression: Compression) -> (TempDir, Manifest) {
         let dir = tempfile::tempdir().unwrap();
         let bytes = match compression {
