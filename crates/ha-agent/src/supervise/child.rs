@@ -1,4 +1,4 @@
-//! Starts what a unit names: its user, its environment, its output.
+//! Starting a unit's commands with the unit's user, environment and output.
 
 use std::ffi::OsString;
 use std::io::{self, PipeWriter};
@@ -16,22 +16,22 @@ use crate::files::owner::Owner;
 use crate::path_handle::Root;
 use crate::program::DIRECTORIES;
 
-/// systemd's names for where such directories lie.
+/// The parents of `StateDirectory=` and `RuntimeDirectory=`, as in systemd.
 const STATE: &str = "/var/lib";
 pub(super) const RUNTIME: &str = "/run";
 
-/// What all commands of a service have in common.
+/// The execution settings that all commands of a service share.
 #[derive(Debug)]
 pub(super) struct Setting {
     environment: Vec<(OsString, OsString)>,
     directory: String,
     open_files: u64,
-    /// None: as the supervisor.
+    /// The user to run as. `None` keeps the supervisor's user.
     user: Option<Owner>,
 }
 
 impl Setting {
-    /// Makes the directories of the service too.
+    /// Builds the settings from a unit's definition, and creates the service's state and runtime directories.
     pub(super) fn make(root: &Root, definition: &Definition) -> Result<Self, AgentError> {
         let user = user(root, definition)?;
         let owner = user.unwrap_or(Owner::of_agent());
@@ -53,7 +53,7 @@ impl Setting {
         Ok(Self { environment, directory, open_files, user })
     }
 
-    /// Starts one, which lives no longer than we do.
+    /// Starts a command, which is killed if the supervisor dies.
     pub(super) fn start(
         &self,
         program: &str,
@@ -61,7 +61,7 @@ impl Setting {
         notify: Option<&str>,
         output: &PipeWriter,
     ) -> io::Result<Child> {
-        // Not by its path: it may be replaced meanwhile, or lie where the user may not look.
+        // Do not use the agent's path: the file may have been replaced, or may be inaccessible to the service's user.
         let mut command = Command::new("/proc/self/exe");
         command
             .arg0("ha-agent")
@@ -81,7 +81,7 @@ impl Setting {
     }
 }
 
-/// Root alone can become another party, and a host in a directory has no other user.
+/// Returns the account to run as, or `None` to keep the supervisor's. Only root can switch users, and a local host has no other users.
 fn user(root: &Root, definition: &Definition) -> Result<Option<Owner>, AgentError> {
     let Some(name) = definition.user.as_ref().filter(|_| !root.is_own() && geteuid().is_root())
     else {
@@ -92,15 +92,15 @@ fn user(root: &Root, definition: &Definition) -> Result<Option<Owner>, AgentErro
     Owner::named(root, name, &group.unwrap_or_default()).map(Some)
 }
 
-/// The number of a child that was not waited for yet is its own.
+/// Returns a child's PID, or 0 once it has been reaped. Until then, the PID cannot be reused.
 pub(super) fn number(child: &Child) -> i32 {
     child.id().map_or(0, u32::cast_signed)
 }
 
-/// Does nothing when it has ended.
+/// Sends a signal to a child. Does nothing if the child has been reaped.
 pub(super) fn signal(child: &Child, signal: rustix::process::Signal) {
     if let Some(id) = Pid::from_raw(number(child)) {
-        // It may be at its end, and is waited for by the caller that asked.
+        // The child may be exiting already. The caller waits for it.
         let _ = kill_process(id, signal);
     }
 }

@@ -1,4 +1,4 @@
-//! What an agent does with services: the actions of `ServiceRequest`, in systemd's words.
+//! The agent's side of supervision: the actions of `ServiceRequest`, with states reported in systemd's terms.
 
 use std::pin::pin;
 use std::process::Stdio;
@@ -22,16 +22,16 @@ use crate::path_handle::Root;
 use crate::program::ended;
 use crate::services::GRACE;
 
-/// Between two checks of a state that is about to change.
+/// The polling interval while waiting for a state change.
 const STEP: Duration = Duration::from_millis(5);
-/// A binary that ends so soon after a signal has not understood it.
+/// The wait after a reload signal. A process that exits within this time did not handle the signal.
 const SHORT_TIME: Duration = Duration::from_millis(100);
-/// For supervisors to read their units again.
+/// The maximum wait for supervisors to reread their unit files.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
-/// A supervisor reports one sentence.
+/// The maximum size of a supervisor's start report, which is normally one sentence.
 const LONGEST: u64 = 64 << 10;
 
-/// Does it and waits until it is done.
+/// Performs `action` on `unit` and waits for it to complete.
 pub(crate) async fn act(
     root: &Root,
     action: Action,
@@ -51,7 +51,7 @@ pub(crate) async fn act(
             Action::Stop => stop(root, unit).await,
             Action::End => end(root, unit).await,
             Action::Restart => {
-                // What cannot be started is not stopped.
+                // Validate the unit first, so that a service that cannot be started again is not stopped.
                 units::load(root, unit)?.definition(unit)?;
                 stop(root, unit).await?;
                 start(root, unit).await
@@ -72,7 +72,7 @@ pub(crate) async fn act(
     }
 }
 
-/// The state of a unit. Changes nothing.
+/// Returns the state of a unit. Changes nothing.
 pub(crate) fn observe(root: &Root, unit: &str) -> Result<Unit, AgentError> {
     let loaded = units::load(root, unit)?;
     let mut seen = Unit {
@@ -95,7 +95,7 @@ pub(crate) fn observe(root: &Root, unit: &str) -> Result<Unit, AgentError> {
     Ok(seen)
 }
 
-/// The state of a unit whose supervisor runs.
+/// Returns a unit's state, or `None` unless its supervisor is running.
 fn live(root: &Root, unit: &str) -> Result<Option<State>, AgentError> {
     let Some(state) = State::read(root, unit)? else { return Ok(None) };
     Ok(if state.is_live()? { Some(state) } else { None })
@@ -111,7 +111,7 @@ async fn start(root: &Root, unit: &str) -> Result<(), AgentError> {
             begin(root, unit).await.map_err(AgentError::failed(format!("start {unit}")))?;
         match reported.as_str() {
             STARTED => return Ok(()),
-            // Another party was faster.
+            // Another supervisor took the unit's lock first.
             TAKEN => sleep(STEP).await,
             text => {
                 let why = text.strip_prefix(FAILED).unwrap_or("its supervisor has ended");
@@ -121,7 +121,7 @@ async fn start(root: &Root, unit: &str) -> Result<(), AgentError> {
     }
 }
 
-/// Starts a supervisor that lives on without us. What it reports first.
+/// Starts a supervisor that outlives the agent, and returns its start report.
 async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("ha-agent").args(["supervise", "--unit", unit]);
@@ -132,7 +132,7 @@ async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn()?;
     let output = child.stdout.take();
-    // While we live, a process has to wait for it when it ends.
+    // Reap the supervisor if it exits while the agent is still running.
     tokio::spawn(async move { child.wait().await });
     let mut reported = String::new();
     if let Some(output) = output {
@@ -141,13 +141,13 @@ async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     Ok(reported)
 }
 
-/// Waits until a service runs whose supervisor is there already. False when it ends instead.
+/// Waits until an existing supervisor has the service running. Returns false if there is no supervisor, or it exits.
 async fn follow(root: &Root, unit: &str) -> Result<bool, AgentError> {
     let mut tried = None;
     while let Some(state) = live(root, unit)? {
         match (state.phase, tried) {
             (Phase::Running, _) => return Ok(true),
-            // Who starts it does not want to wait for the end of the pause.
+            // An explicit start skips the rest of the restart delay.
             (Phase::Pausing, None) => {
                 tried = Some(state.restarts);
                 state.supervisor.signal(Signal::USR2)?;
@@ -171,14 +171,14 @@ async fn stop(root: &Root, unit: &str) -> Result<(), AgentError> {
     while state.supervisor.is_alive() {
         sleep(STEP).await;
     }
-    // As it ended: it may have been killed meanwhile.
+    // Read the final state, because the supervisor may have been killed before it cleaned up.
     match State::read(root, unit)? {
         Some(state) => left(&state).await,
         None => Ok(()),
     }
 }
 
-/// Kills a main process that does not end soon.
+/// Stops a service, and kills its main process if it has not exited within [`GRACE`].
 async fn end(root: &Root, unit: &str) -> Result<(), AgentError> {
     let mut stopping = pin!(stop(root, unit));
     if let Ok(done) = timeout(GRACE, &mut stopping).await {
@@ -190,7 +190,7 @@ async fn end(root: &Root, unit: &str) -> Result<(), AgentError> {
     stopping.await
 }
 
-/// Ends what a supervisor that was killed has left behind.
+/// Kills the processes that a killed supervisor left behind.
 async fn left(state: &State) -> Result<(), AgentError> {
     match state.main {
         Some(main) if state.boot == boot()? => {
@@ -218,7 +218,8 @@ async fn reload(root: &Root, unit: &str) -> Result<(), AgentError> {
     Err(AgentError::Refused(format!("{unit} has ended while it was reloaded")))
 }
 
-/// Lets each supervisor read its unit again. One whose unit cannot be run continues with the last that could.
+/// Tells each supervisor whose unit file has changed to reread it. If the new file cannot be run, the supervisor keeps the last valid
+/// definition.
 async fn read_units(root: &Root) -> Result<(), AgentError> {
     let mut stale = Vec::new();
     for unit in state::units(root)? {
@@ -241,7 +242,7 @@ async fn read_units(root: &Root) -> Result<(), AgentError> {
     timeout(WAIT_LIMIT, read).await.unwrap_or_else(|_| late())
 }
 
-/// A service that runs has not failed.
+/// Clears a unit's failed state and restart count. Does nothing while its supervisor is running.
 fn reset_failed(root: &Root, unit: &str) -> Result<(), AgentError> {
     let Some(state) = State::read(root, unit)? else { return Ok(()) };
     if state.is_live()? {

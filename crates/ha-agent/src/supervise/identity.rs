@@ -1,4 +1,4 @@
-//! Processes by more than their number, which the kernel gives away again.
+//! Identification of processes by PID and start time, because the kernel reuses PIDs.
 #![expect(clippy::disallowed_methods, reason = "reads /proc")]
 
 use std::fs;
@@ -10,16 +10,16 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use crate::error::AgentError;
 use crate::process::{self, Stat};
 
-/// A process of this boot.
+/// A process, uniquely identified within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process {
     pub(super) id: i32,
-    /// In clock ticks since the boot.
+    /// The start time, in clock ticks since boot.
     pub(super) started: u64,
 }
 
 impl Process {
-    /// The process that has this number now.
+    /// Returns the process that currently has the PID `id`.
     pub(super) fn of(id: i32) -> Option<Self> {
         Stat::of(id).map(|it| Self { id, started: it.started })
     }
@@ -28,12 +28,12 @@ impl Process {
         Self::of(rustix::process::getpid().as_raw_nonzero().get())
     }
 
-    /// Whether it still runs. One that no process has waited for does not.
+    /// Returns true if the process is still running. A zombie does not count as running.
     pub(super) fn is_alive(&self) -> bool {
         Stat::of(self.id).is_some_and(|it| it.started == self.started && !it.is_dead)
     }
 
-    /// False when it is gone.
+    /// Sends a signal to the process. Returns false if the process no longer exists.
     pub(super) fn signal(&self, signal: Signal) -> Result<bool, AgentError> {
         let Some(opened) = self.open() else { return Ok(false) };
         match pidfd_send_signal(opened, signal) {
@@ -43,16 +43,17 @@ impl Process {
         }
     }
 
-    /// The process itself, no matter who gets its number later. It is checked after it was opened: what is open then is
-    /// what was checked.
+    /// Opens a pidfd, which keeps referring to this process even if its PID is reused. The identity is checked after opening, so the
+    /// descriptor refers to the process that was checked.
     fn open(&self) -> Option<OwnedFd> {
         let opened = pidfd_open(Pid::from_raw(self.id)?, PidfdFlags::empty()).ok()?;
         self.is_alive().then_some(opened)
     }
 
-    /// Kills what is left of the session that this process led, without itself. True when nothing was.
+    /// Kills the other processes in the session that this process led. Returns true if there were none.
     ///
-    /// The kernel gives no number away that is still that of a session. If another party leads it now, it is another.
+    /// The kernel does not reuse a PID that is still a session ID. If another process has this PID, the original session is therefore
+    /// empty.
     pub(super) fn kill_session(&self) -> bool {
         if Stat::of(self.id).is_some_and(|it| it.started != self.started) {
             return true;
@@ -63,14 +64,14 @@ impl Process {
         let left = process::all().filter(is_left);
         let left: Vec<_> = left.map(|it| Self { id: it.id, started: it.started }).collect();
         for process in &left {
-            // One that may not be killed is not ours, or ends on its own; the caller looks again.
+            // A process that cannot be killed is not the service's, or is exiting anyway. The caller checks again.
             let _ = process.signal(Signal::KILL);
         }
         left.is_empty()
     }
 }
 
-/// Which boot the numbers belong to.
+/// Returns the ID of the current boot. PIDs and start times are valid only within one boot.
 pub(super) fn boot() -> Result<String, AgentError> {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id");
     Ok(text.map_err(AgentError::failed("read the id of the boot"))?.trim().to_owned())

@@ -1,4 +1,5 @@
-//! Becomes the binary of a service. A step of its own, since only the process itself can tie its life to its parent's.
+//! The launcher that executes a service's binary. It is a separate step because only the process itself can arrange to be killed when
+//! its parent dies.
 #![expect(clippy::disallowed_methods, reason = "becomes another program")]
 
 use std::io;
@@ -12,7 +13,7 @@ use rustix::process::{
 
 use crate::options::Launch;
 
-/// Returns only when it could not be done. Environment, directory, user and output are as they are.
+/// Replaces this process with the service's binary, which inherits the environment, directory, user and output. Returns only on failure.
 pub(crate) fn launch(args: &Launch) -> io::Error {
     if let Err(error) = prepare(args) {
         return error;
@@ -22,19 +23,19 @@ pub(crate) fn launch(args: &Launch) -> io::Error {
 }
 
 fn prepare(args: &Launch) -> io::Result<()> {
-    // Kept by the binary. A change of the user would undo it: that has happened before.
+    // This setting survives `exec`. Changing the user would clear it, but the user was changed before this process started.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid().map(|it| it.as_raw_nonzero().get()) != Some(args.parent) {
         return Err(io::Error::other("the supervisor is gone"));
     }
-    // What the binary leaves behind is found by its session.
+    // A separate session lets the supervisor find the processes that the binary leaves behind.
     setsid()?;
     if args.open_files > 0 {
         let most = getrlimit(Resource::Nofile).maximum;
         let wanted = Some(args.open_files);
         let limit = Rlimit { current: wanted, maximum: wanted };
         if setrlimit(Resource::Nofile, limit).is_err() {
-            // Only root raises the hard limit.
+            // Only root can raise the hard limit, so raise the soft limit as far as possible.
             let current = Some(most.map_or(args.open_files, |it| it.min(args.open_files)));
             setrlimit(Resource::Nofile, Rlimit { current, maximum: most })?;
         }

@@ -1,4 +1,4 @@
-//! One supervisor for each unit, and nothing left of the one before.
+//! The lock that allows one supervisor per unit, and the cleanup after a previous supervisor.
 #![expect(clippy::disallowed_methods, reason = "measures how long it waits")]
 
 use std::fs::File;
@@ -15,13 +15,13 @@ use crate::error::AgentError;
 use crate::path_handle::Root;
 use crate::state;
 
-/// For another supervisor to write its first state, or to end.
+/// The maximum wait for another supervisor to write its first state or to exit.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(5);
-/// For what is left of a service to be gone.
+/// The maximum wait for a service's leftover processes to exit.
 const REST: Duration = Duration::from_secs(5);
 
-/// The process that has the lock is the supervisor of the unit. None when another is.
+/// Takes the lock that makes this process the unit's supervisor. Returns `None` if another supervisor holds it.
 pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentError> {
     let handle = state::handle(root, SUBDIRECTORY, &format!("{unit}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -34,14 +34,14 @@ pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentE
             Err(Errno::WOULDBLOCK) => {}
             Err(error) => return Err(handle.failed("lock")(error)),
         }
-        // Without a state it has only begun, and with an old one it has as good as ended.
+        // If there is no state, the lock's holder has just started. If the state is stale, the holder is about to exit.
         let other = State::read(root, unit)?;
         if began.elapsed() > WAIT_LIMIT || other.map_or(Ok(false), |it| it.is_live())? {
             return Ok(None);
         }
         sleep(STEP).await;
     }
-    // A supervisor that was killed took its binary along, but not what that had started.
+    // When a supervisor is killed, its binary dies with it, but the binary's children do not.
     if let Some(State { main: Some(main), boot: earlier, .. }) = State::read(root, unit)?
         && earlier == boot()?
     {
@@ -51,7 +51,7 @@ pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentE
     Ok(Some(file.into()))
 }
 
-/// Kills what is left of the session of a binary.
+/// Kills the remaining processes in the session of `main`, and waits until they and `main` have exited.
 pub(super) async fn remove_leftovers(main: Process) -> Result<(), AgentError> {
     let began = Instant::now();
     while main.is_alive() || !main.kill_session() {

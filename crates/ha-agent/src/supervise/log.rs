@@ -1,4 +1,4 @@
-//! What services write: one file each, begun again before it grows too large.
+//! The log files of supervised services: one file per service, rotated by size.
 
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Seek as _, SeekFrom, Write as _};
@@ -16,11 +16,11 @@ use crate::files::owner::Owner;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/var/log/ha";
-/// From here on a new file is begun. The one before is kept, so a service has at most twice this.
+/// The size at which a log is rotated. One previous file is kept, so a service uses at most twice this size.
 const FULL: u64 = 10 << 20;
 const CHUNK: usize = 64 << 10;
 
-/// The log of one service, and the end of the pipe that it comes from. Clones are the same.
+/// A service's log file and the read end of its output pipe. Clones share the same log.
 #[derive(Clone, Debug)]
 pub(super) struct Log(Arc<Mutex<Open>>);
 
@@ -34,7 +34,8 @@ struct Open {
 }
 
 impl Log {
-    /// Only its owner reads it. What is written into the other end arrives, from now on and until the runtime ends.
+    /// Opens a unit's log, which only its owner can read, and returns it with the write end of a pipe. A background task copies from the
+    /// pipe to the log until the runtime shuts down.
     pub(super) fn open(root: &Root, unit: &str) -> Result<(Self, PipeWriter), AgentError> {
         let failed = || AgentError::failed::<io::Error>("make a pipe for the output");
         let (reader, writer) = io::pipe().map_err(failed())?;
@@ -55,10 +56,10 @@ impl Log {
         Ok(Self(Arc::new(Mutex::new(Open { pipe, handle, old, file, length }))))
     }
 
-    /// Adds a line of the supervisor itself, after all that was written before.
+    /// Appends a message from the supervisor, after all output that the service has written so far.
     pub(super) fn write_line(&self, text: &str) {
         let (mut open, mut chunk) = (self.lock(), vec![0; CHUNK]);
-        // Past the runtime, which learns of new output only when everything else waits. A pipe holds no more than this.
+        // Drain the pipe directly, because the runtime notices new output only when all tasks are idle. One chunk holds a full pipe.
         if let Ok(length) = rustix::io::read(&open.pipe, &mut chunk) {
             open.add(&chunk[..length]);
         }
@@ -78,7 +79,7 @@ impl Log {
 }
 
 impl Open {
-    /// A full disk takes the log, and not the service.
+    /// Appends `text` and ignores errors, so that a full disk loses log lines but does not stop the service.
     fn add(&mut self, text: &[u8]) {
         let _ = self.try_to_add(text);
     }
@@ -101,14 +102,14 @@ fn begin(handle: &PathHandle) -> io::Result<(File, u64)> {
     Ok((file.into(), length))
 }
 
-/// The log and the one before.
+/// Returns the paths of a unit's current and previous log files.
 fn paths(unit: &str) -> Result<[HostPath; 2], AgentError> {
     let name = unit.strip_suffix(".service").unwrap_or(unit);
     let path = |suffix| HostPath::parse(format!("{DIRECTORY}/{name}.log{suffix}").as_bytes());
     Ok([path("")?, path(".1")?])
 }
 
-/// The last lines of a service. Empty when it never wrote any.
+/// Returns the last `lines` lines of a service's log, limited to `most` bytes. The result is empty if there is no log.
 pub(crate) fn logs(
     root: &Root,
     unit: &str,
@@ -123,7 +124,7 @@ pub(crate) fn logs(
     Ok(tail(&text, lines, most).to_vec())
 }
 
-/// The last bytes of a file, and whether they are all of it.
+/// Returns up to `most` bytes from the end of a file, and true if that is the whole file.
 fn end(root: &Root, path: &HostPath, most: usize) -> Result<(Vec<u8>, bool), AgentError> {
     let nothing = (Vec::new(), true);
     let Some(handle) = root.find(path)? else { return Ok(nothing) };
@@ -136,13 +137,13 @@ fn end(root: &Root, path: &HostPath, most: usize) -> Result<(Vec<u8>, bool), Age
     if skipped > 0
         && let Some(at) = text.iter().position(|it| *it == b'\n')
     {
-        // The line that was cut.
+        // Drop the partial first line.
         text.drain(..=at);
     }
     Ok((text, skipped == 0))
 }
 
-/// The last lines of a text, as many as fit; one that does not fit on its own is cut.
+/// Returns as many of the last `lines` lines as fit into `most` bytes. If even the last line does not fit, returns its end.
 pub(crate) fn tail(text: &[u8], lines: usize, most: usize) -> &[u8] {
     let body = text.strip_suffix(b"\n").unwrap_or(text);
     let mut starts = vec![0];

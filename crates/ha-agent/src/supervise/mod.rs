@@ -1,11 +1,12 @@
-//! Services where no systemd runs them: one small process for each, which outlives the agent that started it.
+//! Service supervision for hosts without systemd. Each service gets a small supervisor process, which outlives the agent that started
+//! it.
 //!
-//! `supervisor` is that process. It reads the unit file that systemd would read, holds a lock for its life, keeps the
-//! binary running and its output in a file, and writes down its state. The agent (`control`) reads the state, and
-//! speaks to it by signals: TERM stops, HUP reloads, USR1 reads the unit again, USR2 ends a pause. `launch` is a step
-//! between: it ties the binary to the life of its supervisor and becomes the binary.
+//! `supervisor` is that process. It reads the same unit file as systemd would, holds a lock while it runs, keeps the binary running,
+//! logs its output, and writes a state file. The agent (`control`) reads that file and controls the supervisor with signals: TERM stops,
+//! HUP reloads, USR1 rereads the unit, and USR2 skips the restart delay. `launch` runs between the supervisor and the binary: it
+//! arranges for the binary to die with the supervisor, and then executes it.
 //!
-//! What it does not do: nothing is started when the machine starts, and the hardening of a unit is not enforced.
+//! Limits: services are not started at boot, and a unit's hardening options are not enforced.
 
 mod child;
 mod control;

@@ -1,4 +1,4 @@
-//! Hears a service report that it is ready, as sd_notify(3) describes it.
+//! The receiver of a service's readiness notification, as described in sd_notify(3).
 #![expect(clippy::disallowed_methods, reason = "asks the kernel for a random name")]
 
 use std::fs;
@@ -11,14 +11,14 @@ use rustix::net::sockopt::set_socket_passcred;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::io::Interest;
 
-/// Longer than any that reports "ready".
+/// The size of the receive buffer, which exceeds any readiness message.
 const LONGEST: usize = 4096;
 
-/// A socket without a place in the file system: its name is short whatever the root is, and it goes with us.
+/// A notification socket in the abstract namespace. Its name is short for any root directory, and it disappears with this process.
 #[derive(Debug)]
 pub(super) struct Notify {
     socket: tokio::net::UnixDatagram,
-    /// For `NOTIFY_SOCKET`.
+    /// The value for `NOTIFY_SOCKET`.
     pub(super) address: String,
 }
 
@@ -27,14 +27,14 @@ impl Notify {
         let random = fs::read_to_string("/proc/sys/kernel/random/uuid")?;
         let name = format!("ha-agent/{}", random.trim());
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
-        // Anybody on the machine can write here; the kernel reports who did.
+        // Any process on the machine can send to this socket, so have the kernel report each sender.
         set_socket_passcred(&socket, true)?;
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixDatagram::from_std(socket)?;
         Ok(Self { socket, address: format!("@{name}") })
     }
 
-    /// Returns when this process has reported it.
+    /// Waits until the process with the PID `process` sends `READY=1`.
     pub(super) async fn ready(&self, process: i32) -> io::Result<()> {
         loop {
             let heard = self.socket.async_io(Interest::READABLE, || self.receive()).await?;

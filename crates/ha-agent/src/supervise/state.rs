@@ -1,4 +1,4 @@
-//! What a supervisor writes down about itself, for every agent to read.
+//! The state file that a supervisor writes and any agent can read.
 
 use rustix::fs::Mode;
 
@@ -11,29 +11,29 @@ use crate::line;
 use crate::path_handle::{HostPath, Root};
 use crate::state::{DIRECTORY, handle};
 
-/// Below the directory of the agent.
+/// The directory of supervisors' files, relative to the agent's state directory.
 pub(super) const SUBDIRECTORY: &str = "supervise";
 const SUFFIX: &str = ".state";
 const MOST_BYTES: u64 = 64 << 10;
 
-/// What a service is doing, in systemd's words.
+/// The phase of a service. Each corresponds to a state in systemd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It does not run, and should not.
+    /// The service is stopped, as intended.
     Dead,
-    /// It does not run, after a failure.
+    /// The service is stopped after a failure.
     Failed,
-    /// Commands run before it.
+    /// The `ExecStartPre` commands are running.
     Before,
-    /// It runs, and is not ready.
+    /// The main process is running but not ready yet.
     Starting,
-    /// It runs.
+    /// The service is running and ready.
     Running,
-    /// It was asked to end.
+    /// The main process has been sent its stop signal.
     Stopping,
-    /// Commands run after it.
+    /// The `ExecStopPost` commands are running.
     After,
-    /// It is started again in a moment.
+    /// The supervisor is waiting to restart the service.
     Pausing,
 }
 
@@ -49,7 +49,7 @@ impl Phase {
         Self::Pausing,
     ];
 
-    /// `ActiveState` and `SubState`.
+    /// Returns systemd's `ActiveState` and `SubState` for this phase.
     pub(super) fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Dead => ("inactive", "dead"),
@@ -69,18 +69,18 @@ impl Phase {
 pub(super) struct State {
     pub(super) boot: String,
     pub(super) supervisor: Process,
-    /// What it started last; it need not run any more.
+    /// The most recently started main process, which may have exited.
     pub(super) main: Option<Process>,
     pub(super) phase: Phase,
     pub(super) restarts: u32,
-    /// The digest of the unit file as it was read last; empty when there was none.
+    /// The digest of the unit file when it was last read, or empty if there was no file.
     pub(super) read: String,
-    /// Why it ended last.
+    /// The reason why the service last exited.
     pub(super) why: String,
 }
 
 impl State {
-    /// Absent when the service never ran here.
+    /// Reads a unit's state. Returns `None` if the service has never run on this host.
     pub(super) fn read(root: &Root, unit: &str) -> Result<Option<Self>, AgentError> {
         let path =
             HostPath::parse(format!("{DIRECTORY}/{SUBDIRECTORY}/{unit}{SUFFIX}").as_bytes())?;
@@ -90,12 +90,12 @@ impl State {
             return Ok(None);
         }
         let state = String::from_utf8(text).ok().and_then(|it| parse(it.trim_end_matches('\n')));
-        // A service that runs must not look as if it did not.
+        // A corrupt file is an error, because a running service must not appear to be stopped.
         let state = state.ok_or_else(|| AgentError::Refused(format!("{path} holds no state")))?;
         Ok(Some(state))
     }
 
-    /// The reader that reads it sees the whole of it.
+    /// Writes the state file atomically.
     pub(super) fn write(&self, root: &Root, unit: &str) -> Result<(), AgentError> {
         let content = self.render();
         let mode = Mode::RUSR | Mode::WUSR;
@@ -103,16 +103,16 @@ impl State {
         put(&handle(root, SUBDIRECTORY, &format!("{unit}{SUFFIX}"))?, wanted).map(drop)
     }
 
-    /// Whether its supervisor runs: a state "running" may have outlived it.
+    /// Returns true if the supervisor is still running. A state file that says "running" can outlive its supervisor.
     pub(super) fn is_live(&self) -> Result<bool, AgentError> {
         Ok(self.boot == boot()? && self.supervisor.is_alive())
     }
 
-    /// What the service does now.
+    /// Returns the current phase, taking into account a supervisor that has died or a reboot.
     pub(super) fn phase_now(&self) -> Result<Phase, AgentError> {
         Ok(match self.phase {
             phase if self.is_live()? => phase,
-            // The machine stopped, and the service with it, as every other.
+            // The machine has rebooted, which stops all services and is not a failure.
             _ if self.boot != boot()? => Phase::Dead,
             phase @ (Phase::Dead | Phase::Failed) => phase,
             _ => Phase::Failed,
@@ -135,7 +135,7 @@ impl State {
     }
 }
 
-/// The units that have a state.
+/// Lists the units that have a state file.
 pub(super) fn units(root: &Root) -> Result<Vec<String>, AgentError> {
     let path = HostPath::parse(format!("{DIRECTORY}/{SUBDIRECTORY}").as_bytes())?;
     let failed = || AgentError::failed::<rustix::io::Errno>(format!("list {path}"));

@@ -27,18 +27,18 @@ use crate::options::Supervised;
 use crate::path_handle::Root;
 use crate::program::describe;
 
-/// A binary that ends so soon has not started.
+/// The time for which a binary without readiness notification must run to count as started.
 const SHORT_TIME: Duration = Duration::from_millis(100);
-/// How long a service may take to be ready, and each command before it. systemd's default too.
+/// The timeout for a service to become ready, and for each `ExecStartPre` command. It equals systemd's default.
 const START_LIMIT: Duration = Duration::from_secs(90);
-/// The longest pause before a restart, unless the unit asks for a longer one.
+/// The maximum restart delay, unless the unit specifies a longer delay.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// After so long a run the pauses begin again.
+/// The run time after which the restart delay is reset to its initial value.
 const STEADY: Duration = Duration::from_mins(1);
 
 /// Keeps a service running until it is stopped or ends on its own.
 pub(crate) fn supervise(args: &Supervised) -> io::Result<()> {
-    // It fails when we are started by hand, and then there is a terminal to stay with.
+    // This fails when started from an interactive shell. The process then stays attached to the terminal.
     let _ = setsid();
     std::env::set_current_dir("/")?;
     umask(Mode::WGRP | Mode::WOTH);
@@ -79,7 +79,7 @@ async fn run(args: &Supervised, starter: &mut Starter) -> Result<(), AgentError>
     let last = supervisor.keep().await;
     let names = &supervisor.definition.runtime_directories;
     let removed = remove_directories(&supervisor.root, RUNTIME, names);
-    // What is written down last is that nothing runs.
+    // The last state written says that nothing is running.
     supervisor.note(last, supervisor.state.why.clone());
     supervisor.report_outcome(last == Phase::Failed);
     removed
@@ -90,26 +90,26 @@ struct Supervisor<'a> {
     unit: &'a str,
     definition: Definition,
     state: State,
-    /// Where all output of the service goes.
+    /// The pipe that receives all output of the service.
     output: PipeWriter,
     log: Log,
     asked: Asked,
     starter: &'a mut Starter,
-    /// A process asked for the end.
+    /// True once a stop has been requested.
     stopping: bool,
 }
 
-/// How one run came to its end.
+/// The outcome of one run of the service.
 struct End {
     is_failure: bool,
-    /// With status 0, or as it was stopped: a service that restarts on failure stays down.
+    /// True if the run exited with status 0 or was stopped. A service that restarts only on failure then stays down.
     is_done: bool,
     why: String,
 }
 
 impl End {
     fn of(status: ExitStatus) -> Self {
-        // What systemd takes for a clean end: SuccessExitStatus= in systemd.service(5).
+        // The signals that systemd treats as a clean exit: see `SuccessExitStatus=` in systemd.service(5).
         let asked = [Signal::HUP, Signal::INT, Signal::TERM, Signal::PIPE];
         let is_asked = status.signal().is_some_and(|it| asked.iter().any(|ask| ask.as_raw() == it));
         let is_done = status.success();
@@ -126,7 +126,7 @@ impl End {
 }
 
 impl Supervisor<'_> {
-    /// Runs it again and again. The phase to leave behind.
+    /// Runs the service and restarts it until it is stopped or done. Returns the final phase.
     async fn keep(&mut self) -> Phase {
         let mut pause = self.definition.restart_delay;
         loop {
@@ -154,7 +154,7 @@ impl Supervisor<'_> {
         }
     }
 
-    /// To the agent that waits, if it still does: the service has ended without ever having run for a moment.
+    /// Tells the starting agent, if it is still waiting, that the service exited before it was considered running.
     fn report_outcome(&mut self, is_failure: bool) {
         if is_failure || self.stopping {
             let (unit, why) = (self.unit, &self.state.why);
@@ -179,7 +179,7 @@ impl Supervisor<'_> {
         }
     }
 
-    /// One run, with the commands before and after.
+    /// Runs the service once, including its `ExecStartPre` and `ExecStopPost` commands.
     async fn once(&mut self) -> Result<End, AgentError> {
         let setting = Setting::make(&self.root, &self.definition)?;
         let mut end = None;
@@ -205,7 +205,8 @@ impl Supervisor<'_> {
         Ok(end)
     }
 
-    /// Runs a command before or after. None when it succeeded, or a stop cut it off.
+    /// Runs an `ExecStartPre` or `ExecStopPost` command. Returns the failure, or `None` if it succeeded or a stop request interrupted
+    /// it.
     async fn command(
         &mut self,
         setting: &Setting,
@@ -246,7 +247,7 @@ impl Supervisor<'_> {
         Ok((!status.success()).then(failure))
     }
 
-    /// The binary itself.
+    /// Runs the service's main process until it exits.
     async fn main(&mut self, setting: &Setting) -> Result<End, AgentError> {
         let program = self.definition.program.clone();
         let failed = || AgentError::failed::<io::Error>(format!("run {program}"));
@@ -275,7 +276,8 @@ impl Supervisor<'_> {
         Ok(end)
     }
 
-    /// Stays with the binary until it has ended, and reports why it was made to, if that is a failure.
+    /// Handles readiness, signals and timeouts until the main process exits. Returns its exit status, and the reason if the supervisor
+    /// terminated it because of a failure.
     async fn watch(
         &mut self,
         child: &mut Child,
@@ -288,7 +290,7 @@ impl Supervisor<'_> {
             let (is_starting, is_stopping) =
                 (self.state.phase == Phase::Starting, self.state.phase == Phase::Stopping);
             tokio::select! {
-                // An end that is there already counts before anything else.
+                // An exit that has already happened takes precedence over all other events.
                 biased;
                 status = child.wait() => return (status, cut),
                 _ = self.asked.stop.recv() => {
@@ -322,7 +324,7 @@ impl Supervisor<'_> {
                     }
                 }
                 _ = self.asked.reload.recv() => {
-                    // Before it runs it may not know the signal, and would end by it.
+                    // A process that is still starting may have no handler for the signal yet, and would be killed by it.
                     if let Some(signal) = self.definition.reload
                         && self.state.phase == Phase::Running
                     {
@@ -339,14 +341,14 @@ impl Supervisor<'_> {
         self.starter.report(STARTED);
     }
 
-    /// When it is to be killed.
+    /// Sends the stop signal to the main process. Returns the deadline at which to kill it.
     fn ask_to_end(&mut self, child: &Child) -> Instant {
         child::signal(child, kernel(self.definition.stop_signal));
         self.note(Phase::Stopping, String::new());
         Instant::now() + self.definition.stop_timeout
     }
 
-    /// Takes over what is in the unit file now, for whatever comes next. One that cannot be run changes nothing.
+    /// Rereads the unit file and uses it from now on. If the file cannot be run, keeps the current definition.
     fn read_again(&mut self) {
         let Ok(loaded) = load(&self.root, self.unit) else { return };
         loaded.digest().clone_into(&mut self.state.read);
@@ -357,7 +359,7 @@ impl Supervisor<'_> {
         self.note(self.state.phase, self.state.why.clone());
     }
 
-    /// A disk that is full takes the word of it, and not the service.
+    /// Sets the phase and writes the state file. A write error is only logged, so that a full disk does not stop the service.
     fn note(&mut self, phase: Phase, why: String) {
         (self.state.phase, self.state.why) = (phase, why);
         if let Err(error) = self.state.write(&self.root, self.unit) {

@@ -1,4 +1,4 @@
-//! Unit files, as far as they are files: what is there, and what is enabled or masked.
+//! File operations on units: loading unit files, enabling and masking units, and creating their directories.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -17,19 +17,19 @@ use crate::files::remove::remove;
 use crate::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/etc/systemd/system";
-/// Where the target that a machine starts with finds what it wants.
+/// The directory whose symlinks enable units for the default boot target.
 const WANTS: &str = "/etc/systemd/system/multi-user.target.wants";
-/// A unit that points here does not start.
+/// The symlink target that masks a unit, which prevents it from starting.
 const NOTHING: &[u8] = b"/dev/null";
 const MOST_BYTES: u64 = 1 << 20;
 
-/// What is known of a unit from its file.
+/// The result of loading a unit file.
 #[derive(Debug)]
 pub(super) enum Loaded {
-    /// There is none.
+    /// The unit has no file.
     Absent,
     Masked,
-    /// It is there and cannot be run.
+    /// The file exists, but the supervisor cannot run it.
     Bad {
         why: String,
         digest: String,
@@ -41,7 +41,7 @@ pub(super) enum Loaded {
 }
 
 impl Loaded {
-    /// systemd's `LoadState`.
+    /// Returns systemd's `LoadState` for this result.
     pub(super) fn word(&self) -> &'static str {
         match self {
             Self::Absent => "not-found",
@@ -51,7 +51,7 @@ impl Loaded {
         }
     }
 
-    /// Of the file; empty when there is none.
+    /// Returns the digest of the unit file, or an empty string if there is no file.
     pub(super) fn digest(&self) -> &str {
         match self {
             Self::Absent | Self::Masked => "",
@@ -59,8 +59,10 @@ impl Loaded {
         }
     }
 
+    /// Returns the service's definition and the digest of its file.
+    ///
     /// # Errors
-    /// It cannot be run.
+    /// Fails if the unit is missing, masked or cannot be run by the supervisor.
     pub(super) fn definition(self, unit: &str) -> Result<(Definition, String), AgentError> {
         let why = match self {
             Self::Good { definition, digest } => return Ok((*definition, digest)),
@@ -104,7 +106,7 @@ pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
     })
 }
 
-/// systemd's `UnitFileState`.
+/// Returns systemd's `UnitFileState` for a unit.
 pub(super) fn enabled(
     root: &Root,
     unit: &str,
@@ -132,7 +134,7 @@ pub(super) fn disable(root: &Root, unit: &str) -> Result<(), AgentError> {
     unpoint(root, &path(WANTS, unit)?, |_| true)
 }
 
-/// Refused while the unit has a file, as systemd does it.
+/// Masks a unit. As in systemd, this fails while the unit has a file.
 pub(super) fn mask(root: &Root, unit: &str) -> Result<(), AgentError> {
     point(root, &path(DIRECTORY, unit)?, NOTHING)
 }
@@ -145,7 +147,7 @@ fn path(directory: &str, unit: &str) -> Result<HostPath, AgentError> {
     Ok(HostPath::parse(directory.as_bytes())?.join(OsStr::new(unit)))
 }
 
-/// None when it is no symlink, or not there.
+/// Returns the target of a symlink, or `None` if the path is missing or not a symlink.
 fn points_to(handle: &PathHandle) -> Result<Option<Vec<u8>>, AgentError> {
     match readlinkat(handle.parent(), handle.name(), Vec::new()) {
         Ok(target) => Ok(Some(target.into_bytes())),
@@ -176,8 +178,8 @@ fn unpoint(root: &Root, path: &HostPath, is_it: impl Fn(&[u8]) -> bool) -> Resul
     }
 }
 
-/// The directories that a service finds: those it keeps, and those that go with it. Their paths as the system calls
-/// them, with a `:` between.
+/// Creates a service's state or runtime directories below `above`. Returns their paths as the operating system sees them, joined with
+/// `:`.
 pub(super) fn make_directories(
     root: &Root,
     above: &str,
@@ -195,7 +197,7 @@ pub(super) fn make_directories(
     Ok(paths.join(OsStr::new(":")))
 }
 
-/// Removes what goes with a service.
+/// Removes the runtime directories of a service that has stopped.
 pub(super) fn remove_directories(
     root: &Root,
     above: &str,

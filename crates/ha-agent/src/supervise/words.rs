@@ -1,4 +1,4 @@
-//! What a supervisor reports, and what it is asked.
+//! Communication with a supervisor: the start report that it prints, and the signals that control it.
 #![expect(clippy::disallowed_methods, reason = "opens /dev/null")]
 
 use std::fs::File;
@@ -7,12 +7,12 @@ use std::io::{self, Write as _};
 use rustix::stdio::{dup2_stderr, dup2_stdout};
 use tokio::signal::unix::{self, SignalKind};
 
-/// What is reported to the agent that waits: one of these, the last with the reason behind it.
+/// The possible start reports to the waiting agent. `FAILED` is followed by the reason.
 pub(super) const STARTED: &str = "started";
 pub(super) const TAKEN: &str = "taken";
 pub(super) const FAILED: &str = "failed ";
 
-/// The agent that waits for the first word. It reads our standard output.
+/// The channel to the agent that started this supervisor and reads the start report from its standard output.
 pub(super) struct Starter {
     waits: bool,
 }
@@ -22,12 +22,12 @@ impl Starter {
         Self { waits: true }
     }
 
-    /// Only the first word counts.
+    /// Sends the start report and redirects standard output and error to `/dev/null`. Later calls do nothing.
     pub(super) fn report(&mut self, text: &str) {
         if !std::mem::take(&mut self.waits) {
             return;
         }
-        // It may have gone; the service runs nevertheless.
+        // The agent may have exited. The service runs regardless.
         let mut output = io::stdout();
         let _ = output.write_all(text.as_bytes()).and_then(|()| output.flush());
         if let Ok(nothing) = File::options().read(true).write(true).open("/dev/null") {
@@ -37,7 +37,7 @@ impl Starter {
     }
 }
 
-/// What an agent, or the process that knows our number, asks for.
+/// The signals with which an agent, or any process that knows the PID, controls the supervisor.
 pub(super) struct Asked {
     pub(super) stop: unix::Signal,
     pub(super) reload: unix::Signal,
