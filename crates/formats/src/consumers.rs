@@ -1,36 +1,36 @@
-//! Control planes that use a cluster, as its hosts remember them: enough to stop their API servers before a restore, and to
-//! know whose keys a snapshot needs.
+//! Record of the control planes that use an etcd cluster, stored on the cluster's hosts. It is used to stop their API servers before a
+//! restore, and to know which encryption keys a snapshot needs.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-/// By the ids of the control planes.
+/// The control planes that use a cluster, by ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Consumers(pub BTreeMap<String, Consumer>);
 
-/// A control plane.
+/// A control plane that uses the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Consumer {
-    /// Part of its units.
+    /// Name of the control plane, which is part of its unit names.
     pub name: String,
-    /// The ways to its nodes as the record of a control plane has them, by name. They hold no secret.
+    /// Connection settings of its nodes, by node name, as in the control plane's own record. They contain no secrets.
     pub hosts: Map<String, Json>,
-    /// The fingerprint of the key that its Secrets are encrypted with. None: they are not, or no host has reported it yet.
+    /// Fingerprint of the key that encrypts its Secrets. `None` if they are not encrypted, or if no host has reported the key yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
 }
 
 impl Consumers {
-    /// What it is called among the records of a host.
+    /// Returns the name of the host record that lists the consumers of `cluster`.
     pub fn record(cluster: &str) -> String {
         format!("etcd_cluster-{cluster}.consumers")
     }
 
-    /// Fingerprints of the keys that Secrets are encrypted with, by the names of control planes.
+    /// Returns the fingerprints of the keys that encrypt Secrets, by control plane name.
     pub fn encryption_keys(&self) -> BTreeMap<String, String> {
         let key = |it: &Consumer| Some((it.name.clone(), it.encryption_key.clone()?));
         self.0.values().filter_map(key).collect()

@@ -1,6 +1,8 @@
-//! What the provider and the agent on a host both read and write: unit files of services, settings and manifests of backups,
-//! bundles that recover keys, and records of who uses a cluster. Pure: bytes in, values out, and back. Whatever is stored has its
-//! form here, so that a change of one end without the other does not compile.
+//! Formats that the provider and the agent share: unit files of services, backup settings and manifests, key recovery bundles, and
+//! records of who uses a cluster.
+//!
+//! The crate only converts between bytes and values, without I/O. Each stored format is defined once here, so changing the writer
+//! without the reader does not compile.
 
 pub mod backup;
 pub mod consumers;

@@ -1,5 +1,7 @@
-//! The file of Nginx in front of API servers. The provider writes it with all backends in; the agent of the host checks them, which
-//! Nginx does not, and marks those that fail. What Nginx runs with, it reports to the run that connects to its socket.
+//! Configuration file of the Nginx load balancer in front of the API servers.
+//!
+//! The provider writes the file with all backends enabled. Nginx has no active health checks, so the agent on the host checks the
+//! backends and marks those that fail. Nginx reports its running configuration to the provider over a status socket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,75 +9,77 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The line with [`Checks`] begins so. They are in the file itself, so that one that is put back has its own.
+/// Prefix of the comment line that holds the [`Checks`]. They are part of the file, so that restoring an older file also restores its
+/// checks.
 const CHECKS: &str = "# Health checks: ";
 
-/// One connection that fails announces to others for a second: a dead backend is passed over until it is marked.
+/// Server parameters that make Nginx skip a backend for one second after a failed connection. This covers the time until the agent marks
+/// a dead backend.
 const SERVER: &str = " max_fails=1 fail_timeout=1s";
 
-/// Before what Nginx reports: the client that asks over HTTP whether it is alive has an answer, too.
+/// First line of the status report. It makes the report a valid answer to an HTTP liveness check as well.
 const ALIVE: &str = "HTTP/1.0 200 OK";
 
-/// How backends are checked. Times are in milliseconds.
+/// Health check settings for backends. Times are in milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checks {
-    /// What is asked for. None: a connection suffices.
+    /// Page to request. With `None`, a successful connection is enough.
     pub page: Option<Page>,
-    /// Between two checks.
+    /// Time between two checks.
     pub interval: u64,
-    /// Between two checks while the outcome is in doubt.
+    /// Time between two checks while the state of a backend is in doubt.
     pub fast_interval: u64,
-    /// For the connection, and for the answer.
+    /// Timeout for the connection, and for the response.
     pub timeout: u64,
-    /// So many failures in a row take a backend out.
+    /// Number of consecutive failures that take a backend out of service.
     pub fall: u8,
-    /// So many successes in a row take it in.
+    /// Number of consecutive successes that put a backend back into service.
     pub rise: u8,
 }
 
-/// A page over TLS, answered with 200.
+/// A page that is requested over TLS and must return status 200.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// A file of the host with the CAs that are trusted.
+    /// Path on the host of the trusted CA certificates.
     #[serde(rename = "authority")]
     pub ca: String,
     /// The name in the certificate of every backend.
     pub server_name: String,
-    /// Its path.
+    /// URL path of the page.
     pub path: String,
 }
 
-/// What a running Nginx reports.
+/// Status report of a running Nginx.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Stands for the file that it has read.
+    /// Digest that identifies the configuration that Nginx has loaded.
     pub digest: String,
-    /// Where clients connect.
+    /// Addresses on which Nginx accepts clients.
     pub listens: Vec<SocketAddr>,
-    /// By name: where each is, and whether its checks succeed.
+    /// Address of each backend and whether its checks succeed, by backend name.
     pub backends: BTreeMap<String, (SocketAddr, bool)>,
 }
 
 impl Checks {
-    /// A line of the file.
+    /// Renders the checks as a comment line of the configuration file.
     pub fn line(&self) -> String {
-        // Nothing in it can fail to be written.
+        // Serialising these fields cannot fail.
         format!("{CHECKS}{}\n", serde_json::to_string(self).unwrap_or_default())
     }
 
-    /// Those of a file. None: it has none.
+    /// Reads the checks from a configuration file. Returns `None` if it has none.
     pub fn of(config: &str) -> Option<Self> {
         let line = config.lines().find_map(|it| it.strip_prefix(CHECKS))?;
         serde_json::from_str(line).ok()
     }
 }
 
-/// A backend among those that Nginx connects to.
+/// Renders the `server` directive for a backend.
 pub fn server(endpoint: SocketAddr) -> String {
     format!("server {endpoint}{SERVER};")
 }
 
-/// The text that Nginx reports, as an argument in its file. Names have nothing in them that this file would read otherwise.
+/// Renders the status report as a quoted argument for the configuration file. Names contain no characters that need escaping there.
 pub fn status<'a>(
     digest: &str,
     listens: &[SocketAddr],
@@ -90,14 +94,14 @@ pub fn status<'a>(
     format!("\"{text}\"")
 }
 
-/// Where clients connect by a file.
+/// Returns the listen addresses of a configuration file.
 pub fn listens(config: &str) -> Vec<SocketAddr> {
     let words = config.lines().filter_map(|it| it.trim().strip_prefix("listen "));
     words.filter_map(|it| it.split([' ', ';']).next()?.parse().ok()).collect()
 }
 
-/// The file as Nginx can check it anywhere: it opens what the file names, also where it already runs, or where the address and
-/// the directory of its process are still to come.
+/// Returns a copy of the configuration that Nginx can test on any host. The test opens the PID file and the listen addresses, so both
+/// are replaced: Nginx may already be running, or the address and the runtime directory may not exist yet.
 pub fn checkable(config: &str) -> String {
     let port = listens(config).first().map_or(0, SocketAddr::port);
     let mut number = 0;
@@ -116,19 +120,20 @@ pub fn checkable(config: &str) -> String {
     config.lines().map(line).collect()
 }
 
-/// The backends of a file.
+/// Returns the backend addresses of a configuration file.
 pub fn backends(config: &str) -> BTreeSet<SocketAddr> {
     let lines = config.lines().filter_map(|it| it.trim().strip_prefix("server "));
     lines.filter_map(|it| it.split_once(SERVER)?.0.parse().ok()).collect()
 }
 
-/// Those of them that are given no connections.
+/// Returns the backends that are marked `down` and receive no connections.
 pub fn marked(config: &str) -> BTreeSet<SocketAddr> {
     let is_marked = |it: &SocketAddr| config.contains(&down(*it));
     backends(config).into_iter().filter(is_marked).collect()
 }
 
-/// The file with `failing` backends marked as such, and those that are `out` given no connections.
+/// Returns the configuration with the `failing` backends shown as down in the status report, and the `out` backends excluded from
+/// connections.
 #[must_use]
 pub fn mark(config: &str, failing: &BTreeSet<SocketAddr>, out: &BTreeSet<SocketAddr>) -> String {
     let mut text = config.to_owned();
@@ -146,7 +151,7 @@ fn down(endpoint: SocketAddr) -> String {
 }
 
 impl Status {
-    /// As Nginx reports it. None: it is something else.
+    /// Parses the status report of Nginx. Returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let mut lines = text.strip_prefix(ALIVE)?.trim_start().lines();
         let digest = lines.next()?.to_owned();
@@ -179,7 +184,7 @@ mod tests {
         )
     }
 
-    /// As Nginx reads the argument of `return`.
+    /// Parses the argument of the `return` directive, unescaping it as Nginx does.
     fn status_of(config: &str) -> Status {
         let (_, text) = config.split_once("return \"").unwrap();
         let text = text.split_once('"').unwrap().0;

@@ -1,72 +1,72 @@
-//! Where snapshots go that do not stay on hosts: a bucket of S3, and what proves who asks there.
+//! Settings and credentials of an S3 bucket, for snapshots that are stored away from the hosts.
 
 use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// A bucket of S3, or of a service that speaks its protocol.
+/// A bucket of S3 or of an S3-compatible service.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bucket {
-    /// Its name.
+    /// Name of the bucket.
     pub name: String,
-    /// Where it is. None: as the service takes it.
+    /// Region of the bucket. `None` uses the default region.
     pub region: Option<String>,
-    /// URL of the service. None: that of AWS for the region.
+    /// URL of the service. `None` uses the AWS endpoint of the region.
     pub endpoint: Option<String>,
-    /// Whether the bucket is named in the path, and not in the name of the server.
+    /// True for path-style URLs, which have the bucket name in the path instead of the host name.
     pub path_style: bool,
-    /// What the names of all objects begin with.
+    /// Prefix of all object names.
     pub prefix: String,
-    /// PEM of the CAs that are trusted in addition to those of the system.
+    /// CA certificates in PEM, trusted in addition to those of the system.
     pub ca_certificate: Option<String>,
-    /// URL of the proxy in front of the service, which may hold a password.
+    /// URL of the proxy through which the service is reached. It may contain a password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// Whether uploads go without the header that has their SHA-256.
+    /// True if uploads omit the SHA-256 checksum header.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_checksum: bool,
 }
 
-/// What proves who asks. It prints as dots.
+/// S3 credentials. The `Debug` output hides them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Keys {
-    /// Which pair.
+    /// Access key ID.
     pub access_key: String,
-    /// What signs.
+    /// Secret key that signs requests.
     pub secret_key: String,
-    /// Of keys that expire.
+    /// Session token of temporary credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_token: Option<String>,
 }
 
-/// A bucket, what proves who asks there, and what users call both.
+/// A bucket and its credentials, under a name that the user chose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectStore {
-    /// By what name it is chosen.
+    /// Name by which the configuration refers to this store.
     pub name: String,
-    /// Where it is.
+    /// Location of the bucket.
     pub bucket: Bucket,
-    /// None: what the machine may do by its role.
+    /// Credentials for the bucket. `None` uses the instance role of the machine.
     pub keys: Option<Keys>,
 }
 
-/// Why a text contains nothing of a bucket. What it holds is not reported: it may be a key.
+/// Error from parsing bucket settings or credentials. It omits the input, which may contain a secret key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
-    /// Not in this form.
+    /// The input is not valid bucket settings.
     #[error("it names no bucket in a form that this version knows")]
     Bucket,
-    /// Not in this form.
+    /// The input is not a valid credentials file.
     #[error("it has no keys in a form that this version knows")]
     Keys,
 }
 
 impl Bucket {
-    /// Whether URLs name it in their path: no name is below an IP address, and the certificate of AWS has none for a bucket with
-    /// a dot.
+    /// Returns true if URLs must be path-style. Besides `path_style`, two cases require it: an IP address has no subdomains, and the
+    /// certificate of AWS does not cover a bucket name that contains a dot.
     pub fn is_in_path(&self) -> bool {
         let is_address = |url: &String| {
             let url = url.parse::<http::Uri>().ok();
@@ -76,7 +76,7 @@ impl Bucket {
         self.path_style || self.endpoint.as_ref().map_or(self.name.contains('.'), is_address)
     }
 
-    /// Its own URL. None: that of AWS for the region.
+    /// Returns the URL of the bucket, or `None` if the AWS endpoint of the region is used.
     pub fn url(&self) -> Option<String> {
         let endpoint = self.endpoint.as_ref()?.trim_end_matches('/');
         Some(match endpoint.split_once("://") {
@@ -101,43 +101,43 @@ impl Bucket {
         Some((url.host()?.to_owned(), url.port_u16().or(usual)?))
     }
 
-    /// The URL that it had before a `/` at the end of the endpoint was left out. The keys of all objects that were stored by it
-    /// begin with `/`.
+    /// Returns the URL that earlier versions used, which kept a trailing `/` of the endpoint, or `None` if the URL is unchanged. The
+    /// keys of all objects that were stored through that URL begin with `/`.
     pub fn former_url(&self) -> Option<String> {
         let had_one = self.endpoint.as_ref().is_some_and(|it| it.ends_with('/'));
         self.url().filter(|_| had_one && !self.is_in_path()).map(|it| it + "/")
     }
 
-    /// As a text for an agent.
+    /// Serialises the settings as JSON for an agent.
     ///
     /// # Errors
-    /// None that a bucket can cause.
+    /// Never fails in practice: every field can be serialised.
     pub fn print(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string(self)
     }
 
-    /// Reads such a text.
+    /// Parses the output of [`Self::print`].
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not valid bucket settings.
     pub fn parse(text: &[u8]) -> Result<Self, BucketError> {
         serde_json::from_slice(text).map_err(|_| BucketError::Bucket)
     }
 }
 
 impl Keys {
-    /// As a file.
+    /// Serialises the credentials as a JSON file.
     ///
     /// # Errors
-    /// None that keys can cause.
+    /// Never fails in practice: every field can be serialised.
     pub fn print(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string_pretty(self).map(|it| it + "\n")
     }
 
-    /// Reads such a file.
+    /// Parses the output of [`Self::print`].
     ///
     /// # Errors
-    /// It is none.
+    /// The text is not a valid credentials file.
     pub fn parse(text: &[u8]) -> Result<Self, BucketError> {
         serde_json::from_slice(text).map_err(|_| BucketError::Keys)
     }
@@ -171,7 +171,7 @@ mod tests {
             ..Bucket::default()
         };
         assert_eq!(Bucket::parse(bucket.print().unwrap().as_bytes()).unwrap(), bucket);
-        // As hosts have it from earlier versions: another text would restart what reads it.
+        // Hosts already have this text from earlier versions. A different text would restart the service that reads it.
         let text = r#"{"name":"b","region":null,"endpoint":"https://s3.example","path_style":false,"prefix":"etcd/","ca_certificate":null}"#;
         assert_eq!(bucket.print().unwrap(), text);
         let proxy = Some("http://me:hunter2@proxy.example".to_owned());

@@ -1,4 +1,4 @@
-//! The disk that snapshots of a host are on. Without it, they would fill the file system of the system.
+//! Detection of an unmounted snapshot disk. Without the disk, snapshots would fill the root file system.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use sha256::{Sha256, hex};
 
 use crate::disk::Disk;
 
-/// Part of each text about a disk that is missing.
+/// Phrase that every message about a missing disk contains.
 pub const NOT_MOUNTED: &str = "which is not mounted at";
 
-/// A directory for snapshots whose disk is not mounted.
+/// A snapshot directory whose disk is not mounted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissingDisk {
     directory: String,
@@ -17,7 +17,8 @@ pub struct MissingDisk {
 }
 
 impl MissingDisk {
-    /// By what the host remembers of the directory, and where the file system is mounted that it is on now.
+    /// Returns the missing disk if `directory` is no longer on the disk that the host's `record` names. `mount` is the mount point of
+    /// the file system that the directory is on now.
     pub fn find(directory: &str, record: &[u8], mount: &str) -> Option<Self> {
         let disk: Disk = serde_json::from_slice(record).ok()?;
         disk.is_missing(mount).then(|| Self { directory: directory.to_owned(), disk })
@@ -31,7 +32,7 @@ impl fmt::Display for MissingDisk {
     }
 }
 
-/// What the disk of a directory is called among the records of a host.
+/// Returns the name of the host record that stores which disk `directory` is on.
 pub fn disk_record(directory: &str) -> String {
     format!("etcd_backup-{}.disk", hex(&Sha256::digest(directory)))
 }

@@ -1,4 +1,4 @@
-//! What is in a directory or a bucket, put together to snapshots by the names of files.
+//! Grouping of the files in a directory or a bucket into snapshots, by file name.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,34 @@ use super::retention::{Retention, StoredSnapshot, forget};
 use super::schedule::{Schedule, UnixSeconds, unstamp};
 use super::settings::is_of;
 
-/// Of the digest in the name of an object, in hexadecimal digits.
+/// Number of hexadecimal digits of the digest in an object name.
 const DIGITS: usize = 16;
 
-/// A snapshot that is somewhere.
+/// A snapshot that was found in a directory or a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Of its files, without their ends.
+    /// Name of the snapshot: the name of its files without their extensions.
     pub name: String,
-    /// Its files, and how many bytes each of them has.
+    /// Size in bytes of each file of the snapshot, by file name.
     pub files: BTreeMap<String, u64>,
-    /// Id of its cluster in Terraform. None: no manifest contains it.
+    /// Terraform ID of the snapshot's cluster. `None` if there is no readable manifest.
     pub resource: Option<String>,
-    /// Why it does not count is reported in words.
+    /// The manifest, or a message that explains why the snapshot is unusable.
     pub manifest: Result<Manifest, String>,
 }
 
-/// Which snapshots are meant. An empty text stands for any.
+/// Filter for snapshots. An empty field matches any value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Selection<'a> {
     /// Name of the cluster.
     pub cluster: &'a str,
-    /// Its id in Terraform, since two clusters may have one name and one bucket.
+    /// Terraform ID of the cluster. It is needed because two clusters may share a name and a bucket.
     pub resource: &'a str,
     /// Name of the backup.
     pub backup: &'a str,
 }
 
-/// The snapshots that these files are of, by name: only names are compared. A file of another party is of none.
+/// Groups the files that match the selection by snapshot name. Compares file names only, and ignores unrelated files.
 pub fn together(
     files: impl IntoIterator<Item = (String, u64)>,
     of: Selection<'_>,
@@ -48,7 +48,7 @@ pub fn together(
     found
 }
 
-/// In a bucket the digest stands before the end.
+/// Returns the name of the snapshot that a file belongs to. In a bucket, a digest precedes the extension.
 fn snapshot_of(file: &str) -> Option<&str> {
     let whole = Compression::before_end(file).or_else(|| file.strip_suffix(MANIFEST))?;
     let is_digest = |it: &str| it.len() == DIGITS && it.bytes().all(|it| it.is_ascii_hexdigit());
@@ -58,14 +58,16 @@ fn snapshot_of(file: &str) -> Option<&str> {
     }
 }
 
-/// The name of the data in a bucket. What has other bytes has another name, so nothing takes the place of anything.
+/// Returns the name of the snapshot's data object in a bucket. The name contains the digest, so an upload never overwrites different
+/// content.
 pub fn object(manifest: &Manifest) -> String {
     let digest = manifest.sha256.get(..DIGITS).unwrap_or(&manifest.sha256);
     format!("{}.{digest}{}", manifest.name, manifest.compression.end())
 }
 
 impl Found {
-    /// By the text of its manifest, if it has one; `data` reports what its data is called.
+    /// Builds a snapshot from its files and the text of its manifest, if it has one. `data` returns the name of the data file for a
+    /// manifest.
     pub fn of(
         name: String,
         files: BTreeMap<String, u64>,
@@ -88,14 +90,14 @@ impl Found {
         Self { name, files, resource, manifest }
     }
 
-    /// Its files in the order in which they go.
+    /// Returns the files of the snapshot in the order in which they must be deleted.
     pub fn leaving(&self) -> Vec<&str> {
         leaving(self.files.keys())
     }
 }
 
-/// Those of the cluster that is meant. Data whose manifest is still on its way does not show whose it is: where another cluster
-/// has snapshots, too, it is left alone.
+/// Keeps only the snapshots of the selected cluster. The owner of data without a manifest is unknown, and its manifest may still be
+/// uploading. Such data is therefore left out if another cluster has snapshots in the same place.
 pub fn own(mut found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
     if of.resource.is_empty() {
         return found;
@@ -106,14 +108,14 @@ pub fn own(mut found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
     found
 }
 
-/// The files of a snapshot in the order in which they go: the data first, so that what is left never counts.
+/// Sorts the files of a snapshot for deletion. The data comes first, so that a partly deleted snapshot never looks usable.
 pub fn leaving<'a>(files: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
     let mut files: Vec<_> = files.into_iter().map(String::as_str).collect();
     files.sort_by_key(|it| it.ends_with(MANIFEST));
     files
 }
 
-/// Which of these may go by [`forget`].
+/// Returns the snapshots that may be deleted according to [`forget`].
 pub fn surplus<'a>(
     retention: &Retention,
     schedule: &Schedule,
@@ -121,14 +123,14 @@ pub fn surplus<'a>(
 ) -> impl Iterator<Item = &'a Found> {
     let retained = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
-        // When it was taken follows from what is next to it alone; its name shows it, too.
+        // Without a usable manifest, the time is taken from the snapshot's name.
         Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
     };
     let retained: Vec<_> = all.iter().map(retained).collect();
     forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
 }
 
-/// From the end of a name. One that reports none is as old as can be.
+/// Parses the timestamp at the end of a snapshot name. Returns 0, the oldest time, if there is none.
 fn time_in(name: &str) -> UnixSeconds {
     unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
 }
@@ -171,7 +173,7 @@ mod tests {
         check(&[data, manifest_file], Some(&whole), "p.n.1");
         check(&[data], None, "it has no manifest");
         check(&[manifest_file], Some(&whole), "its data is gone");
-        // Of another attempt, whose manifest did not come.
+        // The data is from another attempt, whose manifest was never uploaded.
         check(&["p.n.1.ffffffffffffffff.db.zst", manifest_file], Some(&whole), "its data is gone");
         let longer = Manifest { size: 5, ..manifest("p.n.1") }.print().unwrap();
         check(&[data, manifest_file], Some(&longer), "it has 4 bytes instead of 5");
@@ -197,7 +199,7 @@ mod tests {
         let alone = [("p.n.1", Some("a")), ("p.n.2", None)];
         check(&alone, "a", &["p.n.1", "p.n.2"]);
         check(&alone, "", &["p.n.1", "p.n.2"]);
-        // What `b` has no manifest of yet may be on its way.
+        // Data without a manifest may be an unfinished upload, so `b` must not claim it.
         check(&alone, "b", &[]);
         let shared = [("p.n.1", Some("a")), ("p.n.2", None), ("p.n.3", Some("b"))];
         check(&shared, "a", &["p.n.1"]);

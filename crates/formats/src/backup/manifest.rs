@@ -1,4 +1,4 @@
-//! What stands next to a snapshot: whose it is, of when, and what its bytes are to be.
+//! The manifest stored next to each snapshot: its origin, time, size and digest.
 
 use std::collections::BTreeMap;
 
@@ -6,28 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::{UnixSeconds, stamp, unstamp};
 
-/// The form of manifests. Rises when an older reader would misread.
+/// Version of the manifest format. Increase it when an older reader would misinterpret a manifest.
 const FORMAT: u32 = 1;
-/// How the names of manifests end.
+/// File extension of manifests.
 pub(super) const MANIFEST: &str = ".json";
-/// So many clusters of one name may have snapshots of one moment in one place.
+/// Maximum number of clusters with the same name that can store a snapshot of the same time in one location.
 const MOST_NAMES: UnixSeconds = 60;
-/// No file that is longer, in bytes, is read as a manifest, which has less than a thousandth.
+/// Maximum size of a manifest file in bytes. Real manifests are less than a thousandth of this.
 pub const MOST_MANIFEST: u64 = 1 << 20;
 
-/// How a snapshot is stored.
+/// Compression of a stored snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Compression {
-    /// As Zstandard.
+    /// Compressed with Zstandard.
     #[default]
     Zstd,
-    /// As it came.
+    /// Uncompressed, as received from etcd.
     None,
 }
 
 impl Compression {
-    /// How the names of such files end.
+    /// Returns the file extension of snapshots with this compression.
     pub fn end(self) -> &'static str {
         match self {
             Self::Zstd => ".db.zst",
@@ -35,75 +35,75 @@ impl Compression {
         }
     }
 
-    /// What stands before such an end in the name of a file: the longer end first.
+    /// Strips the snapshot extension from a file name, trying the longer extension first. Returns `None` if it has neither.
     pub fn before_end(file: &str) -> Option<&str> {
         [Self::Zstd, Self::None].iter().find_map(|it| file.strip_suffix(it.end()))
     }
 }
 
-/// What stands next to a snapshot. It is written once the snapshot was verified: its digest was right, its pages hold
-/// together, and its revision is as new as was asked for.
+/// Metadata stored next to a snapshot. It is written only after the snapshot was verified: the digest matches, the pages are consistent,
+/// and the revision is at least the requested one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The form of the manifest itself.
+    /// Version of the manifest format.
     pub format: u32,
-    /// Of both files, without their ends.
+    /// Name of the data file and of the manifest file, without their extensions.
     pub name: String,
-    /// The cluster.
+    /// Name of the cluster.
     pub cluster: String,
-    /// Its id in Terraform, which it has for life.
+    /// Terraform ID of the cluster, which never changes.
     pub cluster_resource: String,
-    /// Its id in etcd, in hexadecimal digits; a restore changes it.
+    /// Cluster ID in etcd, in hexadecimal. A restore changes it.
     pub cluster_id: String,
-    /// The backup that it belongs to.
+    /// Name of the backup that the snapshot belongs to.
     pub backup: String,
-    /// The name of the member that it is of.
+    /// Name of the member that the snapshot was taken from.
     pub member: String,
-    /// The slot that it is for. None: it was asked for outside the schedule.
+    /// Scheduled time of the snapshot. `None` if it was requested outside the schedule.
     pub slot: Option<UnixSeconds>,
-    /// When it was taken.
+    /// Time at which the snapshot was taken.
     pub taken: UnixSeconds,
-    /// The last change in it.
+    /// Latest etcd revision in the snapshot.
     pub revision: u64,
-    /// Of the member.
+    /// Version of etcd on the member.
     pub etcd_version: String,
-    /// Of the binary that took it.
+    /// Version of the agent that took the snapshot.
     pub agent_version: String,
-    /// How it is stored.
+    /// Compression of the stored file.
     pub compression: Compression,
-    /// Of the stored file, in bytes.
+    /// Size of the stored file in bytes.
     pub size: u64,
-    /// Of the stored file, in hexadecimal digits.
+    /// SHA-256 of the stored file, in hexadecimal.
     pub sha256: String,
-    /// Of the snapshot before it was compressed, with the digest at its end, in bytes.
+    /// Size of the uncompressed snapshot in bytes, including its trailing digest.
     pub database_size: u64,
-    /// Fingerprints of the keys that Secrets in it are encrypted with, by the names of the control planes that used the
-    /// cluster; as far as its hosts knew them.
+    /// Fingerprints of the keys that encrypt the Secrets in the snapshot, by the name of each control plane that used the cluster. Only
+    /// keys that the cluster's hosts knew about are listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub encryption_keys: BTreeMap<String, String>,
 }
 
-/// Why something is not a manifest.
+/// Error from parsing a manifest.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
-    /// Not in this form.
+    /// The text is not JSON with the fields of a manifest.
     #[error("it is not a manifest")]
     Form(#[source] serde_json::Error),
-    /// Of a later version.
+    /// The manifest has a newer format than this version reads.
     #[error("it has format {0}, and this version reads up to {FORMAT}")]
     Newer(u32),
-    /// The manifest of another snapshot.
+    /// The manifest belongs to another snapshot.
     #[error("it is the manifest of {0:?}")]
     Other(String),
 }
 
 impl Manifest {
-    /// The name of the file with the manifest of a snapshot.
+    /// Returns the file name of the manifest for the snapshot `name`.
     pub fn file_name_of(name: &str) -> String {
         format!("{name}{MANIFEST}")
     }
 
-    /// Without anything in it.
+    /// Returns a manifest in the current format with all other fields empty.
     pub fn empty() -> Self {
         Self {
             format: FORMAT,
@@ -126,13 +126,13 @@ impl Manifest {
         }
     }
 
-    /// The moment that it covers: its slot, or when it was taken.
+    /// Returns the time that the snapshot covers: its slot, or the time it was taken if it has no slot.
     pub fn covers(&self) -> UnixSeconds {
         self.slot.unwrap_or(self.taken)
     }
 
-    /// It under each name that it may have, its own first. The others are for a place where a cluster of the same name has a
-    /// snapshot of the same moment: a name ends with a moment, and these continue by seconds.
+    /// Returns this manifest, followed by copies with alternative names. An alternative is needed where another cluster with the same
+    /// name has stored a snapshot of the same time. Each one advances the timestamp at the end of the name by one second.
     pub fn names(&self) -> impl Iterator<Item = Self> {
         let later = move |by| {
             let (begin, time) = self.name.rsplit_once('.')?;
@@ -142,23 +142,23 @@ impl Manifest {
         std::iter::once(self.clone()).chain((1..MOST_NAMES).filter_map(later))
     }
 
-    /// The name of the file next to it.
+    /// Returns the name of the data file next to the manifest.
     pub fn file(&self) -> String {
         format!("{}{}", self.name, self.compression.end())
     }
 
-    /// As a text for people and binaries.
+    /// Serialises the manifest as indented JSON.
     ///
     /// # Errors
-    /// None that a manifest can cause.
+    /// Never fails in practice: every field can be serialised.
     pub fn print(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string_pretty(self).map(|it| it + "\n")
     }
 
-    /// Reads the manifest of the snapshot that is called so.
+    /// Parses the manifest of the snapshot `name`.
     ///
     /// # Errors
-    /// It is none, or that of another.
+    /// The text is not a manifest, has a newer format, or belongs to another snapshot.
     pub fn parse(text: &[u8], name: &str) -> Result<Self, ManifestError> {
         #[derive(Deserialize)]
         struct Head {

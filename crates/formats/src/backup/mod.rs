@@ -1,7 +1,7 @@
-//! Backups of etcd: when one is taken and by whom, what is kept, what stands next to a snapshot, and whether its pages hold
-//! together. Pure.
+//! Formats and rules of etcd backups: the schedule, the choice of host, retention, manifests and the verification of snapshots. This
+//! module performs no I/O of its own.
 //!
-//! The agent takes snapshots on its own, whether anybody runs Terraform or not: [`Settings`] is the file with its configuration.
+//! The agent takes snapshots independently of Terraform runs. [`Settings`] is its configuration file.
 
 mod bucket;
 mod disk;

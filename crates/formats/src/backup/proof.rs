@@ -1,28 +1,28 @@
-//! The digest at the end of a snapshot.
+//! Verification of the digest at the end of a snapshot.
 
 use sha256::Sha256;
 
-/// SHA-256 of all that is before it.
+/// Size of the trailing digest, which is the SHA-256 of all preceding bytes.
 const TRAILER: usize = 32;
-/// What is before it are pages of a database: etcd holds a size for one with a digest by this remainder
-/// (`hasChecksum` in `etcdutl/snapshot`).
+/// The database before the digest is a multiple of this size. etcd detects the digest by the remainder of the file size (`hasChecksum`
+/// in `etcdutl/snapshot`).
 const SECTOR: u64 = 512;
 
-/// Why something is no snapshot.
+/// A reason why a snapshot failed digest verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProofError {
-    /// Not a byte of data.
+    /// There is no data before the digest.
     #[error("it is empty")]
     Empty,
-    /// It was cut off, or something came in between.
+    /// The size is invalid: the snapshot was truncated, or bytes were inserted.
     #[error("{0} bytes are not pages with a digest at the end")]
     Size(u64),
-    /// A byte is another.
+    /// The digest does not match the data.
     #[error("its digest does not match")]
     Digest,
 }
 
-/// Proves a snapshot while it comes.
+/// Streaming verifier of a snapshot's digest.
 #[derive(Debug, Default)]
 pub struct Proof {
     digest: Sha256,
@@ -32,7 +32,7 @@ pub struct Proof {
 }
 
 impl Proof {
-    /// What came next.
+    /// Adds the next chunk of the snapshot.
     pub fn push(&mut self, part: &[u8]) {
         self.held.extend_from_slice(part);
         let sure = self.held.len().saturating_sub(TRAILER);
@@ -41,10 +41,10 @@ impl Proof {
         self.held.drain(..sure);
     }
 
-    /// All has come. Its size with the digest, in bytes.
+    /// Verifies the digest after the last chunk. Returns the size in bytes, including the digest.
     ///
     /// # Errors
-    /// It is not what was sent.
+    /// The snapshot is empty, has an invalid size, or does not match its digest.
     pub fn finish(self) -> Result<u64, ProofError> {
         let size = self.sure + self.held.len() as u64;
         if self.sure == 0 {

@@ -1,4 +1,4 @@
-//! Which snapshots stay.
+//! Retention policy for snapshots.
 
 use std::collections::BTreeSet;
 
@@ -8,49 +8,49 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::{Schedule, UnixSeconds};
 
-/// So many of the newest that were verified stay in any case.
+/// Number of newest verified snapshots that are always kept.
 const FLOOR: usize = 3;
 
-/// How many stay: the newest, and the newest of each of so many hours, days, weeks and months.
+/// Numbers of snapshots to keep: the most recent ones, plus the newest of each recent hour, day, week and month.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Retention {
-    /// The newest.
+    /// Number of most recent snapshots to keep.
     pub last: u32,
-    /// One for each of so many hours in which there is one.
+    /// Number of hours for which one snapshot is kept. Hours without a snapshot are not counted.
     pub hourly: u32,
-    /// The same for days, in the time zone of the schedule.
+    /// Number of days for which one snapshot is kept, in the time zone of the schedule.
     pub daily: u32,
-    /// For weeks, which begin on Monday.
+    /// Number of weeks for which one snapshot is kept. Weeks begin on Monday.
     pub weekly: u32,
-    /// For months.
+    /// Number of months for which one snapshot is kept.
     pub monthly: u32,
 }
 
-/// What those of one hour, day, week or month have in common.
+/// A function that maps all times in one hour, day, week or month to the same key.
 type Label = fn(&DateTime) -> [i32; 4];
 
-/// A snapshot that is there.
+/// An existing snapshot, as the retention policy sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredSnapshot {
-    /// The moment that it covers.
+    /// Time that the snapshot covers.
     pub at: UnixSeconds,
-    /// Whether it was verified.
+    /// True if the snapshot was verified.
     pub is_verified: bool,
 }
 
 impl Retention {
-    /// Whether anything is to stay.
+    /// Returns true if all counts are zero.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Which of these may go, by their places.
+/// Returns the indices of the snapshots that may be deleted.
 ///
 /// # Guarantees
-/// - None of the newest three that were verified.
-/// - Nothing before a newer one is verified.
+/// - The three newest verified snapshots are kept.
+/// - A snapshot is deleted only after a newer one was verified.
 pub fn forget(retention: &Retention, schedule: &Schedule, all: &[StoredSnapshot]) -> Vec<usize> {
     let mut verified: Vec<_> = (0..all.len()).filter(|it| all[*it].is_verified).collect();
     verified.sort_by_key(|it| std::cmp::Reverse((all[*it].at, *it)));
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn keeps_newest_of_each_period() {
-        // A Monday at 02:00, and every day before it.
+        // One snapshot at 02:00 on a Monday and on each preceding day.
         let monday = Timestamp::from_second(1_796_004_000).unwrap().as_second();
         let all: Vec<_> =
             (0..60).map(|it| StoredSnapshot { at: monday - it * DAY, is_verified: true }).collect();
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(stays(Retention { last: 1, ..none }), [0, 1, 2]);
         assert_eq!(stays(Retention { last: 5, ..none }), [0, 1, 2, 3, 4]);
         assert_eq!(stays(Retention { daily: 4, ..none }), [0, 1, 2, 3]);
-        // Of a week the last day stays, which is a Sunday.
+        // The snapshot kept for a week is that of its last day, Sunday.
         assert_eq!(stays(Retention { weekly: 3, ..none }), [0, 1, 2, 8]);
         assert_eq!(stays(Retention { last: 4, weekly: 3, ..none }), [0, 1, 2, 3, 8]);
         assert_eq!(stays(Retention { monthly: 2, ..none }).len(), 4);
@@ -149,7 +149,7 @@ mod tests {
                 });
                 prop_assert!(!all[*it].is_verified || 3 <= others.count(), "{it} is of the newest");
             }
-            // What stays is stable: the same again forgets nothing more.
+            // Retention is idempotent: a second pass deletes nothing.
             let rest: Vec<_> = (0..all.len()).filter(|it| !gone.contains(it)).map(|it| all[it]).collect();
             prop_assert_eq!(forget(&retention, &utc(), &rest), Vec::<usize>::new());
             let verified = rest.iter().filter(|it| it.is_verified).count();

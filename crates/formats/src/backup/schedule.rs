@@ -1,4 +1,4 @@
-//! When snapshots are due: the five fields of cron, in a time zone.
+//! Snapshot schedules: a five-field cron expression in a time zone.
 
 use std::ops::RangeInclusive;
 
@@ -9,26 +9,26 @@ use jiff::{Timestamp, ToSpan as _};
 /// Seconds since 1970.
 pub type UnixSeconds = i64;
 
-/// Why something is no schedule.
+/// Error from parsing a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
-    /// Not five words.
+    /// The expression does not have five fields.
     #[error(
         "it has {0} fields, and cron has five: minute, hour, day of month, month, day of week, such as `0 2 * * *`"
     )]
     Fields(usize),
-    /// A field.
+    /// A field is invalid.
     #[error(
         "{text:?} is not a valid {field}: numbers or names from {low} to {high}, `*`, ranges and steps"
     )]
     Field {
-        /// Which.
+        /// Name of the field.
         field: &'static str,
-        /// As it is written.
+        /// Text of the field as the user wrote it.
         text: String,
-        /// The least that it may be.
+        /// Minimum value of the field.
         low: u8,
-        /// The most.
+        /// Maximum value of the field.
         high: u8,
     },
     /// A range that ends before it begins, such as `FRI-MON`.
@@ -41,17 +41,17 @@ pub enum ScheduleError {
         "{0:?} is not a known schedule: write `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly` or the five fields of cron"
     )]
     Nickname(String),
-    /// The 30th of February.
+    /// The expression matches no date, such as the 30th of February.
     #[error("it matches no date")]
     Never,
-    /// Not in the database of IANA.
+    /// The time zone is not in the IANA database.
     #[error("{0:?} is not an IANA time zone, such as `Europe/Berlin`")]
     Zone(String),
 }
 
-/// When snapshots are due. Each such moment is a slot.
+/// The times at which snapshots are due. Each such time is called a slot.
 ///
-/// A time that a change of clocks leaves out comes as much later; one that comes twice counts once, the first time.
+/// A time that a clock change skips is delayed by the length of the gap. A time that occurs twice counts only the first time.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     minutes: u64,
@@ -59,7 +59,8 @@ pub struct Schedule {
     days: u64,
     months: u64,
     weekdays: u64,
-    /// Both fields of days are obeyed when one of them begins with `*`, as cron does; otherwise any of them is enough.
+    /// True if both the day of the month and the day of the week must match. As in cron, that is the case when either field begins with
+    /// `*`. Otherwise one match is enough.
     needs_both: bool,
     zone: TimeZone,
 }
@@ -112,14 +113,14 @@ const NICKNAMES: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// Days that are looked through: between two 29ths of February there may be eight years.
+/// Maximum number of days to search for a slot. Two leap days can be eight years apart.
 const MOST_DAYS: u32 = 8 * 366 + 2;
 
 impl Schedule {
-    /// Reads the fields, and finds the time zone.
+    /// Parses a cron expression and looks up the time zone.
     ///
     /// # Errors
-    /// They mean nothing.
+    /// The expression is invalid or matches no date, or the time zone is unknown.
     pub fn new(cron: &str, zone: &str) -> Result<Self, ScheduleError> {
         // Kubernetes CronJobs accept `?` for `*`.
         let words = expand(cron.trim())?.split_whitespace();
@@ -143,9 +144,9 @@ impl Schedule {
         found.next(0).map(|_| found).ok_or(ScheduleError::Never)
     }
 
-    /// The first slot after this moment.
+    /// Returns the first slot after `after`.
     pub fn next(&self, after: UnixSeconds) -> Option<UnixSeconds> {
-        // What a change of clocks leaves out may come on the day before, by its date.
+        // Start one day early: a clock change can delay a slot of the previous date into this one.
         let mut date = self.date(after)?.checked_sub(1.day()).ok()?;
         for _ in 0..MOST_DAYS {
             let found = self.slots(date).filter(|it| after < *it).min();
@@ -157,7 +158,7 @@ impl Schedule {
         None
     }
 
-    /// The last slot until this moment.
+    /// Returns the last slot at or before `until`.
     pub fn last(&self, until: UnixSeconds) -> Option<UnixSeconds> {
         let mut date = self.date(until)?;
         for _ in 0..MOST_DAYS {
@@ -170,7 +171,7 @@ impl Schedule {
         None
     }
 
-    /// The zone that it is in.
+    /// Returns the time zone of the schedule.
     pub(super) fn zone(&self) -> &TimeZone {
         &self.zone
     }
@@ -179,7 +180,7 @@ impl Schedule {
         Some(self.zone.to_datetime(Timestamp::from_second(at).ok()?).date())
     }
 
-    /// The slots that this date has, in no order.
+    /// Returns the slots of a date, in no particular order.
     fn slots(&self, date: Date) -> impl Iterator<Item = UnixSeconds> {
         let has = |set: u64, it: i8| u8::try_from(it).is_ok_and(|it| set >> it & 1 == 1);
         let day = has(self.days, date.day());
@@ -198,7 +199,7 @@ impl Schedule {
 }
 
 impl Field {
-    /// A bit for each number.
+    /// Parses the field into a bit set with one bit for each matching number.
     fn read(&self, text: &str) -> Result<u64, ScheduleError> {
         text.split(',').try_fold(0, |all, part| {
             let (low, high, step) = self.part(part).ok_or_else(|| ScheduleError::Field {
@@ -253,24 +254,24 @@ fn expand(cron: &str) -> Result<&str, ScheduleError> {
     found.map(|it| it.1).ok_or_else(|| ScheduleError::Nickname(cron.to_owned()))
 }
 
-/// Without a sign.
+/// Parses a decimal number without a sign.
 fn number(text: &str) -> Option<u8> {
     text.bytes().all(|it| it.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
 fn time_zone(name: &str) -> Result<TimeZone, ScheduleError> {
-    // Others have no name, or that of the machine.
+    // Reject zones without an IANA name, such as the local zone of the machine.
     let found = TimeZone::get(name).ok().filter(|it| it.iana_name().is_some());
     found.ok_or_else(|| ScheduleError::Zone(name.to_owned()))
 }
 
-/// `20261129T020000Z`, as moments are written in the names of snapshots.
+/// Formats a time as in snapshot names: `20261129T020000Z`.
 pub fn stamp(at: UnixSeconds) -> String {
     let at = Timestamp::from_second(at).unwrap_or_default();
     at.strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
-/// The moment that was written so.
+/// Parses the output of [`stamp`].
 pub fn unstamp(text: &str) -> Option<UnixSeconds> {
     let at = DateTime::strptime("%Y%m%dT%H%M%SZ", text).ok()?;
     Some(TimeZone::UTC.to_timestamp(at).ok()?.as_second())
@@ -284,7 +285,7 @@ mod tests {
         text.parse::<Timestamp>().unwrap().as_second()
     }
 
-    /// The slots after a moment, both found from before and from behind.
+    /// Checks the slots that follow a time, searching both forwards and backwards.
     fn check(cron: &str, zone: &str, after: &str, expected: &[&str]) {
         let schedule = Schedule::new(cron, zone).unwrap();
         let mut at = parse_time(after);
@@ -312,7 +313,7 @@ mod tests {
             "2026-01-01T03:05:00Z",
             &["2026-01-01T03:30:00Z", "2026-01-01T03:55:00Z", "2026-01-01T22:05:00Z"],
         );
-        // A Sunday is 0 and 7.
+        // Both 0 and 7 mean Sunday.
         for sunday in ["0", "7", "sun", "SUN"] {
             let cron = format!("0 0 * * {sunday}");
             check(
@@ -323,7 +324,7 @@ mod tests {
             );
         }
         check("0 0 * * mon-fri/2", "UTC", "2026-11-29T00:00:00Z", &["2026-11-30T00:00:00Z"]);
-        // Either of two days, but both next to a star.
+        // Either day field may match, unless one begins with a star: then both must match.
         check(
             "0 0 13 * fri",
             "UTC",
@@ -365,7 +366,7 @@ mod tests {
 
     #[test]
     fn handles_clock_change_once() {
-        // 02:00 to 03:00 is left out on 29 March, and comes twice on 25 October.
+        // The hour from 02:00 to 03:00 is skipped on 29 March and occurs twice on 25 October.
         check(
             "30 2 * * *",
             "Europe/Berlin",

@@ -1,4 +1,4 @@
-//! What distinguishes the agent of a host how to take snapshots: a file that the provider writes.
+//! Backup settings file: written by the provider, read by the agent.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,90 +8,90 @@ use super::manifest::Compression;
 use super::retention::Retention;
 use super::schedule::{Schedule, ScheduleError};
 
-/// The form of the file. Rises when an older agent would misread.
+/// Version of the file format. Increase it when an older agent would misinterpret the file.
 const FORMAT: u32 = 1;
 
-/// How snapshots are taken on one host.
+/// Backup settings of one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
     format: u32,
-    /// Of the backup.
+    /// Name of the backup.
     pub name: String,
-    /// What it is of.
+    /// The cluster to back up.
     pub cluster: Cluster,
     /// The member on this host.
     pub member: Member,
-    /// Five fields of cron.
+    /// Cron expression with five fields.
     pub schedule: String,
-    /// A name of IANA.
+    /// IANA name of the schedule's time zone.
     pub time_zone: String,
-    /// A directory of this host. With a store: where snapshots lie until the store has them.
+    /// Snapshot directory on this host. With a store, snapshots stay here only until they are uploaded.
     pub directory: String,
-    /// Where they go from there.
+    /// Object store to which snapshots are uploaded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Store>,
-    /// How they are stored.
+    /// Compression of the snapshots.
     pub compression: Compression,
-    /// Which of them stay.
+    /// Retention policy.
     pub retention: Retention,
 }
 
-/// A cluster, by the names that it has for life.
+/// Identifiers of a cluster, which never change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// Part of the names of snapshots.
+    /// Name of the cluster, which is part of each snapshot name.
     pub name: String,
-    /// Its id in Terraform.
+    /// Terraform ID of the cluster.
     pub resource: String,
 }
 
-/// A member, and how to ask it. Paths are those of the host.
+/// An etcd member and the settings for connecting to it. Paths refer to the member's host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// Its name.
+    /// Name of the member.
     pub name: String,
-    /// How many members come before it when their leader does not take a snapshot.
+    /// Number of members that take their turn before this one when the leader fails to take a snapshot.
     pub rank: u32,
-    /// IP and port for clients.
+    /// IP address and client port.
     pub endpoint: String,
-    /// The CAs to trust.
+    /// Path of the trusted CA certificates.
     #[serde(rename = "authority")]
     pub ca: String,
-    /// What to ask with.
+    /// Path of the client certificate.
     pub certificate: String,
-    /// Its key.
+    /// Path of the client certificate's private key.
     pub key: String,
 }
 
-/// A store that snapshots go to.
+/// An object store to which snapshots are uploaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Store {
     /// The bucket.
     pub bucket: Bucket,
-    /// A file of the host with keys. None: what the machine may do by its role.
+    /// Path of the credentials file on the host. `None` uses the instance role of the machine.
     pub keys: Option<String>,
 }
 
-/// Why a file cannot be used.
+/// Error from parsing a settings file.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// Not in this form.
+    /// The file is not JSON with the expected fields.
     #[error("it has another form")]
     Form(#[from] serde_json::Error),
-    /// Of a later version.
+    /// The file has a format version that this version does not read.
     #[error("it has format {0}, and this version reads {FORMAT}")]
     Format(u32),
-    /// No time.
+    /// The schedule is invalid.
     #[error("its schedule cannot be used")]
     Schedule(#[from] ScheduleError),
 }
 
 impl Settings {
-    /// Of these parts.
+    /// Creates settings in the current format.
     pub fn new(
         name: String,
         cluster: Cluster,
@@ -116,18 +116,18 @@ impl Settings {
         }
     }
 
-    /// As a file.
+    /// Serialises the settings as a JSON file.
     ///
     /// # Errors
-    /// None that settings can cause.
+    /// Never fails in practice: every field can be serialised.
     pub fn print(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string_pretty(self).map(|it| it + "\n")
     }
 
-    /// Reads a file, with the schedule that is in it.
+    /// Parses a settings file and the schedule in it.
     ///
     /// # Errors
-    /// It means nothing to this version.
+    /// The file is malformed, has another format version, or has an invalid schedule.
     pub fn parse(text: &[u8]) -> Result<(Self, Schedule), SettingsError> {
         let found: Self = serde_json::from_slice(text)?;
         if found.format != FORMAT {
@@ -137,24 +137,24 @@ impl Settings {
         Ok((found, schedule))
     }
 
-    /// Its snapshots.
+    /// Returns the filter that matches the snapshots of this backup.
     pub fn selection(&self) -> Selection<'_> {
         let Cluster { name: cluster, resource } = &self.cluster;
         Selection { cluster, resource, backup: &self.name }
     }
 
-    /// What the names of all its snapshots begin with.
+    /// Returns the prefix of all snapshot names of this backup.
     pub fn prefix(&self) -> String {
         prefix(&self.cluster.name, &self.name)
     }
 }
 
-/// What the names of all snapshots of a backup begin with. No name has a dot, so none is taken for another.
+/// Returns the prefix of all snapshot names of a backup. It is unambiguous, because cluster and backup names contain no dots.
 fn prefix(cluster: &str, backup: &str) -> String {
     format!("{cluster}.{backup}.")
 }
 
-/// Whether a snapshot with this name is of such a backup; an empty name is that of any.
+/// Returns true if the snapshot `name` belongs to this cluster and backup. An empty `cluster` or `backup` matches any.
 pub fn is_of(name: &str, cluster: &str, backup: &str) -> bool {
     let parts: Vec<_> = name.split('.').collect();
     let [of, by, _] = parts[..] else { return false };

@@ -1,30 +1,30 @@
-//! Whose turn it is to take a snapshot, and whether one is overdue.
+//! Rules for which host takes a scheduled snapshot, and for when a snapshot is overdue.
 
 use super::schedule::{Schedule, UnixSeconds};
 
-/// The most that others wait for the member that leads.
+/// Maximum time that followers wait for the leader to take the snapshot.
 const GRACE: UnixSeconds = 300;
-/// The most that each further one waits for the one before.
+/// Maximum time that each further follower waits for the previous one.
 const APART: UnixSeconds = 60;
-/// Clusters have no more members.
+/// Maximum number of members in a cluster.
 const MOST_MEMBERS: UnixSeconds = 7;
-/// A slot counts as missed so long after it, or when the next one has come.
+/// Time after which a slot counts as missed, unless the next slot comes sooner.
 const LATE: UnixSeconds = 900;
 
-/// What to do now.
+/// The next action of a host's backup service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotDecision {
     /// Take the snapshot of this slot.
     Take(UnixSeconds),
-    /// Look again then.
+    /// Wait until this time, then decide again.
     Wait(UnixSeconds),
 }
 
-/// What one host does now. `covered` is the newest moment of which some host has a verified snapshot; `rank` is None for
-/// the host whose member leads.
+/// Decides whether a host takes a snapshot now. `covered` is the latest time for which any host has a verified snapshot. `rank` is
+/// `None` on the leader's host.
 ///
 /// # Guarantees
-/// A slot that is covered is not taken again. Who leads is first; the others come one at a time, each before the next slot.
+/// A covered slot is not taken again. The leader goes first. The followers go one at a time, all before the next slot.
 pub fn slot_decision(
     schedule: &Schedule,
     covered: Option<UnixSeconds>,
@@ -40,25 +40,25 @@ pub fn slot_decision(
     if due <= now { SlotDecision::Take(slot) } else { SlotDecision::Wait(due) }
 }
 
-/// Half of the time between two slots is the most.
+/// Returns how long after the slot the follower with this rank waits: at most half the time `between` two slots.
 fn wait_policy(between: UnixSeconds, rank: UnixSeconds) -> UnixSeconds {
     let grace = (between / 4).min(GRACE);
     grace + rank.min(MOST_MEMBERS - 1) * (between / 4 / MOST_MEMBERS).min(APART)
 }
 
-/// How many slots the newest verified snapshot is behind.
+/// Number of slots missed since the newest verified snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missed {
-    /// It is of the last slot, or that one is not over.
+    /// The snapshot covers the last slot, or that slot is not overdue yet.
     None,
-    /// One.
+    /// One slot was missed.
     One,
-    /// Two at least.
+    /// At least two slots were missed.
     More,
 }
 
 impl Missed {
-    /// Of a backup whose newest verified snapshot covers this moment.
+    /// Counts the missed slots of a backup whose newest verified snapshot covers the time `newest`.
     pub fn of(schedule: &Schedule, newest: UnixSeconds, now: UnixSeconds) -> Self {
         let missed = |after: UnixSeconds| {
             let slot = schedule.next(after)?;
@@ -97,7 +97,7 @@ mod tests {
         check(Some(0), None, 600, SlotDecision::Take(600));
         check(None, None, 700, SlotDecision::Take(600));
         check(Some(600), None, 700, SlotDecision::Wait(1200));
-        // Taken by hand since then.
+        // A manual snapshot was taken after the slot.
         check(Some(650), None, 700, SlotDecision::Wait(1200));
         check(Some(0), Some(0), 600, SlotDecision::Wait(750));
         check(Some(0), Some(0), 750, SlotDecision::Take(600));

@@ -1,4 +1,4 @@
-//! What stands before the content of a file of age, and the keys that follow from its file key.
+//! Header and armour of an age file, and the keys derived from its file key.
 
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
@@ -6,29 +6,29 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
 use super::FileKey;
 use super::crypto::{aead, hkdf, hmac};
 
-/// The first line.
+/// First line of the header.
 pub(super) const VERSION: &str = "age-encryption.org/v1";
-/// Before each stanza.
+/// Prefix of each stanza.
 pub(super) const STANZA: &str = "-> ";
-/// Before the code of the header.
+/// Prefix of the line with the header's MAC.
 pub(super) const END: &str = "---";
-/// The kind of stanza for a [`super::Recipient`].
+/// Stanza type for a [`super::Recipient`].
 pub(super) const KIND: &str = "X25519";
 const BEGIN_ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 const END_ARMOR: &str = "-----END AGE ENCRYPTED FILE-----";
-/// Signs of a line of a body or of the armour.
+/// Line length of a stanza body and of the armour.
 pub(super) const COLUMNS: usize = 64;
 
-/// More is more than one chunk. A bundle has some 5 KiB.
+/// Maximum plaintext size, which is one age chunk. A bundle has about 5 KiB.
 pub(super) const MOST: usize = 64 << 10;
-/// The first chunk, which is the last as well.
+/// Nonce of a chunk that is both the first and the last.
 const ONLY_CHUNK: [u8; aead::NONCE_LEN] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
-/// A cipher did not do its work. It does not report why.
+/// Failure of a cryptographic operation. The library gives no reason.
 #[derive(Debug)]
 pub(super) struct Broken;
 
-/// 32 bytes that follow from a secret.
+/// Derives 32 bytes from a secret with HKDF-SHA-256.
 pub(super) fn derive(secret: &[u8], salt: &[u8], info: &[u8]) -> Result<[u8; 32], Broken> {
     let (mut derived, info) = ([0; 32], [info]);
     let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, salt).extract(secret);
@@ -37,7 +37,7 @@ pub(super) fn derive(secret: &[u8], salt: &[u8], info: &[u8]) -> Result<[u8; 32]
     Ok(derived)
 }
 
-/// What a file key is wrapped with, from the secret that two halves share.
+/// Returns the cipher that wraps a file key, derived from the X25519 shared secret and both public keys.
 pub(super) fn wrapping(
     secret: &[u8],
     ours: &[u8; 32],
@@ -45,22 +45,22 @@ pub(super) fn wrapping(
 ) -> Result<Cipher, Broken> {
     let salt = [&ours[..], theirs].concat();
     derive(secret, &salt, b"age-encryption.org/v1/X25519").and_then(|it| {
-        // Each such key is used once.
+        // A zero nonce is safe, because each wrapping key is used once.
         Cipher::new(&it, [0; aead::NONCE_LEN])
     })
 }
 
-/// For the content after this nonce.
+/// Returns the cipher for the payload that follows `nonce`.
 pub(super) fn content(key: &FileKey, nonce: &[u8; 16]) -> Result<Cipher, Broken> {
     Cipher::new(&derive(key, nonce, b"payload")?, ONLY_CHUNK)
 }
 
-/// The key that vouches for a header.
+/// Returns the HMAC key that authenticates the header.
 pub(super) fn vouching(key: &FileKey) -> Result<hmac::Key, Broken> {
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &derive(key, &[], b"header")?))
 }
 
-/// One key with its one nonce.
+/// A ChaCha20-Poly1305 key with the only nonce that it is used with.
 pub(super) struct Cipher(aead::LessSafeKey, [u8; aead::NONCE_LEN]);
 
 impl Cipher {
@@ -87,7 +87,7 @@ pub(super) fn base64(bytes: &[u8]) -> String {
     BASE64_STANDARD_NO_PAD.encode(bytes)
 }
 
-/// In lines for people and their mail.
+/// Encodes bytes in ASCII armour, whose short lines are safe to copy and to send by mail.
 pub(super) fn armor(bytes: &[u8]) -> String {
     let mut text = format!("{BEGIN_ARMOR}\n");
     for (at, sign) in BASE64_STANDARD.encode(bytes).chars().enumerate() {
@@ -99,7 +99,7 @@ pub(super) fn armor(bytes: &[u8]) -> String {
     text + "\n" + END_ARMOR + "\n"
 }
 
-/// None: it is no armour.
+/// Decodes ASCII armour. Returns `None` if the text is not valid armour.
 #[cfg(feature = "aws-lc-rs")]
 pub(super) fn unarmor(text: &str) -> Option<Vec<u8>> {
     let text = text.trim_start_matches('\u{feff}');
@@ -108,7 +108,7 @@ pub(super) fn unarmor(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(signs).ok()
 }
 
-/// None: it is not as age writes it.
+/// Decodes unpadded Base64, as age writes it. Returns `None` for any other text.
 #[cfg(feature = "aws-lc-rs")]
 pub(super) fn unbase64(text: &str) -> Option<Vec<u8>> {
     BASE64_STANDARD_NO_PAD.decode(text).ok()

@@ -1,8 +1,8 @@
-//! What brings the keys of a control plane back once no host has them: a bundle, encrypted to people.
+//! Recovery bundles: encrypted copies of a control plane's keys, for the case that all hosts have lost them.
 //!
-//! [`Bundle`] is what is in it. It is [sealed](seal) on a host, so that no key leaves that unencrypted, and [opened](open)
-//! where its owner's identity is. In between it is a file of age (<https://age-encryption.org/v1>), in its armour: any tool
-//! that reads age can open it (ADR 0018).
+//! [`Bundle`] is the plaintext. It is [sealed](seal) on a host, so that no key leaves the host unencrypted, and [opened](open) on the
+//! machine that has the owner's identity. The sealed form is an ASCII-armoured age file (<https://age-encryption.org/v1>), which any age
+//! tool can open (ADR 0018).
 
 mod bundle;
 mod header;
@@ -17,10 +17,10 @@ pub use self::open::{Identity, OpenError, open};
 pub use self::recipient::{Recipient, RecipientError};
 pub use self::seal::{SealError, Share, seal};
 
-/// What no two files share.
+/// The symmetric key of an age file, unique to that file.
 pub type FileKey = [u8; 16];
 
-/// Both have the same functions under the same names, and each binary has one of them anyway.
+/// The two libraries have the same API, and each binary already links one of them.
 #[cfg(feature = "aws-lc-rs")]
 use aws_lc_rs as crypto;
 #[cfg(not(feature = "aws-lc-rs"))]

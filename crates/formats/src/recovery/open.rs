@@ -1,4 +1,4 @@
-//! From a bundle to what is in it, with the private half of one of its recipients.
+//! Decryption of a recovery bundle with the private key of one of its recipients.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,32 +15,32 @@ use super::{Bundle, FileKey, Recipient};
 
 const BEGIN: Hrp = Hrp::parse_unchecked("age-secret-key-");
 
-/// The private half of a recipient: `AGE-SECRET-KEY-1…`.
+/// An age private key: `AGE-SECRET-KEY-1…`.
 pub struct Identity {
     key: PrivateKey,
     public: [u8; 32],
 }
 
-/// Why a bundle stays closed.
+/// Error from opening a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// The identity is another kind of text, or has a typing error.
+    /// The identity is not an age private key, or has a typing error.
     #[error(
         "the identity is not an age private key such as `age-keygen` prints, `AGE-SECRET-KEY-1…`"
     )]
     Identity,
-    /// It is something else, or was cut.
+    /// The text is not an armoured age file, or is truncated.
     #[error(
         "it is not a recovery bundle: a text from `-----BEGIN AGE ENCRYPTED FILE-----` to its END"
     )]
     Malformed,
-    /// It is for others.
+    /// The bundle is encrypted to other recipients only.
     #[error("it is not encrypted to this identity")]
     OtherRecipients,
-    /// It is for this identity, and was changed since.
+    /// The bundle is encrypted to this identity, but was modified afterwards.
     #[error("it is damaged")]
     Damaged,
-    /// It is a file of age with something else in it.
+    /// The age file does not contain a recovery bundle of this version.
     #[error("there is something else in it than a recovery bundle of this version")]
     OtherContent,
 }
@@ -48,7 +48,7 @@ pub enum OpenError {
 impl FromStr for Identity {
     type Err = OpenError;
 
-    /// Takes a file of `age-keygen` as well, whose other lines are comments.
+    /// Parses a private key. Also accepts a whole `age-keygen` file, whose other lines are comments.
     fn from_str(text: &str) -> Result<Self, OpenError> {
         let text = text.trim_start_matches('\u{feff}');
         let mut lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
@@ -58,25 +58,25 @@ impl FromStr for Identity {
 }
 
 impl Identity {
-    /// With this secret. None: it is no key.
+    /// Creates an identity from an X25519 private key. Returns `None` if the key is invalid.
     pub fn of(secret: [u8; 32]) -> Option<Self> {
         let key = PrivateKey::from_private_key(&X25519, &secret).ok()?;
         let public = key.compute_public_key().ok()?.as_ref().try_into().ok()?;
         Some(Self { key, public })
     }
 
-    /// Its public half.
+    /// Returns the public key of this identity.
     pub fn recipient(&self) -> Recipient {
         Recipient::of(self.public)
     }
 
-    /// What X25519 makes of the two. None: the other is no key.
+    /// Returns the X25519 shared secret with the public key `other`, or `None` if that key is invalid.
     pub fn agree(&self, other: &[u8; 32]) -> Option<Vec<u8>> {
         let other = UnparsedPublicKey::new(&X25519, other);
         agree(&self.key, other, (), |it| Ok(it.to_vec())).ok()
     }
 
-    /// The file key, where the stanza is for us.
+    /// Decrypts the file key, if the stanza is addressed to this identity.
     fn unwrap(&self, stanza: &Stanza<'_>) -> Option<FileKey> {
         let [KIND, public] = stanza.words[..] else { return None };
         let public: [u8; 32] = unbase64(public)?.try_into().ok()?;
@@ -91,16 +91,16 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// For one recipient of any kind.
+/// The header entry for one recipient, of any key type.
 struct Stanza<'a> {
     words: Vec<&'a str>,
     body: String,
 }
 
-/// What is in a bundle.
+/// Decrypts and parses a bundle.
 ///
 /// # Errors
-/// It is for others, or not what it was when it was made.
+/// The bundle is malformed, is encrypted to other recipients, was modified, or has unexpected content.
 pub fn open(text: &str, identity: &Identity) -> Result<Bundle, OpenError> {
     let bytes = unarmor(text).ok_or(OpenError::Malformed)?;
     let (stanzas, header, code, rest) = split(&bytes).ok_or(OpenError::Malformed)?;
@@ -114,7 +114,7 @@ pub fn open(text: &str, identity: &Identity) -> Result<Bundle, OpenError> {
     Bundle::parse(&plain).ok_or(OpenError::OtherContent)
 }
 
-/// Stanzas, the header that is vouched for, the code that does so, and the rest.
+/// The parts of an age file: the stanzas, the header bytes that the MAC covers, the MAC, and the payload.
 type Split<'a> = (Vec<Stanza<'a>>, &'a [u8], Vec<u8>, &'a [u8]);
 
 fn split(bytes: &[u8]) -> Option<Split<'_>> {
@@ -146,7 +146,7 @@ fn split(bytes: &[u8]) -> Option<Split<'_>> {
         loop {
             let (_, _, text) = line()?;
             body.push_str(text);
-            // A shorter line, be it an empty one, is the last.
+            // The body ends with the first short line, which may be empty.
             if text.len() < COLUMNS {
                 break;
             }

@@ -1,4 +1,4 @@
-//! To whom a bundle is encrypted.
+//! Public keys to which a bundle is encrypted.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,23 +8,23 @@ use bech32::{Bech32, Hrp};
 
 const BEGIN: Hrp = Hrp::parse_unchecked("age");
 
-/// The public half of an identity: an X25519 key, `age1…`.
+/// An age public key for X25519: `age1…`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Recipient([u8; 32]);
 
-/// Why a text is no recipient.
+/// Error from parsing a recipient.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecipientError {
-    /// It is another kind of text, or has a typing error.
+    /// The text is not an age public key, or has a typing error.
     #[error("{0:?} is not an age public key such as `age-keygen` prints, `age1…`")]
     Malformed(String),
-    /// It is the private half.
+    /// The text is a private key.
     #[error("this is a private key: give the public one, `age1…`, and make a new pair")]
     Secret,
 }
 
 impl Recipient {
-    /// As RFC 7748 writes it.
+    /// Returns the key in the encoding of RFC 7748.
     pub fn bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -35,7 +35,7 @@ impl Recipient {
     }
 }
 
-/// 32 bytes after these letters, with a checksum.
+/// Decodes a 32-byte key from Bech32 with the prefix `begin`, and verifies its checksum.
 pub(super) fn decode(text: &str, begin: Hrp) -> Option<[u8; 32]> {
     let checked = CheckedHrpstring::new::<Bech32>(text).ok()?;
     let bytes: Vec<u8> = checked.byte_iter().collect();

@@ -1,4 +1,4 @@
-//! From keys to a bundle that its recipients alone can read.
+//! Encryption of a recovery bundle, so that only its recipients can read it.
 
 use super::crypto::hmac;
 use super::header::{
@@ -6,38 +6,38 @@ use super::header::{
 };
 use super::{FileKey, Recipient};
 
-/// What a recipient and a fresh key, of which no recipient keeps the private half, have in common.
+/// The shared secret of a recipient and an ephemeral key, whose private part is discarded.
 pub struct Share {
     to: Recipient,
     public: [u8; 32],
     secret: Vec<u8>,
 }
 
-/// Why nothing was sealed.
+/// Error from sealing a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
-    /// No recipient could open it.
+    /// No recipient was given, so nobody could open the bundle.
     #[error("there is no recipient")]
     NoRecipient,
-    /// It would have to be cut.
+    /// The plaintext does not fit into one age chunk.
     #[error("{0} bytes are more than fit into a bundle")]
     Large(usize),
-    /// It does not report why.
+    /// The cryptography library failed. It gives no reason.
     #[error("the cipher refuses")]
     Cipher,
 }
 
 impl Share {
-    /// `secret` is what X25519 makes of the fresh key and the recipient, `public` the public half of that key.
+    /// Creates a share. `public` is the ephemeral public key, and `secret` is the X25519 shared secret of that key and the recipient.
     pub fn new(to: Recipient, public: [u8; 32], secret: &[u8]) -> Self {
         Self { to, public, secret: secret.to_vec() }
     }
 }
 
-/// A file of age for all of these. The key and the nonce are random, and for this content alone.
+/// Encrypts `plain` as an armoured age file for the recipients of `shares`. `key` and `nonce` must be random and never reused.
 ///
 /// # Errors
-/// No recipient is to read it, or it is too large.
+/// There is no recipient, the plaintext is too large, or the cipher fails.
 pub fn seal(
     plain: &[u8],
     key: &FileKey,
@@ -62,7 +62,7 @@ fn sealed(
     let mut header = format!("{VERSION}\n");
     for Share { to, public, secret } in shares {
         let body = base64(&wrapping(secret, public, to.bytes())?.seal(key)?);
-        // 32 bytes are less than a line.
+        // The 32-byte body fits on one line.
         debug_assert!(body.len() < COLUMNS);
         header = header + STANZA + KIND + " " + &base64(public) + "\n" + &body + "\n";
     }

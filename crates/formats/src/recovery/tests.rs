@@ -1,13 +1,13 @@
-//! Bundles of our own and one of the reference implementation.
+//! Tests with bundles sealed by this crate and by the reference implementation of age.
 #![cfg(feature = "aws-lc-rs")]
 
 use super::*;
 
-/// Of `age-keygen`.
+/// A key pair in the format of `age-keygen`.
 const SECRET: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const PUBLIC: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
-/// By version 1.2.1 of the reference implementation, for two: what [`bundle`] has.
+/// The content of [`bundle`], encrypted to two recipients by version 1.2.1 of the reference implementation.
 const THEIRS: &str = "\
 -----BEGIN AGE ENCRYPTED FILE-----\n\
 YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSB2NjlGcjF1cjlpNEkyL3A0\n\
@@ -38,13 +38,13 @@ fn opens_files_saved_on_windows() {
     assert!(open(&windows(THEIRS), &identity).is_ok_and(|it| it == bundle()));
 }
 
-/// A key that another would have made.
+/// Returns a second, unrelated identity.
 fn other() -> Identity {
     Identity::of([7; 32]).unwrap()
 }
 
 fn sealed(content: &[u8], to: &[Recipient]) -> String {
-    // Its private half would be fresh.
+    // In production this key is ephemeral.
     let ours = other();
     let share = |it: &Recipient| {
         Share::new(it.clone(), *ours.recipient().bytes(), &ours.agree(it.bytes()).unwrap())
@@ -87,7 +87,7 @@ fn opens_for_recipients_only() {
     }
     let one = sealed(&content, &[theirs.recipient()]);
     assert_eq!(open(&one, &ours), Err(OpenError::OtherRecipients));
-    // As a heredoc or a mail leaves it.
+    // A heredoc or a mail program may add blank lines and change line endings.
     assert_eq!(open(&format!("\n{}\n\n", one.replace('\n', "\r\n")), &theirs), Ok(bundle()));
     let something = sealed(b"{}", &[theirs.recipient()]);
     assert_eq!(open(&something, &theirs), Err(OpenError::OtherContent));
@@ -103,7 +103,7 @@ fn refuses_empty_or_oversized_bundle() {
     assert_eq!(error((64 << 10) + 1, &[share]), "65537 bytes are more than fit into a bundle");
 }
 
-/// Each byte of it counts.
+/// A change to any single byte must be detected.
 #[test]
 fn refuses_changed_bundle() {
     let ours = identity();

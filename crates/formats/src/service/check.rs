@@ -1,24 +1,24 @@
-//! What the fields of a service may hold: whatever systemd reads as it was meant.
+//! Validation of service fields. It accepts only values that systemd reads as they were meant.
 
 use std::time::Duration;
 
 use super::Service;
 
-/// A field that cannot be written down.
+/// A service field whose value cannot be written to a unit file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} {why}")]
 pub struct DefinitionError {
-    /// As it is called in [`Service`].
+    /// Name of the field in [`Service`].
     pub field: &'static str,
-    /// What is wrong with its value.
+    /// The problem with its value.
     pub why: &'static str,
 }
 
 type Verdict = Result<(), &'static str>;
 
-/// Longer, and a user mistook the unit.
+/// Maximum duration. A longer one suggests that the user confused the unit of time.
 const LONGEST_TIME: Duration = Duration::from_hours(24);
-/// The types of units that can be waited for.
+/// Unit types that a service can depend on.
 const TYPES: [&str; 6] = [".service", ".target", ".socket", ".mount", ".path", ".slice"];
 
 pub(super) fn check(service: &Service) -> Result<(), DefinitionError> {
@@ -63,7 +63,7 @@ fn verdict(is_so: bool, why: &'static str) -> Verdict {
 }
 
 fn text(text: &str) -> Verdict {
-    // Older systemd skips a line with one of the code points that Unicode reserves for itself.
+    // Older versions of systemd skip a line that contains a Unicode noncharacter.
     let is_reserved =
         |it: char| (it as u32) & 0xfffe == 0xfffe || (0xfdd0..=0xfdef).contains(&(it as u32));
     verdict(
@@ -72,7 +72,7 @@ fn text(text: &str) -> Verdict {
     )
 }
 
-/// The rest of a line, which systemd trims, and continues after a `\` at its end.
+/// Validates a value that takes the rest of its line. systemd trims such a value, and treats a trailing `\` as a line continuation.
 fn line(it: &str) -> Verdict {
     text(it)?;
     verdict(!it.is_empty(), "is empty")?;
@@ -90,7 +90,7 @@ fn path(path: &str) -> Verdict {
     )
 }
 
-/// systemd puts variables into arguments, not into the path, so there is no way to write a `$`.
+/// Validates the path of a binary. systemd expands variables in arguments but not in the path, so a `$` cannot be escaped there.
 fn program(program: &str) -> Verdict {
     path(program)?;
     verdict(program != "/" && !program.contains('$'), "is not the path of a binary, or holds a `$`")

@@ -1,29 +1,31 @@
-//! The variables that users have set for a service. Everybody on a host may read a unit, and ask systemd for what it reports, so they
-//! are in a file next to it that only root reads. How values are quoted is from `EnvironmentFile=` in systemd.exec(5).
+//! Environment file with the variables that users set for a service.
+//!
+//! Every user of a host can read a unit and query it from systemd, so these variables are in a file next to the unit that only root can
+//! read. Quoting follows `EnvironmentFile=` in systemd.exec(5).
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use super::{Definition, Service};
 
-/// Variables of the provider, which are in the unit and no secret: how these names begin.
+/// Name prefixes of the provider's own variables, which are not secret and stay in the unit.
 const OWN: [&str; 3] = ["ETCD_INITIAL_CLUSTER", "HA_ETCD_GENERATION", VERSION];
-/// Which [`Secrets`] a process was started with.
+/// Variable that holds the version of the [`Secrets`] that a process was started with.
 const VERSION: &str = "HA_ENVIRONMENT_VERSION";
-/// Before the variables that only the file knows.
+/// Comment line that precedes the secret variables in the file.
 const SECRET: &str = "# environment_wo\n";
 
-/// Variables whose values are stored nowhere but in the file of their service. So they are not compared, but their version.
+/// Variables whose values are stored only in the service's environment file. Changes are therefore detected by version, not by value.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secrets {
-    /// Is raised when there are new values. 0: there are none.
+    /// Version of the values, increased when they change. 0 means that there are none.
     pub version: i64,
-    /// By name. Empty where no run has to write them.
+    /// Values by variable name. Empty if the current run does not have to write them.
     pub values: BTreeMap<String, String>,
 }
 
 impl Secrets {
-    /// What stands for them in a unit.
+    /// Returns the version variable that represents the secrets in the unit, or `None` if there are no secrets.
     pub fn variable(&self) -> Option<(String, String)> {
         (self.version != 0).then(|| (VERSION.to_owned(), self.version.to_string()))
     }
@@ -35,22 +37,22 @@ impl fmt::Debug for Secrets {
     }
 }
 
-/// Whether variables of a service are in its file alone: then it cannot do without it.
+/// Returns true if the service has variables that exist only in its environment file, which makes that file indispensable.
 pub fn has_secrets(service: &Service) -> bool {
     service.environment.contains_key(VERSION)
 }
 
-/// Where the file of a service is, by the name of its unit.
+/// Returns the path of the environment file for a unit name.
 pub fn environment_path(unit: &str) -> String {
     format!("/etc/systemd/system/{}.env", unit.trim_end_matches(".service"))
 }
 
-/// Whether a variable is in the file, and not in the unit.
+/// Returns true if a variable belongs in the environment file instead of the unit.
 pub(super) fn is_in_file(name: &str) -> bool {
     !OWN.iter().any(|it| name.starts_with(it))
 }
 
-/// The file. Empty: no user has set anything.
+/// Renders the environment file. The result is empty if the user has set no variables.
 pub fn render_environment(definition: &Definition, secrets: &Secrets) -> String {
     let mut text = lines(definition.environment.iter().filter(|(name, _)| is_in_file(name)));
     if !secrets.values.is_empty() {
@@ -65,7 +67,7 @@ fn lines<'a>(variables: impl Iterator<Item = (&'a String, &'a String)>) -> Strin
     for (name, value) in variables {
         let mut quoted = String::new();
         for sign in value.chars() {
-            // Within quotes these mean something else to a shell, and so to systemd.
+            // Inside double quotes, systemd treats these characters specially, as a shell does.
             if matches!(sign, '"' | '\\' | '`' | '$') {
                 quoted.push('\\');
             }
@@ -77,12 +79,14 @@ fn lines<'a>(variables: impl Iterator<Item = (&'a String, &'a String)>) -> Strin
     text
 }
 
-/// The file for the service manager: [`parse`](super::parse) leaves the secret variables out otherwise.
+/// Removes the marker before the secret variables, so that [`parse`](super::parse) includes them. The supervisor needs them to start the
+/// service.
 pub fn with_secrets(text: &str) -> String {
     text.replacen(SECRET, "", 1)
 }
 
-/// Reads what [`render_environment`] wrote. What it would write in another way is left out, and so found to differ.
+/// Parses the output of [`render_environment`], without the secrets. Lines in any other syntax are skipped, so a comparison shows them
+/// as differences.
 pub(super) fn parse_environment(text: &str) -> BTreeMap<String, String> {
     let variable = |line: &str| {
         let (name, value) = line.split_once('=')?;

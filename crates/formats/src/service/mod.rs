@@ -1,7 +1,7 @@
-//! A service: one definition, written as a systemd unit. systemd and the agent's own supervisor read the same file.
+//! Service definitions, stored as systemd units. systemd and the agent's own supervisor read the same file.
 //!
-//! A [`Service`] is what a planner fills in; a [`Definition`] is one that was checked, so that it can be printed without
-//! a further thought. `parse` gives back what `render` and `render_environment` have written.
+//! A planner fills in a [`Service`]. A [`Definition`] is a validated service, which can always be rendered safely. `parse` reads back
+//! the output of `render` and `render_environment`.
 
 mod check;
 mod environment;
@@ -25,70 +25,71 @@ pub use self::parse::{ParseError, parse};
 pub use self::render::{render, render_command, render_inline, render_released};
 pub use self::stamp::stamp_text;
 
-/// What is to run, and how. Paths are those of the system that runs it: nothing is put in front of them, since only
-/// who writes a definition knows which arguments are paths.
+/// A program and the settings for running it. Paths are used as given on the system that runs it. No root directory is prepended,
+/// because only the author of a definition knows which arguments are paths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Of the unit, without `.service`.
+    /// Name of the unit, without `.service`.
     pub name: String,
-    /// For people, in one line.
+    /// Human-readable description, in one line.
     pub description: String,
     /// Absolute path of the binary.
     pub program: String,
-    /// Passed on unchanged, without the name of the binary.
+    /// Arguments, passed unchanged, without the name of the binary.
     pub arguments: Vec<String>,
-    /// In addition to what systemd gives to every service. What users have set is in a file of its own, as it may be secret.
+    /// Variables in addition to those that systemd sets for every service. Variables set by users may be secret, so they are written to
+    /// a separate file.
     pub environment: BTreeMap<String, String>,
-    /// None: root, or the user that the supervisor runs as.
+    /// User to run as. `None` means root, or the user of the supervisor.
     pub user: Option<String>,
-    /// None: the main group of the user.
+    /// Group to run as. `None` means the user's primary group.
     pub group: Option<String>,
-    /// None: `/`.
+    /// Working directory. `None` means `/`.
     pub working_directory: Option<String>,
-    /// When it is started again.
+    /// Restart policy.
     pub restart: Restart,
-    /// The first wait before that, in whole milliseconds. systemd always waits so long; the supervisor doubles it.
+    /// Initial delay before a restart, in whole milliseconds. systemd always uses this delay; the supervisor doubles it.
     pub restart_delay: Duration,
-    /// Asks the main process to end.
+    /// Signal that asks the main process to exit.
     pub stop_signal: Signal,
-    /// After this it is killed, with all that it started. In whole milliseconds.
+    /// Time after the stop signal until the process and all its children are killed, in whole milliseconds.
     pub stop_timeout: Duration,
-    /// Asks the main process to read its configuration again. None: it cannot.
+    /// Signal that makes the main process reload its configuration. `None` if it cannot reload.
     pub reload: Option<Signal>,
-    /// How it is known that it has started.
+    /// Condition under which the service counts as started.
     pub start: Start,
-    /// Units that start before it, when they start at all.
+    /// Units that start before this service, if they start at all.
     pub after: Vec<String>,
-    /// Units that are started with it.
+    /// Units that are started together with this service.
     pub wants: Vec<String>,
-    /// The largest number of open files.
+    /// Maximum number of open files.
     pub open_files: Option<u64>,
-    /// What it may not do. Only systemd enforces this, and the next three fields.
+    /// Restrictions on the service. Only systemd enforces this field and the next three.
     pub hardening: BTreeSet<Hardening>,
-    /// Directories that it may write in spite of [`Hardening::System`].
+    /// Directories that stay writable in spite of [`Hardening::System`].
     pub writable: Vec<String>,
-    /// The only capabilities that it has, no matter who its user is. None: those of its user.
+    /// The only capabilities of the service, regardless of its user. `None` leaves it the capabilities of its user.
     pub capabilities: Option<Vec<String>>,
-    /// Directories below `/var/lib`, made for it and kept.
+    /// Directories below `/var/lib` that are created for the service and persist.
     pub state_directories: Vec<String>,
-    /// Directories below `/run`, made for it and gone with it.
+    /// Directories below `/run` that are created for the service and removed when it stops.
     pub runtime_directories: Vec<String>,
-    /// Commands that run before each start, one at a time. It is not started when one fails.
+    /// Commands that run in order before each start. If one fails, the service is not started.
     pub start_pre: Vec<Vec<String>>,
-    /// Commands that run after each end.
+    /// Commands that run after each exit of the service.
     pub stop_post: Vec<Vec<String>>,
 }
 
-/// When a service is started again. No number of failures ends it.
+/// Restart policy of a service. There is no limit on the number of restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// However it ended, unless it was stopped.
+    /// Restart after any exit, unless the service was stopped.
     Always,
-    /// Unless it ended with status 0, or was stopped. One that an administrator has killed comes back.
+    /// Restart unless the service exited with status 0 or was stopped. A process that an administrator kills is restarted.
     OnFailure,
 }
 
-/// What is sent to a main process.
+/// A signal for the main process of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// `SIGHUP`
@@ -105,32 +106,32 @@ pub enum Signal {
     Usr2,
 }
 
-/// How it is known that a service has started.
+/// Condition under which a service counts as started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// It runs.
+    /// The process is running.
     Simple,
-    /// It reports that, over the socket in `NOTIFY_SOCKET`.
+    /// The process has reported readiness over the socket in `NOTIFY_SOCKET`.
     Notify,
 }
 
-/// What a service may not do.
+/// A restriction on a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hardening {
-    /// Become more than it is, by set-user-ID binaries.
+    /// Forbids gaining privileges through set-user-ID binaries.
     Privileges,
-    /// Write anywhere but in `writable`, `/dev`, `/proc` and `/sys`.
+    /// Forbids writing outside `writable`, `/dev`, `/proc` and `/sys`.
     System,
-    /// See the home directories.
+    /// Hides the home directories.
     Home,
-    /// See the temporary files of others.
+    /// Hides the temporary files of other processes.
     Temporary,
-    /// Have memory that is written and run. Not for binaries that compile at run time.
+    /// Forbids memory that is both writable and executable. Unsuitable for binaries that compile code at run time.
     Memory,
 }
 
 impl Service {
-    /// Runs a binary as root, permanently, with nothing special about it.
+    /// Creates a service that keeps a binary running as root, with default settings.
     pub fn new(name: &str, description: &str, program: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -162,21 +163,21 @@ impl Service {
     }
 }
 
-/// A service that was checked.
+/// A validated service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition(Service);
 
 impl Definition {
-    /// Checks a service.
+    /// Validates a service.
     ///
     /// # Errors
-    /// The first field that no unit file could hold without a second meaning.
+    /// Returns the first field whose value a unit file cannot express unambiguously.
     pub fn new(service: Service) -> Result<Self, DefinitionError> {
         check::check(&service)?;
         Ok(Self(service))
     }
 
-    /// The name of its unit: `etcd.service`.
+    /// Returns the name of the unit, such as `etcd.service`.
     pub fn unit(&self) -> String {
         format!("{}.service", self.name)
     }
@@ -195,7 +196,7 @@ impl Signal {
     pub const ALL: &[Self] =
         &[Self::Hup, Self::Int, Self::Quit, Self::Term, Self::Usr1, Self::Usr2];
 
-    /// Without `SIG`.
+    /// Returns the name of the signal without `SIG`.
     fn name(self) -> &'static str {
         match self {
             Self::Hup => "HUP",
@@ -209,11 +210,12 @@ impl Signal {
 }
 
 impl Hardening {
-    /// Every kind.
+    /// Every restriction.
     pub const ALL: &[Self] =
         &[Self::Privileges, Self::System, Self::Home, Self::Temporary, Self::Memory];
 
-    /// Directories that are not there for the service, nor anything below them, whatever it may write.
+    /// Returns the directories that this restriction hides from the service. Everything below them is hidden too, even paths in
+    /// `writable`.
     pub fn hides(self) -> &'static [&'static str] {
         match self {
             Self::Home => &["/home", "/root", "/run/user"],
@@ -222,7 +224,7 @@ impl Hardening {
         }
     }
 
-    /// The setting of systemd and its value.
+    /// Returns the name and value of the corresponding systemd setting.
     fn setting(self) -> (&'static str, &'static str) {
         match self {
             Self::Privileges => ("NoNewPrivileges", "yes"),

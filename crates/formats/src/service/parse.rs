@@ -1,5 +1,5 @@
-//! Reads a unit that [`render`] wrote, or the first release, and no other: a setting that was not understood would be one
-//! that is not obeyed.
+//! Parser for units that [`render`] or the first release wrote. It rejects all other units, because a setting that it does not
+//! understand would be silently ignored.
 
 use std::time::Duration;
 
@@ -8,36 +8,36 @@ use super::render::Edition;
 use super::sandbox;
 use super::{Definition, DefinitionError, Hardening, Restart, Service, Signal, Start, render};
 
-/// Why a unit is not run.
+/// A reason why a unit is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
-    /// A setting that is not one of ours.
+    /// The unit has a setting that the provider never writes.
     #[error("line {line} of the unit holds what only systemd understands")]
     Unknown {
-        /// From 1.
+        /// Line number, starting at 1.
         line: usize,
     },
-    /// A value that no definition has.
+    /// A value fails validation.
     #[error("the unit holds no service")]
     Invalid(#[source] DefinitionError),
-    /// It is understood, and written in another way than ours. Line by line that may mean something else to systemd.
+    /// All settings are known, but the text differs from what the provider would write. systemd might interpret it differently.
     #[error("line {line} of the unit was changed outside Terraform")]
     Changed {
-        /// The first that differs, from 1.
+        /// Number of the first line that differs, starting at 1.
         line: usize,
     },
 }
 
-/// Reads the unit of the service `name`, and the file with its environment. Empty: there is none, or it does not matter.
+/// Parses the unit of the service `name` and its environment file. Pass an empty `environment` if the file is absent or irrelevant.
 ///
 /// # Guarantees
-/// This provider or an earlier one writes the result as exactly this text.
+/// This version of the provider, or an earlier one, renders the result as exactly `text`.
 ///
 /// # Errors
-/// Any other text.
+/// The text is not a unit that the provider could have written.
 pub fn parse(name: &str, text: &str, environment: &str) -> Result<Definition, ParseError> {
     let mut service = Service::new(name, "", "");
-    // The rest follows from these lines, and is compared below.
+    // The sandbox settings are derived from the lines before them, and are compared below.
     let lines = text.lines().take_while(|it| *it != sandbox::HEADING);
     for (line, number) in lines.zip(1..) {
         if line.is_empty() || line.starts_with(['#', '[']) {
@@ -61,7 +61,7 @@ pub fn parse(name: &str, text: &str, environment: &str) -> Result<Definition, Pa
     Err(ParseError::Changed { line: same + 1 })
 }
 
-/// Takes one setting over. Whether it stands where it belongs, and in our spelling, shows when all is written again.
+/// Applies one setting to `service`. The caller verifies its position and spelling by rendering the unit again.
 fn set(service: &mut Service, key: &str, value: &str) -> Option<()> {
     let it = service;
     match key {
@@ -108,7 +108,7 @@ fn set(service: &mut Service, key: &str, value: &str) -> Option<()> {
         "RuntimeDirectory" => it.runtime_directories = list(value),
         "ReadWritePaths" => it.writable.push(words(value)?.pop()?),
         "CapabilityBoundingSet" => it.capabilities = Some(list(value)),
-        // Always the same, or the same as another.
+        // These settings are constant, or derived from another setting.
         "EnvironmentFile"
         | "StartLimitIntervalSec"
         | "RestartForceExitStatus"
@@ -133,12 +133,12 @@ fn list(value: &str) -> Vec<String> {
     value.split(' ').filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }
 
-/// At least one word.
+/// Parses a command line, which has at least one word.
 fn command(value: &str) -> Option<Vec<String>> {
     Some(words(value)?.iter().map(|it| it.replace("$$", "$")).collect())
 }
 
-/// Words in quotes with one space between.
+/// Parses quoted words that are separated by single spaces.
 fn words(value: &str) -> Option<Vec<String>> {
     let (mut signs, mut words) = (value.chars(), Vec::new());
     loop {

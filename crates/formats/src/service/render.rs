@@ -1,4 +1,4 @@
-//! The text of a unit. What needs escaping, and how, is from systemd.unit(5), systemd.service(5) and systemd.syntax(7).
+//! Rendering of systemd units. Escaping follows systemd.unit(5), systemd.service(5) and systemd.syntax(7).
 
 use std::time::Duration;
 
@@ -6,36 +6,36 @@ use super::environment::{environment_path, is_in_file};
 use super::sandbox;
 use super::{Definition, Restart, Start};
 
-/// What `on-failure` takes for a clean end in addition to status 0: signals that ask to end (`is_clean_exit` in systemd's
-/// src/shared/exit-status.c). The administrator that sends one by hand does not want the service to stay down.
+/// Signals that `on-failure` treats as a clean exit, like status 0 (`is_clean_exit` in systemd's src/shared/exit-status.c). They force a
+/// restart here, because an administrator who sends one by hand does not want the service to stay down.
 const ASKS_TO_END: &str = "SIGHUP SIGINT SIGTERM SIGPIPE";
 
-/// The unit as a file.
+/// Renders the unit file.
 pub fn render(definition: &Definition) -> String {
     text(definition, Edition { is_released: false, has_sandbox: true })
 }
 
-/// The unit of a service that has no file with its environment.
+/// Renders the unit with all variables inline, for a service that has no environment file.
 pub fn render_inline(definition: &Definition) -> String {
     text(definition, Edition { is_released: true, has_sandbox: true })
 }
 
-/// The same unit as the first release wrote it. Stamps of what was started stand for this text, so that nothing restarts for what
-/// units have got since.
+/// Renders the unit as the first release did. The stamps of started processes are digests of this text, so settings that were added to
+/// units later cause no restart.
 pub fn render_released(definition: &Definition) -> String {
     text(definition, Edition { is_released: true, has_sandbox: false })
 }
 
-/// A unit that runs a command once, whose start ends when that does. Lines of a script stay in their argument.
+/// Renders a one-shot unit, whose start completes when the command exits. Line breaks are escaped, so a script stays one argument.
 pub fn render_command(argv: &[String]) -> String {
     let command = command(argv).replace('\n', r"\n").replace('\r', r"\r");
     format!("[Service]\nType=oneshot\nExecStart={command}\n")
 }
 
-/// Which of the later additions a unit has.
+/// A variant of the unit format, defined by which later additions it includes.
 #[derive(Clone, Copy)]
 pub(super) struct Edition {
-    /// It has its environment in itself, and no settings for core dumps and signals.
+    /// True for the format of the first release: variables are inline, and there is no `LimitCORE` or `RestartForceExitStatus`.
     pub(super) is_released: bool,
     pub(super) has_sandbox: bool,
 }
@@ -51,7 +51,7 @@ pub(super) fn text(
     unit.set("Description", &literal(&it.description));
     unit.list("After", &it.after);
     unit.list("Wants", &it.wants);
-    // The default gives up after five failures within ten seconds.
+    // By default, systemd gives up after five failures within ten seconds.
     unit.set("StartLimitIntervalSec", "0");
 
     unit.section("Service");
@@ -71,7 +71,7 @@ pub(super) fn text(
         unit.set("Environment", &quoted(&format!("{name}={value}")));
     }
     if !is_released {
-        // The unit is the same whether there is one.
+        // The `-` makes the file optional, so the unit is the same with and without it.
         unit.set("EnvironmentFile", &format!("-{}", environment_path(&definition.unit())));
     }
     for argv in &it.start_pre {
@@ -95,7 +95,7 @@ pub(super) fn text(
         unit.set("RestartForceExitStatus", ASKS_TO_END);
     }
     unit.set("RestartSec", &time(it.restart_delay));
-    // The main process is asked to end; what it leaves behind is killed. The supervisor does the same.
+    // The main process gets the stop signal, and any remaining processes are killed. The supervisor does the same.
     unit.set("KillMode", "mixed");
     unit.set("KillSignal", &format!("SIG{}", it.stop_signal.name()));
     unit.set("TimeoutStopSec", &time(it.stop_timeout));
@@ -103,7 +103,7 @@ pub(super) fn text(
         unit.set("LimitNOFILE", &number.to_string());
     }
     if !is_released {
-        // A dump holds the keys that were in memory.
+        // A core dump would contain the keys that were in memory.
         unit.set("LimitCORE", "0");
     }
     if !it.state_directories.is_empty() {
@@ -150,7 +150,7 @@ impl Text {
         self.0.extend([name, "=", value, "\n"]);
     }
 
-    /// Names that need no escaping. An empty list is left out.
+    /// Writes a list of names that need no escaping. Omits the setting if the list is empty.
     fn list(&mut self, name: &str, values: &[String]) {
         if !values.is_empty() {
             self.set(name, &values.join(" "));
@@ -158,17 +158,18 @@ impl Text {
     }
 }
 
-/// A value that is the rest of its line. A `%` would begin a specifier.
+/// Escapes a value that takes the rest of its line. An unescaped `%` would begin a specifier.
 fn literal(text: &str) -> String {
     text.replace('%', "%%")
 }
 
-/// A value that is one word whatever it holds.
+/// Quotes a value so that systemd reads it as one word, whatever it contains.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", literal(text).replace('\\', r"\\").replace('"', "\\\""))
 }
 
-/// Each argument is a word, in which a `$` would begin a variable. In quotes, a lone `;` separates no commands.
+/// Renders a command line with one quoted word per argument. `$` is escaped because it would begin a variable. Quoting keeps a lone `;`
+/// from separating commands.
 fn command<'a>(argv: impl IntoIterator<Item = &'a String>) -> String {
     let words: Vec<_> = argv.into_iter().map(|it| quoted(&it.replace('$', "$$"))).collect();
     words.join(" ")

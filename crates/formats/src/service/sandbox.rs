@@ -1,11 +1,12 @@
-//! What no hardened service needs: devices, the settings of the kernel, namespaces, rare system calls and sockets.
+//! Sandbox settings that deny hardened services access to devices, kernel settings, namespaces, and uncommon system calls and socket
+//! types.
 //!
-//! It follows from the service and is in no stamp, so it restarts nothing and takes effect with the next start. Settings are from
-//! systemd.exec(5); an older systemd ignores those that it does not know.
+//! The settings are derived from the service and are not part of any stamp. They therefore cause no restart, and take effect at the next
+//! start. They are documented in systemd.exec(5); an older systemd ignores those that it does not know.
 
 use super::{Hardening, Service};
 
-/// Each is set to `yes`.
+/// Settings that are set to `yes`.
 const SWITCHES: [&str; 11] = [
     "LockPersonality",
     "PrivateDevices",
@@ -20,10 +21,10 @@ const SWITCHES: [&str; 11] = [
     "RestrictSUIDSGID",
 ];
 
-/// Stands before the settings, which end their section.
+/// Comment line before the sandbox settings, which come last in their section.
 pub(super) const HEADING: &str = "# Sandbox";
 
-/// Names and values. Most of them imply `NoNewPrivileges`, so a service without that has none.
+/// Returns the names and values of the sandbox settings. Most imply `NoNewPrivileges`, so a service without that restriction gets none.
 pub(super) fn settings(service: &Service) -> Vec<(&'static str, String)> {
     if !service.hardening.contains(&Hardening::Privileges) {
         return Vec::new();
@@ -34,11 +35,11 @@ pub(super) fn settings(service: &Service) -> Vec<(&'static str, String)> {
     let (chroot, packet) = (with("CAP_SYS_CHROOT", " chroot"), with("CAP_NET_RAW", " AF_PACKET"));
     let mut all = SWITCHES.map(|it| (it, "yes".to_owned())).to_vec();
     all.extend([
-        // Go lists the addresses of its host by netlink.
+        // Go programs list the addresses of their host through netlink.
         ("RestrictAddressFamilies", format!("AF_INET AF_INET6 AF_NETLINK AF_UNIX{packet}")),
         ("SystemCallArchitectures", "native".to_owned()),
         ("SystemCallFilter", format!("@system-service{chroot}")),
-        // Instead of a kill. Libraries fall back to an older call after this error.
+        // Return an error instead of killing the process. On this error, libraries fall back to an older system call.
         ("SystemCallErrorNumber", "ENOSYS".to_owned()),
     ]);
     if service.user.is_some() && service.capabilities.is_none() {

@@ -1,13 +1,13 @@
-//! A service as the text whose digest hosts keep, to know whether a process was started with what its unit contains now.
+//! Stable text form of a service. Hosts store its digest to detect whether a process was started with the current unit.
 //!
-//! The text is a stored format: each name and each spelling below stays, whatever the fields and types are called. A field that
-//! comes later is written only where it has another value than its default, else an update would restart every member.
+//! The text is a stored format: every name and spelling below must stay, even if fields and types are renamed. Write a new field only
+//! when it differs from its default, or else upgrading the provider would restart every member.
 
 use std::fmt;
 
 use super::{Hardening, Restart, Service, Signal, Start};
 
-/// The text of a service, in version 1 of its format.
+/// Returns the stamp text of a service, in version 1 of the format.
 pub fn stamp_text(service: &Service) -> String {
     format!("{:?}", Stored(service))
 }
@@ -46,7 +46,7 @@ impl fmt::Debug for Stored<'_> {
     }
 }
 
-/// A word without quotes.
+/// A string whose `Debug` output has no quotes.
 struct Word(&'static str);
 
 impl fmt::Debug for Word {
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    /// What the first released provider has written on hosts.
+    /// The text that the first release of the provider wrote on hosts.
     const RELEASED: &str = concat!(
         r#"Service { name: "etcd-prod", description: "etcd of prod", program: "/usr/local/lib/ha/etcd/3.6.16/etcd", "#,
         r#"arguments: ["--name=a", "say \"hi\""], environment: {"ETCD_X": "1"}, user: Some("etcd"), group: None, "#,

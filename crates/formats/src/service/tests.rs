@@ -145,7 +145,7 @@ fn reads_released_unit() {
             r#"Environment="PRICE=5$ \"or\" 50%% \\n""#,
         );
     assert_eq!(render_released(&definition), released);
-    // Of a later unit, which was taken back.
+    // An environment file left over from a newer unit that was rolled back is ignored.
     assert_eq!(parse("etcd", &released, "B=\"1\"\n"), Ok(definition));
 }
 
@@ -279,7 +279,7 @@ proptest! {
         }
     }
 
-    /// A unit that is understood is one that we could have written.
+    /// The parser accepts only units that the provider could have written.
     #[test]
     fn keeps_or_refuses_changed_unit(
         service in any_service(), at: prop::sample::Index, sign in "[\\pC\"%$\\\\ ;a]",

@@ -1,4 +1,4 @@
-//! What etcd keeps in its database, as far as a restore asks for it (`server/storage/schema` of etcd).
+//! The parts of etcd's database schema that a restore reads (`server/storage/schema` of etcd).
 
 use prost::Message as _;
 use prost::bytes::Bytes;
@@ -6,24 +6,26 @@ use prost::bytes::Bytes;
 use super::walk::Leaf;
 use super::{Damage, Source};
 
-/// Revisions and what they set.
+/// Name of the bucket that maps revisions to changes.
 const KEY: &str = "key";
 const META: &str = "meta";
 const CLUSTER: &str = "cluster";
-/// Main and sub revision with a sign between them, and a mark if it deleted (`mvcc/revision.go`).
+/// Length of an encoded revision: main revision, separator and sub revision. For a deletion, a tombstone marker follows
+/// (`mvcc/revision.go`).
 const REVISION: usize = 17;
 const TOMBSTONE: &[u8] = b"t";
 
-/// What is in a database.
+/// Summary of a database that passed the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// What a member that starts from it has, as etcd's `store.restore` computes it.
+    /// Revision of a member that starts from this database, computed as in etcd's `store.restore`.
     pub revision: u64,
-    /// How many changes of keys are kept.
+    /// Number of key changes in the database.
     pub changes: u64,
-    /// Of the cluster; a member of another minor does not start from it. Without for a cluster that never agreed on one.
+    /// Major and minor version of the cluster. A member with another minor version does not start from this database. `None` if the
+    /// cluster never agreed on a version.
     pub version: Option<(u16, u16)>,
-    /// Of all pages, in bytes.
+    /// Total size of all pages in bytes.
     pub size: u64,
 }
 
@@ -35,8 +37,8 @@ pub(super) struct Reading {
     compacted: u64,
     changes: u64,
     version: Option<(u16, u16)>,
-    /// A restore that raises revisions, by however few, leaves an empty change at the highest (`unsafeBumpBucketsRevision` in
-    /// `etcdutl/snapshot`), and everything up to it as compacted: the last one, and its page.
+    /// Revision and page of the last empty change. A restore that bumps the revision, by any amount, writes an empty change at the new
+    /// revision and marks everything up to it as compacted (`unsafeBumpBucketsRevision` in `etcdutl/snapshot`).
     raised: Option<(u64, u64)>,
 }
 
@@ -46,7 +48,7 @@ impl Reading {
         self.has_meta |= name == META.as_bytes();
     }
 
-    /// A leaf of this bucket.
+    /// Checks and records one key and value of `bucket`.
     pub(super) fn take<S: Source>(
         &mut self,
         bucket: &[u8],
@@ -95,7 +97,7 @@ impl Reading {
     }
 }
 
-/// What a change set (`mvccpb.KeyValue`).
+/// The value stored for a change (`mvccpb.KeyValue`).
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
@@ -113,7 +115,7 @@ pub(super) struct KeyValue {
 }
 
 impl KeyValue {
-    /// Whether it is what stands at this revision; one that was deleted has its key only.
+    /// Returns true if this is a valid change at `revision`. A tombstone has only its key.
     fn fits(&self, revision: u64, is_tombstone: bool) -> bool {
         if self.key.is_empty() {
             return false;
@@ -126,13 +128,13 @@ impl KeyValue {
     }
 }
 
-/// The main revision, and whether it is that of a key that was deleted.
+/// Parses an encoded revision into the main revision and a flag that is true for a tombstone.
 fn revision(bytes: &[u8]) -> Option<(u64, bool)> {
     let (revision, mark) = bytes.split_at_checked(REVISION)?;
     if revision[8] != b'_' || !(mark.is_empty() || mark == TOMBSTONE) {
         return None;
     }
-    // Neither is ever negative: they are signed there.
+    // etcd stores both as signed integers, but neither is ever negative.
     let number = |it: &[u8]| it.try_into().ok().map(i64::from_be_bytes);
     let (main, sub) = (number(&revision[..8])?, number(&revision[9..])?);
     let main = u64::try_from(main).ok().filter(|_| 0 <= sub)?;

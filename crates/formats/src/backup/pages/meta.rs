@@ -1,31 +1,32 @@
-//! The two first pages, which state where the trees begin.
+//! The two meta pages at the start of a bbolt database, which point to the root of its trees.
 
 use super::{Damage, Number, Source};
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// The flag of such a page.
+/// Page flag of a meta page.
 const FLAG: u16 = 0x04;
-/// Page sizes are powers of two, as those of the machines; the limits are those of bbolt's own tools.
+/// Valid page sizes, which must also be powers of two like memory pages. The limits are those of bbolt's own tools.
 const SIZES: std::ops::RangeInclusive<u32> = 1024..=65536;
 const HEAD: usize = 16;
-/// Of what is in the page, the checksum being the last eight.
+/// Size of the metadata after the page header. Its last eight bytes are the checksum.
 const BYTES: usize = 64;
 
-/// What is read of them.
+/// The fields of a meta page that the check needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
-    /// Bytes of a page.
+    /// Page size in bytes.
     pub(super) page: u64,
-    /// The root of the tree of buckets.
+    /// Root page of the tree of buckets.
     pub(super) root: Number,
-    /// The first page that is not there.
+    /// High-water mark: the number of the first page past the end.
     pub(super) high: Number,
     transaction: u64,
 }
 
 impl Meta {
-    /// Both are whole: a snapshot has them from one transaction (`Tx.WriteTo`), the second one numbered before it.
+    /// Reads and validates both meta pages. A snapshot writes both from one transaction (`Tx.WriteTo`), and the transaction ID of the
+    /// second is one lower.
     pub(super) fn read(source: &impl Source, size: u64) -> Result<Self, Damage> {
         let first = one(source, 0, 0)?;
         let second = one(source, 1, first.page)?;
@@ -43,10 +44,11 @@ impl Meta {
     }
 }
 
-/// The two first pages of a snapshot of a database as it is on a disk, where they are of the last two transactions, in any order.
+/// Builds the two meta pages of a snapshot from an on-disk database, whose meta pages belong to its last two transactions, in either
+/// order.
 ///
 /// # Errors
-/// One of them is damaged.
+/// One of the meta pages is damaged.
 pub fn snapshot_head(database: &impl Source) -> Result<Vec<u8>, Damage> {
     let first = one(database, 0, 0)?;
     let second = one(database, 1, first.page)?;
@@ -70,7 +72,7 @@ fn one(source: &impl Source, number: Number, offset: u64) -> Result<Meta, Damage
     let mut bytes = [0; HEAD + BYTES];
     source.read(offset, &mut bytes)?;
     let (head, meta) = bytes.split_at(HEAD);
-    // It has no elements, and no page continues with it.
+    // A meta page has no elements and no overflow pages.
     let is_alone = u16_at(head, 10) == 0 && u32_at(head, 12) == 0;
     if u64_at(head, 0) != number || u16_at(head, 8) != FLAG || !is_alone {
         return damage("is none that names the address of the others");
@@ -93,14 +95,14 @@ fn one(source: &impl Source, number: Number, offset: u64) -> Result<Meta, Damage
     })
 }
 
-/// FNV-1a of 64 bits, as Go's `fnv.New64a` (RFC 9923 gives the constants).
+/// Computes the 64-bit FNV-1a hash, like Go's `fnv.New64a` (RFC 9923 gives the constants).
 pub(super) fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
 }
 
-/// A number at this place of a slice that is long enough; zero where it is not.
+/// Reads a little-endian integer at offset `at`. Returns zero if the slice is too short.
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes(array(bytes, at))
 }

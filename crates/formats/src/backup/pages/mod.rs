@@ -1,9 +1,9 @@
-//! Whether the database in a snapshot holds together, page by page.
+//! Page-by-page consistency check of the database in a snapshot.
 //!
-//! A digest proves that what came is what a member sent; it reports nothing of a member whose own pages were damaged, and
-//! `etcdutl snapshot status` prints nothing of either. The format is that of bbolt (`internal/common` of
-//! go.etcd.io/bbolt), which etcd opens with pages of 4 KiB on most machines; its numbers are little-endian here. Only
-//! what a restore would read is held: heads of pages, tables of elements, keys, and a few values of etcd's own.
+//! The digest only proves that the snapshot arrived as the member sent it. It does not reveal damage in the member's own pages, and
+//! `etcdutl snapshot status` reports neither kind of damage. The format is that of bbolt (`internal/common` of go.etcd.io/bbolt), which
+//! has 4 KiB pages on most machines. Integers are read as little-endian. The check keeps in memory only the parts that a restore reads:
+//! page headers, element tables, keys, and a few of etcd's own values.
 
 mod content;
 mod meta;
@@ -18,60 +18,60 @@ use self::meta::Meta;
 pub use self::meta::snapshot_head;
 use self::walk::Walk;
 
-/// A page of the database, by its number.
+/// A page number in the database.
 type Number = u64;
 
-/// Bytes that can be read anywhere.
+/// A source of bytes with random access.
 pub trait Source {
-    /// Fills all of `into` with what is at this offset.
+    /// Fills all of `into` with the bytes at `offset`.
     ///
     /// # Errors
-    /// There is less, or it cannot be read.
+    /// The source is too short, or reading fails.
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 }
 
-/// Why it is no database that etcd could be restored from.
+/// A reason why etcd cannot be restored from a database.
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
-    /// The file itself.
+    /// The file cannot be read.
     #[error("it cannot be read: {0}")]
     Unread(#[from] io::Error),
-    /// One of the two first pages.
+    /// One of the two meta pages is invalid.
     #[error("its page {0} {1}")]
     Meta(Number, &'static str),
-    /// Cut off.
+    /// The file is truncated.
     #[error("its pages are {pages} bytes, and it has {found}")]
     Size {
-        /// What the first page contains.
+        /// Size in bytes according to the first meta page.
         pages: u64,
-        /// What is there.
+        /// Actual size in bytes.
         found: u64,
     },
-    /// A page of a tree.
+    /// A branch or leaf page is invalid.
     #[error("its page {0} {1}")]
     Page(Number, &'static str),
-    /// What etcd needs is not in it.
+    /// A bucket that etcd needs is missing.
     #[error("it has no bucket {0:?}, so it is not an etcd database")]
     Bucket(&'static str),
-    /// A key that is not a revision.
+    /// A key or value that must be a revision is not one.
     #[error("its page {0} has a key that is not a revision")]
     Revision(Number),
-    /// A change that is not what its revision implies.
+    /// The record stored at a revision is not a valid change for that revision.
     #[error("its page {0} has something else than a change at revision {1}")]
     Change(Number, u64),
 }
 
-/// Reads every page that a restore would, once, with 2 MiB and a bit for each page in memory.
+/// Checks each page that a restore would read, once. Uses 2 MiB of memory plus one bit per page.
 ///
-/// `size` is that of the database in bytes, without the digest behind it.
+/// `size` is the size of the database in bytes, without the trailing digest.
 ///
 /// # Errors
-/// The first damage that is met.
+/// Returns the first damage found.
 pub fn check(source: &impl Source, size: u64) -> Result<Facts, Damage> {
     let meta = Meta::read(source, size)?;
     let mut reading = Reading::default();
     let mut walk = Walk::new(source, meta);
-    // Of the tree of buckets each leaf is another tree.
+    // Each leaf element of the root tree is a bucket with a tree of its own.
     let mut buckets = Vec::new();
     walk.tree(meta.root, &mut |leaf| {
         buckets.push(leaf.bucket()?);

@@ -1,4 +1,4 @@
-//! A page with those that continue with it: a head, a table of elements, and behind it their keys and values.
+//! A bbolt page together with its overflow pages: a header, an element table, and then the keys and values.
 
 use super::meta::{Meta, u16_at, u32_at, u64_at};
 use super::{Damage, Number, Source};
@@ -8,35 +8,35 @@ const ELEMENT: u64 = 16;
 const BRANCH: u16 = 0x01;
 const LEAF: u16 = 0x02;
 const BUCKET: u32 = 0x01;
-/// Longest key of bbolt (`MaxKeySize`).
+/// Maximum key length in bbolt (`MaxKeySize`).
 const LONGEST_KEY: u64 = 32768;
-/// What is held of a run: a table has at most 65,535 elements.
+/// Maximum number of bytes of a run that are kept in memory: the header and a table of at most 65,535 elements.
 const HELD: u64 = HEAD + 65535 * ELEMENT;
 
-/// Where an element of a page leads.
+/// The target of a page element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content {
-    /// To a page below.
+    /// A child page.
     Below(Number),
-    /// To a value: where it is in the run, how long, and whether it is a bucket.
+    /// A value: its offset in the run, its size, and whether it is a bucket.
     Value { at: u64, size: u64, is_bucket: bool },
 }
 
-/// A page that is known to be one of a tree.
+/// A branch or leaf page, with its overflow pages.
 pub(super) struct Run<'a, S> {
     source: &'a S,
     pub(super) number: Number,
-    /// Where it begins in the source.
+    /// Offset of the page in the source.
     offset: u64,
     size: u64,
     held: Vec<u8>,
     is_branch: bool,
-    /// Pages that continue with it.
+    /// Number of overflow pages.
     pub(super) more: u64,
 }
 
 impl<'a, S: Source> Run<'a, S> {
-    /// The page of this number.
+    /// Reads and validates the page `number`.
     pub(super) fn read(source: &'a S, meta: Meta, number: Number) -> Result<Self, Damage> {
         let offset = number * meta.page;
         let mut head = [0; 16];
@@ -49,7 +49,7 @@ impl<'a, S: Source> Run<'a, S> {
             return Err(Damage::Page(number, "continues behind the end"));
         }
         let run = Self::begin(source, number, offset, (more + 1) * meta.page)?;
-        // bbolt takes so many pages as the content needs.
+        // bbolt allocates exactly as many pages as the content needs.
         let used = run.used()?;
         if used.div_ceil(meta.page) != more + 1 {
             return Err(Damage::Page(number, "has another length than its content"));
@@ -57,7 +57,7 @@ impl<'a, S: Source> Run<'a, S> {
         Ok(Self { more, ..run })
     }
 
-    /// A page in the value of a bucket, of so many bytes; it has no number of its own.
+    /// Reads an inline page of `size` bytes, which is stored in the value of a bucket and has no page number of its own.
     pub(super) fn inside(
         source: &'a S,
         number: Number,
@@ -97,7 +97,7 @@ impl<'a, S: Source> Run<'a, S> {
         u16_at(&self.held, 10).into()
     }
 
-    /// Bytes up to the end of the last value.
+    /// Returns the number of bytes up to the end of the last value.
     fn used(&self) -> Result<u64, Damage> {
         let mut end = HEAD + self.count() * ELEMENT;
         for index in 0..self.count() {
@@ -106,7 +106,8 @@ impl<'a, S: Source> Run<'a, S> {
         Ok(end)
     }
 
-    /// Where the key of an element ends, and its value. bbolt writes one behind the other, and so they are.
+    /// Returns the end offsets of an element's key and value. The key must begin at `expected`, because bbolt writes elements
+    /// contiguously.
     fn placement(&self, index: u64, expected: u64) -> Result<(u64, u64), Damage> {
         let damage = |why| Err(Damage::Page(self.number, why));
         let (at, key, value) = self.element(index);
@@ -123,7 +124,7 @@ impl<'a, S: Source> Run<'a, S> {
         Ok((at + key, end))
     }
 
-    /// Begin and length of a key, and the length of its value.
+    /// Returns the key offset, key length and value length of an element.
     fn element(&self, index: u64) -> (u64, u64, u64) {
         let start = HEAD + index * ELEMENT;
         let table = usize::try_from(start).unwrap_or(usize::MAX);
@@ -135,7 +136,7 @@ impl<'a, S: Source> Run<'a, S> {
         }
     }
 
-    /// The key of an element, and where it leads. Its place was checked before.
+    /// Returns the key and the target of an element. Its bounds were checked when the run was read.
     pub(super) fn get(&self, index: u64) -> Result<(Vec<u8>, Content), Damage> {
         let (at, key, value) = self.element(index);
         let name = self.bytes(at, key)?;
@@ -151,7 +152,7 @@ impl<'a, S: Source> Run<'a, S> {
         Ok((name, Content::Value { at: at + key, size: value, is_bucket }))
     }
 
-    /// What is at this place of the run.
+    /// Returns `size` bytes at offset `at` of the run.
     pub(super) fn bytes(&self, at: u64, size: u64) -> Result<Vec<u8>, Damage> {
         let range = |it: u64| usize::try_from(it).unwrap_or(usize::MAX);
         if let Some(found) = self.held.get(range(at)..range(at + size)) {
@@ -162,7 +163,7 @@ impl<'a, S: Source> Run<'a, S> {
         Ok(found)
     }
 
-    /// Where in the source this place is.
+    /// Converts an offset in the run to an offset in the source.
     pub(super) fn offset(&self, at: u64) -> u64 {
         self.offset + at
     }

@@ -1,4 +1,4 @@
-//! Snapshots for tests, with pages made by hand.
+//! Synthetic snapshots for tests, built page by page.
 #![allow(clippy::missing_panics_doc, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use prost::Message as _;
@@ -9,7 +9,7 @@ use super::meta::fnv;
 
 pub(super) const PAGE: usize = 4096;
 
-/// A page of a tree, or what is in the value of a bucket.
+/// Builds a branch or leaf page, or the inline page of a bucket.
 pub(super) fn page(number: u64, is_branch: bool, elements: &[(u32, Vec<u8>, Vec<u8>)]) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.extend(if is_branch { 1_u16 } else { 2 }.to_le_bytes());
@@ -67,14 +67,15 @@ pub(super) fn meta(number: u64, transaction: u64, high: u64) -> Vec<u8> {
     [head, bytes].concat()
 }
 
-/// [`image`] with its digest behind it, as a member sends it.
+/// Returns [`image`] followed by its digest, as a member sends it.
 pub fn snapshot() -> Vec<u8> {
     let mut data = image();
     data.extend(Sha256::digest(&data));
     data
 }
 
-/// 2: buckets; 3: branch of `key`; 4, and 5 with 6: its leaves; 7 is free.
+/// Returns a sample database. Page 2 lists the buckets, and page 3 is the branch of the bucket `key`. Its leaves are page 4 and page 5,
+/// which overflows into page 6. Page 7 is free.
 pub fn image() -> Vec<u8> {
     let compacted = page(0, false, &[leaf(b"finishedCompactRev", &revision(3))]);
     let version = page(0, false, &[leaf(b"clusterVersion", b"3.6.0")]);

@@ -1,4 +1,4 @@
-//! Pages made by hand; real snapshots are in `tests/etcd`.
+//! Tests of the page check on synthetic pages. Tests with real snapshots are in `tests/etcd`.
 
 use std::io;
 
@@ -25,7 +25,7 @@ fn checked(image: &Vec<u8>) -> Result<Facts, Damage> {
 fn reads_revision_of_snapshot() {
     let facts = Facts { revision: 9, changes: 6, version: Some((3, 6)), size: 8 * 4096 };
     assert_eq!(checked(&image()).unwrap(), facts);
-    // What is behind the pages belongs to no bucket.
+    // Bytes after the last page belong to no bucket and are ignored.
     let mut longer = image();
     longer.resize(9 * PAGE, 1);
     assert_eq!(checked(&longer).unwrap(), facts);
@@ -34,7 +34,7 @@ fn reads_revision_of_snapshot() {
 #[test]
 fn makes_snapshot_of_last_transaction() {
     let snapshot = image()[..2 * PAGE].to_vec();
-    // The transaction before had another root.
+    // The previous transaction had a different root.
     let mut database = snapshot.clone();
     database[PAGE + 32] += 1;
     let checksum = fnv(&database[PAGE + 16..PAGE + 72]);
@@ -45,7 +45,7 @@ fn makes_snapshot_of_last_transaction() {
     assert!(super::snapshot_head(&database).unwrap() == snapshot);
 }
 
-/// As `etcdutl snapshot restore` leaves it that raises revisions.
+/// Uses the layout that `etcdutl snapshot restore` leaves when it bumps the revision.
 #[test]
 fn recognises_revision_bump() {
     let with = |raised: i64, compacted: i64| {
@@ -63,7 +63,7 @@ fn recognises_revision_bump() {
     let reported =
         |at| Err(format!("its page 3 has something else than a change at revision {at}"));
     assert_eq!(with(1_000_000_004, 1_000_000_003), reported(1_000_000_004));
-    // By hand an administrator raised them by one.
+    // An administrator bumped the revision by one.
     assert_eq!(with(5, 5), Ok((5, 1)));
     assert_eq!(with(5, 4), reported(5));
 }
@@ -113,14 +113,14 @@ fn reports_every_damage() {
 #[test]
 fn detects_flipped_bit_in_index() {
     let whole = image();
-    // Heads and tables.
+    // Page headers and element tables.
     let structure = [(0, 80), (1, 80), (2, 64), (3, 48), (4, 64), (5, 64)];
     for (page, size) in structure {
         for at in page * PAGE..page * PAGE + size {
             for bit in 0..8 {
                 let mut image = whole.clone();
                 image[at] ^= 1 << bit;
-                // The last key of a branch that is shorter leads where it led.
+                // Shortening the last key of a branch is harmless: it still leads to the same child.
                 let found = checked(&image);
                 let is_harmless = (page, at % PAGE) == (3, 36);
                 assert!(is_harmless || found.is_err(), "bit {bit} of byte {at}: {found:?}");
@@ -138,7 +138,7 @@ fn ends_on_any_input() {
             let at = chance.below(6 * PAGE);
             image[at] = u8::try_from(chance.below(256)).unwrap();
         }
-        // Valid checksums, so that what they guard is read.
+        // Repair the checksums, so that the check goes on to read the fields that they protect.
         for page in [0, PAGE] {
             let checksum = fnv(&image[page + 16..page + 72]);
             image[page + 72..page + 80].copy_from_slice(&checksum.to_le_bytes());

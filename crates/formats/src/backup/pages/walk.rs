@@ -1,17 +1,17 @@
-//! Through the trees, each page once.
+//! Traversal of the trees of a bbolt database, which visits each page once.
 
 use super::meta::{Meta, u64_at};
 use super::run::{Content, Run};
 use super::{Damage, Number, Source};
 
-/// A tree of 64-bit page numbers with two keys a page is not deeper.
+/// Maximum depth of a tree with 64-bit page numbers and at least two keys per page.
 const DEEPEST: usize = 64;
-/// What stands before a page in the value of a bucket: its root, and a counter.
+/// Size of the header in a bucket's value, before any inline page: the root page number and a sequence counter.
 const BUCKET_HEAD: u64 = 16;
-/// Longest value that is held; etcd takes requests of 1.5 MiB if nothing else is asked (`DefaultMaxRequestBytes`).
+/// Maximum size of a value that is loaded into memory. By default etcd accepts requests of up to 1.5 MiB (`DefaultMaxRequestBytes`).
 const MOST_VALUE: u64 = 32 << 20;
 
-/// What is done with each leaf.
+/// Callback for each leaf element.
 pub(super) type Visit<'v, S> = dyn FnMut(&Leaf<'_, S>) -> Result<(), Damage> + 'v;
 
 /// A key and its value.
@@ -23,11 +23,11 @@ pub(super) struct Leaf<'a, S> {
     is_bucket: bool,
 }
 
-/// Where the tree of a bucket begins.
+/// Location of a bucket's tree.
 pub(super) enum Bucket {
-    /// At a page.
+    /// The number of its root page.
     Root(Number),
-    /// In the value itself: in which page it is, where it begins in the source, and its length.
+    /// Inline in the bucket's value: the containing page, the offset in the source, and the size.
     Inside { number: Number, offset: u64, size: u64 },
 }
 
@@ -36,7 +36,7 @@ impl<S: Source> Leaf<'_, S> {
         self.run.number
     }
 
-    /// The value of a key.
+    /// Reads the value.
     pub(super) fn value(&self) -> Result<Vec<u8>, Damage> {
         if MOST_VALUE < self.size {
             return Err(Damage::Page(self.page(), "has a value larger than any request"));
@@ -44,7 +44,7 @@ impl<S: Source> Leaf<'_, S> {
         self.run.bytes(self.at, self.size)
     }
 
-    /// A value of the tree of buckets; there is no bucket below it, and nothing but buckets in it.
+    /// Parses an element of the root tree as a bucket and its name. The root tree contains only buckets, and buckets are not nested.
     pub(super) fn bucket(&self) -> Result<(Vec<u8>, Bucket), Damage> {
         if !self.is_bucket || self.size < BUCKET_HEAD {
             return Err(Damage::Page(self.page(), "has something else than a bucket"));
@@ -80,14 +80,14 @@ impl Bucket {
     }
 }
 
-/// Which pages were met.
+/// State of a traversal, with a bitmap of the visited pages.
 pub(super) struct Walk<'a, S> {
     source: &'a S,
     meta: Meta,
     met: Vec<u64>,
 }
 
-/// Between which keys a page has its own: from the first on, before the second.
+/// Key range of a page: the inclusive lower bound and the exclusive upper bound.
 type Bounds<'b> = (Option<&'b [u8]>, Option<&'b [u8]>);
 
 impl<'a, S: Source> Walk<'a, S> {
@@ -175,7 +175,7 @@ fn leaves<S: Source>(
     Ok(())
 }
 
-/// A key is behind the one before it, and between the bounds.
+/// Checks that a key is greater than the previous key and within the bounds.
 fn inside<S>(
     run: &Run<'_, S>,
     key: &[u8],
