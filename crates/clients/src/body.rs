@@ -1,11 +1,11 @@
-//! Answers of servers, read whole.
+//! Reading of complete HTTP response bodies.
 
 use std::pin::Pin;
 
 use hyper::body::Incoming;
 use tonic::codegen::Body as _;
 
-/// All of it. None: it broke off, or is longer than that.
+/// Reads the whole body. Returns `None` if the transfer fails or the body exceeds `most` bytes.
 pub(super) async fn whole(mut body: Incoming, most: usize) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! Fetches files of checksums, whose text is read elsewhere, and files of releases, each known by its digest.
+//! Downloads of checksum files, which are parsed elsewhere, and of release files, which are verified by their digest.
 
 use std::time::Duration;
 
@@ -9,70 +9,70 @@ use sha256::{Sha256, hex};
 use super::http::{self, Route, RouteError};
 use super::tls::backend;
 
-/// A file of checksums of a large release has some kilobytes.
+/// Maximum size of a checksum file. Even that of a large release has only a few kilobytes.
 const MOST_TEXT: usize = 1 << 20;
-/// As much as an agent takes for an artifact.
+/// Maximum size of a release file, equal to the agent's limit for an artifact.
 const MOST_FILE: usize = 2 << 30;
-/// Pauses after what may be over in a moment.
+/// Pauses before the retries after a transient error.
 const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
 const STALL: Duration = Duration::from_secs(15);
 
-/// Why there is no file.
+/// Error from a download.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// Neither http nor https.
+    /// The address is not an HTTP or HTTPS URL.
     #[error("the address of the file is not a URL")]
     Url,
-    /// The proxy or the CAs.
+    /// The proxy or the CA settings are invalid.
     #[error("cannot prepare to fetch {url}")]
     Route {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
-        /// What is wrong with it.
+        /// The problem with the settings.
         source: RouteError,
     },
-    /// No server answered, or not to the end; in several tries.
+    /// The server did not respond, or the transfer broke off, on every attempt.
     #[error("cannot fetch {url}")]
     Unreachable {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
-        /// Of the last try.
+        /// Error of the last attempt.
         source: std::io::Error,
     },
-    /// The server answered otherwise.
+    /// The server responded with a status other than 200.
     #[error("{url} answered with status {status}")]
     Status {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
-        /// As the server reported.
+        /// The HTTP status.
         status: StatusCode,
     },
-    /// Where a text is meant, a page or an archive.
+    /// A text file was expected, but the response is binary or too large, such as an archive or a web page.
     #[error("{url} is not a text of at most 1 MiB")]
     NoText {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
     },
-    /// More than any file has.
+    /// The file exceeds the maximum size.
     #[error("{url} has more than {MOST_FILE} bytes")]
     TooLarge {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
     },
-    /// It is not what was published.
+    /// The file does not have the published digest.
     #[error("{url} is another file: its SHA-256 is {found}, not {wanted}")]
     Digest {
-        /// Without its query.
+        /// The URL, without its query.
         url: String,
-        /// In hexadecimal digits.
+        /// Actual SHA-256, in hexadecimal.
         found: String,
-        /// The same.
+        /// Expected SHA-256, in hexadecimal.
         wanted: String,
     },
 }
 
 impl FetchError {
-    /// Whether it may be over in a moment.
+    /// Returns true if a retry may succeed.
     fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } => true,
@@ -88,18 +88,18 @@ impl FetchError {
     }
 }
 
-/// The text at a URL.
+/// Downloads a text file.
 ///
 /// # Errors
-/// Three tries when no server answers or the server has a trouble of its own; one when it refuses.
+/// The download fails or is not text. Connection failures, server errors and rate limits get three attempts; other errors get one.
 pub async fn text(url: &str, route: &Route) -> Result<String, FetchError> {
     text_with(url, route, &PAUSES).await
 }
 
-/// The file at a URL that has this digest, in memory.
+/// Downloads a file into memory and verifies its SHA-256 against `digest`.
 ///
 /// # Errors
-/// As [`text`]; it has another digest.
+/// The download fails, with the same retries as [`text`], or the file is too large or has another digest.
 pub async fn file(url: &str, route: &Route, digest: &[u8; 32]) -> Result<Bytes, FetchError> {
     file_with(url, route, digest, &PAUSES).await
 }
@@ -125,7 +125,7 @@ async fn file_with(
     Err(FetchError::Digest { url, found: hex(&found), wanted: hex(digest) })
 }
 
-/// How the URL is shown, and what is there, unless it is more than `most` bytes.
+/// Downloads with retries. Returns the URL for messages, and the content, which is `None` if it exceeds `most` bytes.
 async fn get(
     url: &str,
     route: &Route,
@@ -180,8 +180,7 @@ mod tests {
     use super::*;
     use crate::http::Proxy;
 
-    /// Gives these answers, one to each connection, the last one again and again. Reports what came of it and how many
-    /// were asked for.
+    /// Serves these responses, one per connection, repeating the last. Returns the result of the download and the number of requests.
     async fn answers(texts: &[&str]) -> (Result<String, FetchError>, usize) {
         let route = Route { proxy: Proxy::Direct, ca_bundle: None };
         asked(texts, async |url| text_with(&url, &route, &[Duration::from_millis(1); 2]).await)
@@ -203,7 +202,7 @@ mod tests {
                 let at = count.fetch_add(1, Ordering::SeqCst).min(texts.len() - 1);
                 let mut request = [0; 4096];
                 let _ = stream.read(&mut request).await;
-                // A client that has read enough is gone.
+                // The client may disconnect once it has read enough.
                 let _ = stream.write_all(texts[at].as_bytes()).await;
             }
         });

@@ -1,4 +1,4 @@
-//! What a running HAProxy reports and is asked over its socket for orders, after its `doc/management.txt`, section 9.3.
+//! Client for the runtime API on HAProxy's admin socket (`doc/management.txt` of HAProxy, section 9.3).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,43 +8,43 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-/// A process that hangs takes the connection and sends nothing.
+/// Timeout for a command. A hung process accepts the connection but sends nothing.
 const LIMIT: Duration = Duration::from_secs(3);
-/// A backend takes a few hundred bytes.
+/// Maximum response size. Each backend server takes a few hundred bytes.
 const MOST: u64 = 4 << 20;
-/// Reasons for maintenance and for draining that an administrator gives (`SRV_ADMF_*` in `include/haproxy/server-t.h`).
+/// Flags for maintenance and draining that an administrator has forced (`SRV_ADMF_*` in `include/haproxy/server-t.h`).
 const BY_ORDER: u32 = 0x01 | 0x08;
 
-/// How a process is.
+/// Status of a running HAProxy process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// What its file has as `description`; empty: nothing.
+    /// The `description` in the loaded configuration. Empty if it has none.
     pub description: String,
-    /// The backends of one part, by name.
+    /// Servers of one backend section, by name.
     pub servers: BTreeMap<String, Server>,
 }
 
-/// A backend.
+/// A backend server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Where it is.
+    /// Address of the server.
     pub endpoint: SocketAddr,
-    /// Whether it is given connections, as far as its checks decide.
+    /// True if the health checks allow the server to receive connections.
     pub is_up: bool,
-    /// Whether an order keeps connections from it.
+    /// True if an admin command has put the server into maintenance or drain mode.
     pub is_drained: bool,
-    /// That it has now.
+    /// Number of current sessions.
     pub sessions: u64,
-    /// As checks report it: `UP`, `DOWN 1/2`, `DRAIN`.
+    /// Status as HAProxy shows it, such as `UP`, `DOWN 1/2` or `DRAIN`.
     pub state: String,
-    /// What came of the last check: `L7OK`, `L4TOUT`. Empty: there was none.
+    /// Result of the last health check, such as `L7OK` or `L4TOUT`. Empty if no check has run.
     pub last_check: String,
 }
 
-/// Gives orders, and what the process answers to them. Several are separated by `;`.
+/// Sends commands, separated by `;`, and returns HAProxy's response.
 ///
 /// # Errors
-/// It does not answer within 3 s, or not in text.
+/// The stream fails, HAProxy does not respond within 3 s, or the response is not UTF-8.
 pub async fn order(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     orders: &str,
@@ -58,17 +58,17 @@ pub async fn order(
     timeout(LIMIT, asked).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// How the process at the other end is, with the backends of the part of that name.
+/// Returns the status of the HAProxy process, with the servers of the backend section `part`.
 ///
 /// # Errors
-/// It does not answer, or sends something else.
+/// HAProxy does not respond, or the response cannot be parsed.
 pub async fn status(stream: impl AsyncRead + AsyncWrite + Unpin, part: &str) -> io::Result<Status> {
     let orders = format!("show info;show servers state {part};show stat {part} 4 -1");
     let text = order(stream, &orders).await?;
     read(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it sends something else"))
 }
 
-/// None: an answer is missing, or has no such form.
+/// Parses the output of the status commands. Returns `None` if a part is missing or malformed.
 fn read(text: &str) -> Option<Status> {
     let lines = || text.lines();
     lines().find(|it| it.starts_with("Pid: "))?;
@@ -96,7 +96,8 @@ fn read(text: &str) -> Option<Status> {
     Some(Status { description: description.trim().to_owned(), servers })
 }
 
-/// The rows below the line that begins so, by the names in it, up to an empty line. None: there is no such line.
+/// Parses the table whose header line begins with `head`, up to the next empty line. Each row maps column names to values. Returns
+/// `None` if there is no such header.
 fn table<'a>(
     text: &'a str,
     head: &str,
@@ -112,7 +113,7 @@ fn table<'a>(
 mod tests {
     use super::*;
 
-    /// As HAProxy 2.6 answers, with fewer columns.
+    /// Output of HAProxy 2.6, with fewer columns.
     const TEXT: &str = "\
 Name: HAProxy
 Pid: 17760
@@ -157,7 +158,7 @@ back,cp2,0,17,DRAIN,L7OK
         let lines: Vec<_> = TEXT.split_inclusive('\n').collect();
         for from in 0..lines.len() - 1 {
             let text: String = lines[..from].concat();
-            // Without its counts, a backend is not known.
+            // A server without statistics is not reported.
             assert!(read(&text).is_none_or(|it| it.servers.is_empty()), "{text}");
         }
         assert_eq!(read("Unknown command: 'show info'"), None);

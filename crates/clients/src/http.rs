@@ -1,4 +1,4 @@
-//! HTTP and HTTPS to servers of others, with a TLS back end that is given and never the default of the process.
+//! HTTP and HTTPS clients for third-party servers. The TLS back end is always passed explicitly, never taken from the process default.
 
 use std::fmt;
 use std::io;
@@ -12,45 +12,45 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
-/// A release on GitHub takes one.
+/// Maximum number of redirects. A release download from GitHub needs one.
 const MOST_REDIRECTS: usize = 5;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// Clouds give each machine its role at such an address (RFC 3927), which no proxy reaches.
+/// Link-local range (RFC 3927), which bypasses the proxy. Clouds serve instance role credentials there, and a proxy cannot reach it.
 const LINK_LOCAL: &str = "169.254.0.0/16";
 
-/// The way to servers, and the CAs to trust there.
+/// Proxy and trusted CAs for HTTP requests.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Route {
-    /// Who stands between.
+    /// The proxy to use.
     pub proxy: Proxy,
-    /// PEM of the only CAs that are trusted. Absent: those of the system.
+    /// The only CA certificates to trust, in PEM. With `None`, the CAs of the system are trusted.
     pub ca_bundle: Option<String>,
 }
 
-/// Who stands between.
+/// Proxy setting of an HTTP client.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Proxy {
-    /// None.
+    /// No proxy.
     Direct,
-    /// As HTTPS_PROXY, HTTP_PROXY and NO_PROXY specify.
+    /// The proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` specify.
     Environment,
-    /// One at a URL, which may hold a password.
+    /// The proxy at this URL, which may contain a password.
     At(String),
 }
 
-/// Why there is no way.
+/// Error from setting up an HTTP client.
 #[derive(Debug, thiserror::Error)]
 pub enum RouteError {
-    /// Its text is not reported: it may hold a password.
+    /// The proxy URL is invalid. The message omits it, because it may contain a password.
     #[error("the proxy is not an http or https URL")]
     Proxy,
-    /// Text that holds something else, or nothing.
+    /// The CA bundle is empty or is not valid PEM certificates.
     #[error("the CA certificates are not PEM")]
     CaBundle,
-    /// The back end lacks what TLS needs.
+    /// The cryptography library does not support the required TLS versions.
     #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),
-    /// Whatever else a client needs.
+    /// Building the client failed for another reason.
     #[error("cannot set up an HTTP client")]
     Client(#[source] reqwest::Error),
 }
@@ -71,10 +71,10 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// A client that gives up when nothing comes for as long as `stall`.
+/// Builds a client for `route` that times out when it receives no data for the duration `stall`.
 ///
 /// # Errors
-/// The route makes no sense. No server is asked yet.
+/// The proxy URL or the CA bundle is invalid. No server is contacted yet.
 pub fn client(tls: CryptoProvider, route: &Route, stall: Duration) -> Result<Client, RouteError> {
     let roots = match &route.ca_bundle {
         Some(only) => given(RootCertStore::empty(), only)?,
@@ -83,10 +83,10 @@ pub fn client(tls: CryptoProvider, route: &Route, stall: Duration) -> Result<Cli
     build(tls, roots, &route.proxy, stall)
 }
 
-/// The same for a service that may have CAs of its own in addition to those of the system.
+/// Builds a client like [`client`], but trusts `ca_bundle` in addition to the CAs of the system.
 ///
 /// # Errors
-/// They are no certificates, or the proxy is not a URL.
+/// The proxy URL or the CA bundle is invalid.
 pub fn service(
     tls: CryptoProvider,
     ca_bundle: Option<&str>,
@@ -135,32 +135,32 @@ pub(crate) fn with_tls(
     client.build().map_err(RouteError::Client)
 }
 
-/// A URL of HTTP.
+/// Parses an HTTP or HTTPS URL. Returns `None` for anything else.
 pub fn parse(url: &str) -> Option<Url> {
     let url = Url::parse(url).ok()?;
     (["http", "https"].contains(&url.scheme()) && url.has_host()).then_some(url)
 }
 
-/// For people: without what may be a password or a token.
+/// Formats a URL for messages, without the credentials and the query, which may contain a password or a token.
 pub fn shown(url: &Url) -> String {
     let port = url.port().map(|it| format!(":{it}")).unwrap_or_default();
     format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
 }
 
-/// An error without its URL, as the source of another.
+/// Removes the URL from an error, so that it can be the source of another error.
 pub fn failure(error: reqwest::Error) -> io::Error {
     io::Error::other(error.without_url())
 }
 
-/// None of the system at all is no error here: the server may need none.
+/// Loads the CAs of the system. An empty result is not an error, because the server may not need them.
 pub(crate) fn of_system() -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    // One that cannot be read or used is one that no server is trusted by.
+    // Certificates that cannot be read or parsed are skipped, and so are not trusted.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
 }
 
-/// With these, one at least.
+/// Adds the certificates in `pem` to `roots`. Fails unless there is at least one.
 pub(crate) fn given(mut roots: RootCertStore, pem: &str) -> Result<RootCertStore, RouteError> {
     let before = roots.len();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -195,7 +195,7 @@ mod tests {
         let server = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                // A client that does not trust goes away.
+                // A client that does not trust the certificate aborts the handshake.
                 let Ok(mut stream) = acceptor.accept(stream).await else { continue };
                 let _ = stream.read(&mut [0; 4096]).await;
                 let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 1\r\nconnection: close\r\n\r\nx";

@@ -1,6 +1,7 @@
-//! Clients of services that are no agents: etcd, Kubernetes and HAProxy over any stream, name servers, and HTTP servers.
+//! Clients for services other than the agent: etcd, Kubernetes and HAProxy over any stream, name servers, and HTTP servers.
 //!
-//! Provider and agent both use it. Neither links what it does not call; `dns` is a feature, for the crates that it needs.
+//! The provider and the agent both use this crate, and each links only the code that it calls. `dns` is behind a feature because it
+//! needs additional crates.
 
 mod body;
 #[cfg(feature = "dns")]

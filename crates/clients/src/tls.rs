@@ -1,8 +1,9 @@
-//! The cryptography library of the binary. It is always named: with both in one build rustls has no default.
+//! Selection of the cryptography library for TLS. It is always passed explicitly, because rustls has no default when a build contains
+//! both libraries.
 
 use rustls::crypto::CryptoProvider;
 
-/// The one that the features select.
+/// Returns the cryptography library that the crate features select.
 pub(crate) fn backend() -> CryptoProvider {
     #[cfg(feature = "aws-lc-rs")]
     return rustls::crypto::aws_lc_rs::default_provider();

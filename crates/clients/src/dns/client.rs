@@ -1,4 +1,4 @@
-//! Several servers, asked in turn.
+//! Queries and updates with failover between several name servers.
 #![expect(clippy::disallowed_methods, reason = "keeps a time limit")]
 
 use std::time::Duration;
@@ -10,58 +10,58 @@ use tracing::warn;
 use super::exchange::{SendOptions, exchange};
 use super::{Answer, DnsError, Failed, Question, Server, Settings, Update};
 
-/// The pause before all servers are asked once more, and its longest: servers that are just starting take about as long.
+/// Initial and maximum pause before all servers are tried again. A server that is starting needs about this long.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Servers that are asked in turn, for one operation. The one that answered last is asked first.
+/// A client that tries servers in turn, for the duration of one operation. The server that answered last is tried first.
 #[derive(Debug)]
 pub struct Client<'a> {
     settings: &'a Settings,
-    /// Indices of the servers.
+    /// Indices into the configured servers, in the order in which they are tried.
     order: Vec<usize>,
 }
 
-/// An answer, and whose.
+/// An authoritative answer and the server that gave it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Lookup {
-    /// Who answered.
+    /// The server that answered.
     pub server: Server,
-    /// Whether it is the first of the settings. Another one may lag behind.
+    /// True if this is the first configured server. The others may lag behind it.
     pub is_first: bool,
-    /// What it printed.
+    /// The server's answer.
     pub answer: Answer,
 }
 
-/// What became of an update that a server has answered.
+/// Outcome of an update that a server has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Updated {
-    /// All changes are done.
+    /// All changes were applied.
     Done,
-    /// A prerequisite does not hold, and nothing is done.
+    /// A prerequisite failed, and nothing was changed.
     Unmet {
-        /// Something exists that must not. Otherwise something must exist and does not.
+        /// True if records exist that must not. False if required records are missing.
         exists: bool,
-        /// It is about all records of the name.
+        /// True if the prerequisite concerns all records of the name, and not just one type.
         of_name: bool,
     },
 }
 
 impl<'a> Client<'a> {
-    /// Nothing is sent yet.
+    /// Creates a client without sending anything.
     pub fn new(settings: &'a Settings) -> Self {
         Self { settings, order: (0..settings.servers.len()).collect() }
     }
 
-    /// What it was made of.
+    /// Returns the settings of the client.
     pub fn settings(&self) -> &'a Settings {
         self.settings
     }
 
-    /// Asks for records until a server answers that answers for the zone itself, as often as the settings specify.
+    /// Queries the servers until one gives an authoritative answer, with the configured number of retries.
     ///
     /// # Errors
-    /// None did, or not until `by`.
+    /// No server gave an authoritative answer within the retries and before the deadline `by`.
     pub async fn observe(&mut self, question: &Question, by: Instant) -> Result<Lookup, Failed> {
         let mut failed = Failed::default();
         for round in 0..=self.settings.retries {
@@ -98,10 +98,10 @@ impl<'a> Client<'a> {
         Err(failed)
     }
 
-    /// Sends an update to one server after the other until one answers, or may have done it.
+    /// Sends an update to each server in turn, until one answers or may have applied it.
     ///
     /// # Errors
-    /// None has answered. When [it may have happened](Failed::may_have_run), only an observation can determine.
+    /// No server accepted the update. If [it may have been applied](Failed::may_have_run), only a new query can tell.
     pub async fn update(&mut self, update: &Update, by: Instant) -> Result<Updated, Failed> {
         let mut failed = Failed::default();
         for index in self.order.clone() {
@@ -128,7 +128,7 @@ impl<'a> Client<'a> {
         Err(failed)
     }
 
-    /// None when the time is up.
+    /// Returns the options for sending one message, or `None` if the deadline has passed.
     fn route(&self, by: Instant) -> Option<SendOptions<'a>> {
         let left = by.saturating_duration_since(Instant::now());
         let Settings { key, transport, timeout, .. } = self.settings;
@@ -149,10 +149,10 @@ fn updated(code: ResponseCode) -> Updated {
     }
 }
 
-/// Asks one server, which may ask others in turn. The question is signed if the server is one of the settings.
+/// Sends a recursive query to one server. The query is signed only if the server is one of the configured servers.
 ///
 /// # Errors
-/// It did not answer, as often as the settings specify, or not until `by`.
+/// The server refused the query, or did not answer within the retries and before the deadline `by`.
 pub async fn ask(
     server: &Server,
     settings: &Settings,

@@ -1,4 +1,4 @@
-//! Why name servers did not do what they were asked to do.
+//! Errors of DNS queries and updates.
 
 use std::fmt;
 use std::io;
@@ -8,16 +8,16 @@ use hickory_proto::ProtoError;
 
 use super::Server;
 
-/// Why one server did not.
+/// Failure of a request to one server.
 ///
 /// # Caveats
-/// None of these means that a record is absent: that takes an answer.
+/// No error means that a record is absent. Only an answer can show that.
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
-    /// Its address is not known.
+    /// The name of the server cannot be resolved.
     #[error("its name cannot be resolved")]
     Unresolved(#[source] io::Error),
-    /// Nothing was sent, or no server was there.
+    /// The message could not be sent, or nothing listens at the address.
     #[error("it cannot be reached")]
     Unreachable(#[source] io::Error),
     /// No answer came in time.
@@ -26,37 +26,37 @@ pub enum DnsError {
     /// The connection broke before the answer.
     #[error("the connection broke before it answered")]
     Broken(#[source] io::Error),
-    /// What came is no answer.
+    /// The response cannot be parsed, or does not match the request.
     #[error("what it answered cannot be read")]
     Malformed,
-    /// What is to be sent is no message.
+    /// The request cannot be encoded.
     #[error("the message cannot be made")]
     Unsendable(#[source] ProtoError),
-    /// The answer has no signature, so that anybody may have sent it.
+    /// The answer is unsigned, so anybody may have sent it.
     #[error("its answer is not signed, and the question was")]
     Unsigned,
-    /// The answer has a signature of another key, or of another answer.
+    /// The signature was made with another key, or for another answer.
     #[error("the signature of its answer is wrong")]
     BadSignature,
-    /// The answer is from another time.
+    /// The signing time is too far from the local clock, by this many seconds.
     #[error("its answer was signed {0} seconds from now by the clock of this machine")]
     Stale(u64),
-    /// It refuses.
+    /// The server returned an error code.
     #[error("it answered {0}")]
     Answered(Code),
-    /// It only passes on what others have reported it.
+    /// The server is not authoritative for the zone, and only relays the answers of others.
     #[error("it does not answer for the zone itself")]
     NotAuthoritative,
 }
 
-/// A refusal in the code of the DNS.
+/// An error code in a DNS response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// FORMERR, 1.
     FormErr,
     /// SERVFAIL, 2.
     ServFail,
-    /// NXDOMAIN, 3, where no name is missing.
+    /// NXDOMAIN, 3, in a response where it does not simply mean an absent name.
     NxDomain,
     /// NOTIMP, 4.
     NotImp,
@@ -72,15 +72,15 @@ pub enum Code {
     BadKey,
     /// BADTIME, 18 of TSIG.
     BadTime {
-        /// How far the clock of the server is ahead of ours, in seconds, if it reports it.
+        /// Seconds by which the server's clock is ahead of the local clock, if the server reports its time.
         ahead: Option<i64>,
     },
-    /// Another one.
+    /// Any other code.
     Other(u16),
 }
 
 impl DnsError {
-    /// Whether the server certainly did nothing, and would do nothing the next time.
+    /// Returns true if the server certainly changed nothing, and a retry would fail in the same way.
     pub fn is_refusal(&self) -> bool {
         match self {
             Self::Answered(code) => *code != Code::ServFail,
@@ -89,16 +89,16 @@ impl DnsError {
         }
     }
 
-    /// Whether it may have done what it was asked to do.
+    /// Returns true if the server may have executed the request in spite of the error.
     pub fn may_have_run(&self) -> bool {
         !self.is_refusal() && !matches!(self, Self::Unresolved(_) | Self::Unreachable(_))
     }
 }
 
-/// Why all servers together did not.
+/// Failure of a request on all servers that were tried.
 #[derive(Debug, Default)]
 pub struct Failed {
-    /// What each of them failed of when it was asked last.
+    /// The most recent error of each server.
     pub errors: Vec<(Server, DnsError)>,
 }
 
@@ -108,12 +108,12 @@ impl Failed {
         self.errors.push((server.clone(), error));
     }
 
-    /// Whether trying again may help, having looked again where it may have happened.
+    /// Returns true if a retry may succeed. If the request may have been executed, query the records before retrying.
     pub fn is_transient(&self) -> bool {
         self.errors.iter().any(|(_, error)| !error.is_refusal())
     }
 
-    /// Whether it may have happened.
+    /// Returns true if any server may have executed the request.
     pub fn may_have_run(&self) -> bool {
         self.errors.iter().any(|(_, error)| error.may_have_run())
     }
@@ -121,7 +121,7 @@ impl Failed {
 
 impl std::error::Error for Failed {}
 
-/// Each server with its whole chain of sources.
+/// Lists each server with its error and the full chain of causes.
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.errors.is_empty() {

@@ -1,4 +1,4 @@
-//! One message to one server, and its answer.
+//! A single request and response with one name server.
 #![expect(clippy::disallowed_methods, reason = "opens sockets, and signs with the time of day")]
 
 use std::io;
@@ -15,19 +15,19 @@ use tracing::debug;
 use super::message::{MOST_BY_UDP, is_answer};
 use super::{Code, DnsError, Key, Server, Transport, tsig};
 
-/// How one message is sent.
+/// Options for sending one message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SendOptions<'a> {
     pub(super) key: Option<&'a Key>,
     pub(super) transport: Transport,
-    /// How long the answer may take.
+    /// Timeout for the response.
     pub(super) timeout: Duration,
 }
 
-/// Sends the message and waits for its answer, which is proven to be that of the server when there is a key.
+/// Sends the message and waits for the response. With a key, the signature of the response is verified.
 ///
 /// # Errors
-/// There is no such answer, or it reports why there is none.
+/// No valid response arrived, or the server returned an error code.
 pub(super) async fn exchange(
     server: &Server,
     mut message: Message,
@@ -50,7 +50,7 @@ pub(super) async fn exchange(
             Transport::Udp if fits => by_udp(address, &bytes, &asked, limit).await,
             _ => by_tcp(address, &bytes, &asked, limit).await,
         };
-        // A name may have addresses that cannot be reached from here.
+        // Some addresses of a name may be unreachable from this machine, so try the next one.
         if !matches!(result, Err(DnsError::Unreachable(_))) {
             break;
         }
@@ -59,7 +59,7 @@ pub(super) async fn exchange(
     result
 }
 
-/// Until when an answer may come.
+/// Deadline for a response, and the timeout that it was computed from.
 #[derive(Clone, Copy)]
 struct Limit {
     until: Instant,
@@ -95,7 +95,7 @@ async fn by_udp(
     let mut buffer = vec![0; usize::from(u16::MAX)];
     let mut wrong = None;
     loop {
-        // By UDP anybody can send anything: what is wrong is remembered, and the right answer waited for.
+        // Anybody can send a UDP packet, so remember an invalid response and keep waiting for a valid one.
         let received = match limit.within(socket.recv(&mut buffer), DnsError::Unreachable).await {
             Err(DnsError::NoAnswer(_)) if wrong.is_some() => {
                 return wrong.map_or(Err(DnsError::Malformed), Err);
@@ -103,7 +103,7 @@ async fn by_udp(
             received => received?,
         };
         match asked.judge(buffer.get(..received).unwrap_or_default()) {
-            // An update that was answered was done: to send it again by TCP would do it twice.
+            // Only queries are repeated over TCP. An answered update was applied, and would be applied twice.
             Ok(answer) if answer.truncation && answer.op_code == OpCode::Query => {
                 return by_tcp(at, bytes, asked, limit).await;
             }
@@ -137,7 +137,7 @@ async fn by_tcp(
     asked.judge(&answer).map_err(|(Judged::Wrong(error) | Judged::Final(error))| error)
 }
 
-/// What was sent.
+/// A sent request, with the data needed to validate its response.
 struct Asked<'a> {
     message: &'a Message,
     key: Option<&'a Key>,
@@ -146,11 +146,11 @@ struct Asked<'a> {
     now: u64,
 }
 
-/// Why it is not the answer.
+/// A reason why a response is not a usable answer.
 enum Judged {
-    /// It may be from anybody.
+    /// The response is invalid, and anybody may have sent it.
     Wrong(DnsError),
-    /// The server reports it.
+    /// The server reported an error.
     Final(DnsError),
 }
 
@@ -172,18 +172,18 @@ impl Asked<'_> {
         match is_answer(answer.op_code, code) {
             true if is_signed => Ok(answer),
             true => Err(Judged::Wrong(DnsError::Unsigned)),
-            // A server that could not even look at the signature shows it without one.
+            // Accept an unsigned error code: a server that could not check the signature does not sign its response.
             false => Err(Judged::Final(DnsError::Answered(refusal(code)))),
         }
     }
 
-    /// Whether the answer is signed.
+    /// Verifies the signature of the answer. Returns false if it has none.
     fn check(&self, bytes: &[u8], answer: &Message, key: &Key) -> Result<bool, Judged> {
         let Some(signature) = answer.signature() else { return Ok(false) };
         let tsig = &signature.data;
         let answered = |code| Err(Judged::Final(DnsError::Answered(code)));
         match tsig.error {
-            // These two cannot be signed (RFC 8945, section 5.2). They change nothing, no matter who sent them.
+            // These two errors cannot be signed (RFC 8945, section 5.2). Accepting them is harmless, whoever sent them.
             Some(TsigError::BadKey) => return answered(Code::BadKey),
             Some(TsigError::BadSig) => return answered(Code::BadSig),
             _ => {}

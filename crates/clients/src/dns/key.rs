@@ -1,4 +1,4 @@
-//! A key that a name server knows too.
+//! TSIG keys, which are shared with a name server.
 
 use std::fmt;
 
@@ -11,16 +11,16 @@ use md5::Md5;
 use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
 
-/// A key with its name. Its bytes are shown nowhere.
+/// A named TSIG key. The `Debug` output hides the secret.
 #[derive(Clone)]
 pub struct Key {
-    /// The name that the server knows it by.
+    /// Name of the key on the server.
     pub(super) name: Name,
     pub(super) algorithm: Algorithm,
     secret: Vec<u8>,
 }
 
-/// How a message is signed (RFC 8945, section 6). The last two are weak.
+/// TSIG signature algorithm (RFC 8945, section 6). SHA-1 and MD5 are weak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Algorithm {
     /// HMAC with SHA-256.
@@ -36,17 +36,17 @@ pub enum Algorithm {
 }
 
 impl Key {
-    /// A key by the name that the server knows it by.
+    /// Creates a key. `name` is the name of the key on the server.
     ///
     /// # Errors
-    /// The name is none of the DNS.
+    /// `name` is not a valid DNS name.
     pub fn new(name: &str, algorithm: Algorithm, secret: Vec<u8>) -> Result<Self, ProtoError> {
         let mut name = Name::from_ascii(name)?;
         name.set_fqdn(true);
         Ok(Self { name, algorithm, secret })
     }
 
-    /// The signature of `data`.
+    /// Returns the MAC of `data`.
     pub(super) fn sign(&self, data: &[u8]) -> Result<Vec<u8>, InvalidLength> {
         match self.algorithm {
             Algorithm::Sha256 => self.mac::<Hmac<Sha256>>(data).map(tag),
@@ -57,7 +57,7 @@ impl Key {
         }
     }
 
-    /// Whether `signature` is that of `data`, whole and uncut. Takes the same time for every wrong one.
+    /// Returns true if `signature` is the untruncated MAC of `data`. The comparison takes constant time.
     pub(super) fn verifies(&self, data: &[u8], signature: &[u8]) -> bool {
         match self.algorithm {
             Algorithm::Sha256 => self.is_tag::<Hmac<Sha256>>(data, signature),
@@ -82,7 +82,7 @@ fn tag<M: Mac>(mac: M) -> Vec<u8> {
 }
 
 impl Algorithm {
-    /// The algorithm of this name in the DNS.
+    /// Returns the algorithm with this name, such as `hmac-sha256`.
     pub fn named(name: &str) -> Option<Self> {
         Some(match name {
             "hmac-sha256" => Self::Sha256,

@@ -1,39 +1,39 @@
-//! Questions, updates and answers. Pure but for the number that each message gets, which is random.
+//! Construction of DNS queries and updates, and parsing of answers. Pure, except for the random ID of each message.
 
 use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode, UpdateMessage as _};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 
-/// The longest answer by UDP that no network cuts into pieces (DNS flag day 2020).
+/// Maximum size of a UDP message that avoids IP fragmentation (DNS flag day 2020).
 pub(super) const MOST_BY_UDP: u16 = 1232;
 
-/// What is asked for.
+/// A DNS query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// The whole name.
+    /// Fully qualified name.
     pub name: Name,
     /// The type of the records.
     pub ty: RecordType,
 }
 
-/// Changes of one zone that happen all together, and only if all prerequisites hold (RFC 2136).
+/// Changes to one zone that are applied atomically, and only if all prerequisites hold (RFC 2136).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Update {
     /// The name of the zone.
     pub zone: Name,
-    /// What must hold.
+    /// Conditions that must hold.
     pub prerequisites: Vec<Prerequisite>,
-    /// What is done then, in this order. Without any the prerequisites are asked for.
+    /// Changes, applied in this order. With no changes, the update only tests the prerequisites.
     pub changes: Vec<Change>,
 }
 
-/// What must hold for an update (RFC 2136, section 2.4).
+/// A condition for an update (RFC 2136, section 2.4).
 #[derive(Clone, Debug, PartialEq)]
 pub enum Prerequisite {
     /// There are no records of this name and type.
     Absent(Name, RecordType),
     /// There are no records of this name at all.
     Unused(Name),
-    /// The records of this name are these, all of one type, and no others of it.
+    /// The name has exactly these records of their type. All of them must have the same type.
     Exactly(Name, Vec<RData>),
 }
 
@@ -42,25 +42,25 @@ pub enum Prerequisite {
 pub enum Change {
     /// Remove the records of this name and type.
     Remove(Name, RecordType),
-    /// Add a record, to be kept for this many seconds.
+    /// Add a record with this TTL in seconds.
     Add(Name, u32, RData),
 }
 
-/// What a server reported about a question.
+/// A server's answer to a query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// Whether it answers for the zone itself.
+    /// True if the server is authoritative for the zone.
     pub is_authoritative: bool,
-    /// Another name that this one is an alias of, unless the question was about aliases.
+    /// CNAME target of the queried name. Always `None` for a query of type CNAME.
     pub alias: Option<Name>,
-    /// The shortest time that the records may be kept, in seconds.
+    /// Lowest TTL of the records, in seconds.
     pub ttl: Option<u32>,
-    /// The records of the type, at the end of all aliases.
+    /// Records of the queried type, after following all aliases.
     pub data: Vec<RData>,
 }
 
 impl Question {
-    /// `is_recursive`: the server may ask others.
+    /// Builds the query message. `is_recursive` allows the server to ask other servers.
     pub(super) fn message(&self, is_recursive: bool) -> Message {
         let mut message = Message::query();
         message.metadata.recursion_desired = is_recursive;
@@ -98,7 +98,7 @@ impl Update {
     }
 }
 
-/// A record without data, of a class that gives it its meaning.
+/// Builds a record without data. In an update, the class determines its meaning.
 fn bare(name: &Name, ty: RecordType, class: DNSClass) -> Record {
     let mut record = Record::update0(name.clone(), 0, ty);
     record.dns_class = class;
@@ -123,7 +123,7 @@ impl Answer {
     }
 }
 
-/// Whether the code is an answer to the message, and not a reason why there is none.
+/// Returns true if the response code is a result of the operation, and false if it reports a failure to perform it.
 pub(super) fn is_answer(op_code: OpCode, code: ResponseCode) -> bool {
     match code {
         ResponseCode::NoError | ResponseCode::NXDomain => true,

@@ -1,6 +1,6 @@
-//! Name servers: questions and updates (RFC 2136), signed with a key that both sides know (TSIG, RFC 8945).
+//! DNS client for queries and dynamic updates (RFC 2136), signed with a shared key (TSIG, RFC 8945).
 //!
-//! [`Client`] asks several servers in turn; [`ask`] asks one. What a message means is up to the caller.
+//! [`Client`] tries several servers in turn, and [`ask`] queries a single one. The caller interprets the records.
 
 mod client;
 mod error;
@@ -23,18 +23,18 @@ pub use self::error::{Code, DnsError, Failed};
 pub use self::key::{Algorithm, Key};
 pub use self::message::{Answer, Change, Prerequisite, Question, Update};
 
-/// How name servers are spoken to.
+/// Settings for communicating with name servers.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// At least one; the first is asked first.
+    /// Servers in order of preference. There must be at least one.
     pub servers: Vec<Server>,
-    /// What signs messages.
+    /// TSIG key that signs messages.
     pub key: Option<Key>,
-    /// How messages travel.
+    /// Transport protocol.
     pub transport: Transport,
-    /// How long one answer may take.
+    /// Timeout for one response.
     pub timeout: Duration,
-    /// How often a question is asked again when no server has answered it.
+    /// Number of times that a query is retried when no server has answered it.
     pub retries: u32,
 }
 
@@ -43,20 +43,20 @@ pub struct Settings {
 pub struct Server {
     /// A name or an IP address, without brackets.
     pub address: String,
-    /// 53 nearly always.
+    /// Port, nearly always 53.
     pub port: u16,
 }
 
-/// How messages travel.
+/// Transport protocol for DNS messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// By UDP, and by TCP what does not fit.
+    /// UDP, with TCP for messages that are too large.
     Udp,
-    /// By TCP.
+    /// TCP only.
     Tcp,
 }
 
-/// `10.0.0.53:53`, `[2001:db8::53]:53`
+/// Formats the server as `10.0.0.53:53` or `[2001:db8::53]:53`.
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.address.contains(':') {
@@ -67,11 +67,11 @@ impl fmt::Display for Server {
 }
 
 impl Server {
-    /// Where name servers listen (RFC 1035, section 4.2).
+    /// Standard port of name servers (RFC 1035, section 4.2).
     pub const PORT: u16 = 53;
 }
 
-/// No server to ask; the rest as the provider has it when nothing is written.
+/// The provider's default settings, with an empty list of servers.
 impl Default for Settings {
     fn default() -> Self {
         let timeout = Duration::from_secs(3);

@@ -1,6 +1,6 @@
-//! A name server in memory, on real sockets, that goes wrong on demand. For tests.
+//! An in-memory name server for tests, which listens on real sockets and injects faults on demand.
 //!
-//! Its zone is `example.test`. What it was asked is written down: `A?`, `absent A, absent CNAME: add 10.0.0.1/30`.
+//! Its zone is `example.test`. It records each request in a transcript, such as `A?` or `absent A, absent CNAME: add 10.0.0.1/30`.
 #![expect(clippy::disallowed_methods, reason = "it listens, and signs with the time of day")]
 #![allow(
     clippy::missing_panics_doc,
@@ -26,34 +26,34 @@ pub use hickory_proto::rr::rdata::tsig::TsigError;
 
 use super::{Algorithm, Key, Server, Settings, Transport};
 
-/// What goes wrong with one message.
+/// A fault to inject into the handling of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quirk {
-    /// Nothing.
+    /// No fault.
     Fine,
-    /// It never arrives.
+    /// The request is lost.
     Lost,
-    /// It is done, and the answer never arrives.
+    /// The request is executed, but the answer is lost.
     AnswerLost,
-    /// The answer contains this, signed.
+    /// The answer has this response code and is signed.
     Code(ResponseCode),
     /// The answer has no signature.
     Unsigned,
-    /// The answer contains this, without a signature.
+    /// The answer has this response code and no signature.
     UnsignedCode(ResponseCode),
-    /// The answer is changed on the way.
+    /// The answer is modified after it was signed.
     Forged,
-    /// Another party answers first.
+    /// Bogus answers arrive before the real one.
     Disturbed,
-    /// By UDP only a part of the answer fits.
+    /// The answer is truncated when sent over UDP.
     Truncated,
     /// The answer is an hour old.
     Stale,
-    /// The signature was not accepted, for this reason.
+    /// The server rejects the signature of the request with this error.
     Tsig(TsigError),
-    /// The answer is no message.
+    /// The answer is not a DNS message.
     Garbage,
-    /// It passes on what others have reported it.
+    /// The answer is not authoritative.
     NotAuthoritative,
 }
 
@@ -66,22 +66,22 @@ struct Inside {
     transcript: Vec<String>,
 }
 
-/// A server that lives as long as its runtime.
+/// A fake name server that runs until its Tokio runtime shuts down.
 #[derive(Clone)]
 pub struct FakeServer {
     inside: Arc<Mutex<Inside>>,
-    /// Where it listens.
+    /// Address on which the server listens.
     pub at: Server,
 }
 
 const SECRET: &[u8] = b"a secret that must not be seen";
 
-/// The only key that it knows.
+/// Returns the only key that the server knows.
 pub fn key() -> Key {
     Key::new("ha.", Algorithm::Sha256, SECRET.to_vec()).unwrap()
 }
 
-/// Settings that give up quickly.
+/// Returns client settings for these servers, with a short timeout and one retry.
 pub fn settings(servers: &[&FakeServer]) -> Settings {
     Settings {
         servers: servers.iter().map(|it| it.at.clone()).collect(),
@@ -128,12 +128,12 @@ impl FakeServer {
         server
     }
 
-    /// What goes wrong with the next messages.
+    /// Queues faults for the next requests, one for each request.
     pub fn goes_wrong(&self, quirks: &[Quirk]) {
         self.inside.lock().unwrap().quirks.extend(quirks);
     }
 
-    /// A record set, as another party makes it: `api A 30 10.0.0.1 10.0.0.2`. Without records it is removed.
+    /// Sets a record set directly, as a third party would: `api A 30 10.0.0.1 10.0.0.2`. With no record data, removes the set.
     pub fn has(&self, text: &str) {
         let words: Vec<_> = text.split(' ').collect();
         let [name, ty, ttl, data @ ..] = words.as_slice() else { panic!("{text}") };
@@ -148,7 +148,7 @@ impl FakeServer {
         }
     }
 
-    /// All that it has, in the same form.
+    /// Returns all record sets of the zone, in the format of [`Self::has`].
     pub fn holds(&self) -> String {
         let zone = &self.inside.lock().unwrap().zone;
         let set = |((name, ty), (ttl, data)): (&(Name, RecordType), &(u32, Vec<RData>))| {
@@ -160,7 +160,7 @@ impl FakeServer {
         zone.iter().map(set).collect::<Vec<_>>().join("; ")
     }
 
-    /// What it was asked since the last time.
+    /// Returns the requests received since the previous call.
     pub fn transcript(&self) -> Vec<String> {
         std::mem::take(&mut self.inside.lock().unwrap().transcript)
     }
@@ -198,7 +198,7 @@ impl FakeServer {
         let mut bytes = signed.to_vec().unwrap();
         match quirk {
             Quirk::Unsigned | Quirk::UnsignedCode(_) => bytes = answer.to_vec().unwrap(),
-            // A letter of the question, which means the same in the other case.
+            // Flip the case of a letter in the question, which keeps its meaning but breaks the signature.
             Quirk::Forged => bytes[13] ^= 0x20,
             Quirk::Disturbed => {
                 let mut other = answer.clone();
@@ -239,7 +239,7 @@ fn sign(answer: &mut Message, request: &TSIG, quirk: Quirk) {
     answer.set_signature(Box::new(make_tsig_record(key().name, tsig)));
 }
 
-/// As RFC 2136, section 3, and RFC 1034, section 4.3.2, have it, but for what no test needs.
+/// Answers a request according to RFC 2136, section 3, and RFC 1034, section 4.3.2, as far as the tests need it.
 fn respond(zone: &mut Zone, request: &Message, answer: &mut Message) {
     answer.metadata.authoritative = true;
     if request.op_code == OpCode::Query {

@@ -1,4 +1,4 @@
-//! Messages to a server that goes wrong.
+//! Tests of the DNS client against a server that injects faults.
 #![expect(clippy::disallowed_methods, reason = "keeps time limits")]
 
 use std::time::Duration;
@@ -70,7 +70,7 @@ async fn falls_back_to_next_server() {
         let settings = settings(&[&first, &second]);
         let mut client = Client::new(&settings);
         assert_eq!(reported(client.observe(&question(), soon()).await), "10.0.0.2 by other");
-        // Who answered is asked first from then on.
+        // The server that answered is tried first from now on.
         assert_eq!(reported(client.observe(&question(), soon()).await), "10.0.0.2 by other");
         assert_eq!(first.transcript().len(), 1, "{quirk:?}");
     }
@@ -150,7 +150,7 @@ async fn supports_every_algorithm() {
 }
 
 proptest! {
-    /// Whatever comes from the network is refused, and nothing ends.
+    /// Arbitrary bytes from the network are rejected without a panic.
     #[test]
     fn refuses_unsigned_answers(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         prop_assert!(!tsig::is_signed(&bytes, &key(), b"mac"));

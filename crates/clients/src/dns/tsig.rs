@@ -1,6 +1,6 @@
-//! Signatures of messages (TSIG, RFC 8945). Pure: the time comes in as an argument.
+//! Signing and verification of DNS messages (TSIG, RFC 8945). Pure: the current time is an argument.
 //!
-//! The library has this too, but without SHA-1 and MD5, and without telling why it does not accept an answer.
+//! The implementation in hickory is not used, because it lacks SHA-1 and MD5 and does not say why it rejects an answer.
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::Message;
@@ -9,10 +9,10 @@ use hickory_proto::rr::rdata::tsig::{make_tsig_record, message_tbs, signed_bitme
 
 use super::Key;
 
-/// How far the clocks of both sides may be apart, in seconds (RFC 8945, section 10).
+/// Maximum clock skew between client and server, in seconds (RFC 8945, section 10).
 const FUDGE: u16 = 300;
 
-/// The message in bytes with its signature, and the signature alone, which that of the answer follows from.
+/// Signs a message. Returns the encoded message and its MAC, which is needed to verify the answer.
 ///
 /// # Errors
 /// The message is too long.
@@ -29,10 +29,9 @@ pub(super) fn sign(
     Ok((message.to_vec()?, mac))
 }
 
-/// Whether the answer in `bytes` was signed with the key, as the answer to the message with this signature.
+/// Returns true if `bytes` was signed with `key` as the answer to the request whose MAC is `request`.
 pub(super) fn is_signed(bytes: &[u8], key: &Key, request: &[u8]) -> bool {
-    // The library takes a message apart for its signature only if it is one, with the signature as its last record:
-    // of anything else it asserts that it does not exist.
+    // Check this first: `signed_bitmessage_to_buf` asserts that its input is a valid message whose last record is the signature.
     if !Message::from_vec(bytes).is_ok_and(|it| it.signature().is_some()) {
         return false;
     }
@@ -45,7 +44,7 @@ pub(super) fn is_signed(bytes: &[u8], key: &Key, request: &[u8]) -> bool {
     is_of_key && key.verifies(&signed, &tsig.mac)
 }
 
-/// Whether it was signed now, by both clocks.
+/// Returns true if the signing time is within the allowed clock skew of `now`.
 pub(super) fn is_fresh(tsig: &TSIG, now: u64) -> bool {
     tsig.time.abs_diff(now) <= u64::from(tsig.fudge.min(FUDGE))
 }

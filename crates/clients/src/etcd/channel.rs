@@ -1,4 +1,4 @@
-//! HTTP/2 under TLS over one stream, which is never opened a second time.
+//! HTTP/2 over TLS on a single stream, without reconnection.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -28,25 +28,25 @@ use crate::tls::backend;
 #[derive(Clone)]
 pub struct Credentials(Arc<ClientConfig>);
 
-/// Why there is no connection to a member.
+/// Error from connecting to a member.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// No certificate, no key, or they are no pair.
+    /// A certificate or the key is missing or invalid, or the key does not match the certificate.
     #[error("the credentials cannot be used")]
     Credentials(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// It is not who it should be, does not know us, or the stream ended.
+    /// The TLS handshake failed: one side does not trust the other, or the stream ended.
     #[error("no TLS session can be established")]
     Tls(#[source] std::io::Error),
-    /// It speaks something else.
+    /// The server does not speak HTTP/2.
     #[error("no HTTP/2 session can be established")]
     Http(#[source] hyper::Error),
 }
 
 impl Credentials {
-    /// All in PEM: the only CAs that are trusted, the certificate that is shown, and its key.
+    /// Creates credentials from PEM: the only CAs to trust, the client certificate, and its private key.
     ///
     /// # Errors
-    /// [`OpenError::Credentials`].
+    /// Returns [`OpenError::Credentials`] if an input is invalid or the key does not match the certificate.
     pub fn new(authority: &str, certificate: &str, key: &str) -> Result<Self, OpenError> {
         let wrong = |err: rustls::Error| OpenError::Credentials(Box::new(err));
         let unreadable = |err: rustls::pki_types::pem::Error| OpenError::Credentials(Box::new(err));
@@ -69,11 +69,11 @@ impl Credentials {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Shows nothing, and trusts the server that answers: for questions whose answers do no harm, to binaries that make
-    /// themselves a certificate when they start.
+    /// Creates credentials that present no client certificate and trust any server. Use them only where a forged answer is harmless,
+    /// with programs that generate a self-signed certificate at startup.
     ///
     /// # Errors
-    /// None that this binary can cause.
+    /// Never fails in practice: the linked TLS library supports the default protocol versions.
     pub fn none() -> Result<Self, OpenError> {
         let provider = Arc::new(backend());
         let anybody = Arc::new(Anybody(Arc::clone(&provider)));
@@ -88,7 +88,7 @@ impl Credentials {
     }
 }
 
-/// Trusts everybody who has the key of the certificate that they show.
+/// Certificate verifier that accepts any server that holds the private key of the certificate that it presents.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 
@@ -135,15 +135,15 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// Carries calls to one member, for `etcd-client` or any client that `tonic` generates.
+/// A gRPC transport to one member, for `etcd-client` or any client that `tonic` generates.
 #[derive(Clone, Debug)]
 pub struct Channel(http2::SendRequest<Body>);
 
 impl Channel {
-    /// Speaks to the server that proves to have this address.
+    /// Performs the TLS and HTTP/2 handshakes over `stream`. The server's certificate must be valid for `address`.
     ///
     /// # Errors
-    /// It is not there, or not who it should be.
+    /// A handshake fails, or the server's certificate is not trusted.
     pub async fn open(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         address: IpAddr,
@@ -155,7 +155,7 @@ impl Channel {
         let builder = http2::Builder::new(TokioExecutor::new());
         let (sender, connection) =
             builder.handshake(TokioIo::new(stream)).await.map_err(OpenError::Http)?;
-        // It ends with the last sender; what broke it is reported to the caller that has asked something.
+        // The task ends when the last sender is dropped. Connection errors reach the callers through their requests.
         tokio::spawn(connection);
         Ok(Self(sender))
     }
@@ -185,12 +185,12 @@ impl From<Channel> for etcd_client::Channel {
     }
 }
 
-/// HTTP/2 wants to know who is asked, which `etcd-client` leaves to its channel.
+/// Adds the scheme and authority that HTTP/2 requires. `etcd-client` leaves them to its channel.
 fn address(mut request: http::Request<Body>) -> http::Request<Body> {
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
     parts.scheme = Some(Scheme::HTTPS);
     parts.authority = Some(Authority::from_static("etcd"));
-    // Of these and a path there always is one.
+    // A scheme, an authority and a path always form a valid URI.
     *request.uri_mut() = Uri::from_parts(parts).unwrap_or_default();
     request
 }

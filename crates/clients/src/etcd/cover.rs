@@ -1,46 +1,46 @@
-//! Until when the data of a cluster is in a backup: one key of our own in the cluster, for those who would take the next
-//! snapshot. Hosts have no other way to each other.
+//! The etcd key that records the time of a backup's newest verified snapshot. Hosts read it before they take the next snapshot, because
+//! they have no other way to communicate.
 
 use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 
 use super::{Api, CallError, ask};
 
-/// Keys of Kubernetes begin with a slash, and hardly any key with a zero.
+/// Key prefix. Kubernetes keys begin with a slash, and hardly any key begins with a NUL byte.
 const BELOW: &str = "\0terraform-provider-ha/backup/";
 
-/// The key of one backup.
+/// The etcd key of one backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoverKey(String);
 
 impl CoverKey {
-    /// Of the backup that is called so.
+    /// Returns the key for the backup with this name.
     pub fn of(backup: &str) -> Self {
         Self(format!("{BELOW}{backup}"))
     }
 }
 
-/// What a linearizable read of it reports.
+/// Result of a linearizable read of a [`CoverKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cover {
-    /// The newest moment of which there is a verified snapshot. None: of none.
+    /// Latest time that a verified snapshot covers. `None` if there is no such snapshot.
     pub until: Option<i64>,
-    /// The last change of the cluster at that time.
+    /// Revision of the cluster at the time of the read.
     pub revision: u64,
     changed: i64,
 }
 
 impl Api {
-    /// Until when there is a backup.
+    /// Reads the latest time that the backup covers.
     ///
     /// # Errors
-    /// As every call; also without a quorum.
+    /// The call fails or times out, or the cluster has no quorum.
     pub async fn cover(&self, key: &CoverKey) -> Result<Cover, CallError> {
         let mut client = self.0.kv_client();
         let read = client.get(key.0.as_str(), None);
         let reply = ask("report until when there is a backup", read).await?.0;
         let revision = reply.header.map(|it| it.revision).unwrap_or_default();
         let found = reply.kvs.first();
-        // What is no moment is as if there were none: it is written again.
+        // An invalid timestamp counts as absent, so it will be overwritten.
         let until = found.and_then(|it| std::str::from_utf8(&it.value).ok()?.parse().ok());
         Ok(Cover {
             until,
@@ -49,10 +49,11 @@ impl Api {
         })
     }
 
-    /// Reports that there is a backup until this moment, unless a host has reported it, or more, since `seen`. Whether no host has.
+    /// Records that the backup covers the time `until`, unless another host has written the key since `seen` was read. Returns true if
+    /// the key was written.
     ///
     /// # Errors
-    /// As every call: then it may have been reported.
+    /// The call fails or times out. The key may have been written nevertheless.
     pub async fn set_cover(
         &self,
         key: &CoverKey,

@@ -1,5 +1,5 @@
-//! A member for tests: its protocol, and TLS with the certificates that are on its host. What it answers is for the test that
-//! plays it.
+//! A fake etcd member for tests. It implements the gRPC protocol and TLS with the certificates of its host, and the test supplies the
+//! answers.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -30,69 +30,70 @@ use crate::tls::backend;
 
 pub use etcd_client::proto::PbResponseHeader as ResponseHeader;
 
-/// What a member is asked.
+/// A request to the fake member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// The hash of its keys.
+    /// Return the hash of the keys.
     Hash,
-    /// Its status.
+    /// Return the member's status.
     Status,
-    /// Who is in the cluster.
+    /// List the members.
     Members,
-    /// The alarms of all members.
+    /// List the alarms of all members.
     Alarms,
-    /// To add a learner with this peer URL.
+    /// Add a learner with this peer URL.
     AddLearner(String),
-    /// To let a learner vote.
+    /// Promote a learner.
     Promote(u64),
-    /// To remove a member.
+    /// Remove a member.
     Remove(u64),
-    /// To record another peer URL of a member.
+    /// Change the peer URL of a member.
     Update(u64, String),
-    /// To transfer leadership to a member.
+    /// Transfer leadership to a member.
     MoveLeader(u64),
-    /// To clear an alarm of a member.
+    /// Clear an alarm of a member.
     Disarm(u64, AlarmType),
-    /// To drop the history up to a revision.
+    /// Compact the history up to a revision.
     Compact(i64),
-    /// To defragment its data.
+    /// Defragment the database.
     Defragment,
-    /// An entry that changes nothing.
+    /// Append a no-op entry to the log.
     Pass,
-    /// How many keys there are of those that were asked for.
+    /// Count the keys in the requested range.
     Count,
 }
 
-/// What it reports. A change is done, and no more is reported.
+/// A response of the fake member. Changes are only acknowledged, with [`Answer::Done`].
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// To [`Question::Status`].
+    /// Response to [`Question::Status`].
     Status(StatusResponse),
-    /// To [`Question::Members`].
+    /// Response to [`Question::Members`].
     Members(Members),
-    /// To [`Question::Alarms`].
+    /// Response to [`Question::Alarms`].
     Alarms(Vec<AlarmMember>),
-    /// To [`Question::Hash`].
+    /// Response to [`Question::Hash`].
     Hash(u32),
-    /// To [`Question::Count`].
+    /// Response to [`Question::Count`].
     Count(i64),
-    /// To all others.
+    /// Response to all other requests.
     Done,
 }
 
-/// Who plays the member.
+/// The behaviour of a fake member, which a test implements.
 #[tonic::async_trait]
 pub trait Player: Clone + Send + Sync + 'static {
-    /// What the member answers.
+    /// Returns the member's response to a request.
     ///
     /// # Errors
-    /// It refuses.
+    /// Returns the gRPC status with which the member rejects the request.
     async fn answer(&self, question: Question) -> Result<Answer, Status>;
 }
 
-/// What a member shows, and whom it trusts, all in PEM. None: they are no pair, or cannot be read.
+/// Builds a member's TLS configuration from PEM: the trusted CAs, its certificate and its key. Returns `None` if they cannot be parsed
+/// or the key does not match.
 ///
-/// The same texts are read once: an observation at a fleet opens a connection to each of its processes.
+/// Results are cached, because each observation of a fleet opens a connection to every process.
 pub fn identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig>> {
     static KNOWN: Mutex<BTreeMap<[Vec<u8>; 3], Arc<ServerConfig>>> = Mutex::new(BTreeMap::new());
     let texts = [ca, chain, key].map(<[u8]>::to_vec);
@@ -125,7 +126,7 @@ fn read_identity(ca: &[u8], chain: &[u8], key: &[u8]) -> Option<Arc<ServerConfig
     Some(Arc::new(config))
 }
 
-/// Serves one connection until its client goes, or is not trusted.
+/// Serves one connection until the client disconnects. Returns at once if the client is not trusted.
 pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, player: impl Player) {
     let Ok(stream) = TlsAcceptor::from(identity).accept(stream).await else { return };
     let calls = Calls { player, reads: Arc::default() };
@@ -135,14 +136,14 @@ pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, player: im
         maintenance: PbMaintenanceServer::new(calls),
     };
     let server = http2::Builder::new(TokioExecutor::new());
-    // How it ended is for the client to see.
+    // Errors are ignored here, because the client sees them.
     let _ = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(all)).await;
 }
 
 #[derive(Clone)]
 struct Calls<P> {
     player: P,
-    /// Linearizable ones, after each of which a list of members is up to date.
+    /// Number of linearizable reads not yet followed by a member list. Each read permits one up-to-date list.
     reads: Arc<AtomicUsize>,
 }
 
@@ -260,7 +261,7 @@ impl<P: Player> PbKvService for Calls<P> {
         request: Request<PbRangeRequest>,
     ) -> Result<Response<PbRangeResponse>, Status> {
         let counted = self.player.answer(Question::Count).await;
-        // etcd asks for permission once the member is up to date.
+        // etcd checks permissions only after the member is up to date, so a denied read counts too.
         let is_read = |it: &Status| it.code() == Code::PermissionDenied;
         if !request.into_inner().serializable && counted.as_ref().err().is_none_or(is_read) {
             self.reads.fetch_add(1, Ordering::Relaxed);

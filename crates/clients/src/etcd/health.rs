@@ -1,4 +1,4 @@
-//! What a member reports of its health, over plain HTTP, to the client that reaches its port for metrics: no credentials are needed.
+//! Health check of an etcd member, over plain HTTP on its metrics port. It needs no credentials.
 
 use std::time::Duration;
 
@@ -8,34 +8,34 @@ use tokio::time::timeout;
 
 use crate::plain::get;
 
-/// A member without a quorum gives up automatically after 7 s; an observation does not wait for that.
+/// Timeout of the check. A member without a quorum takes 7 s to give up, and an observation does not wait that long.
 const LIMIT: Duration = Duration::from_secs(3);
-/// It reports far less.
+/// Maximum response size. Real responses are far smaller.
 const MOST: usize = 64 << 10;
 
 /// The answer of a member (`Health` in `server/etcdserver/api/etcdhttp/health.go`).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Health {
-    /// `true` or `false`, as a text.
+    /// The string `true` or `false`.
     health: String,
-    /// What is wrong: `ALARM NOSPACE`, `ALARM CORRUPT`, `RAFT NO LEADER`, `QGET ERROR:…`. Empty: nothing.
+    /// Cause of the failure: `ALARM NOSPACE`, `ALARM CORRUPT`, `RAFT NO LEADER` or `QGET ERROR:…`. Empty if there is none.
     #[serde(default)]
     reason: String,
 }
 
 impl Health {
-    /// From the text that a member sends.
+    /// Parses the JSON response of a member.
     pub fn parse(text: &[u8]) -> Option<Self> {
         serde_json::from_slice(text).ok()
     }
 
-    /// What is wrong, in etcd's words. None: it serves.
+    /// Returns etcd's reason why the member is unhealthy, or `None` if it is healthy.
     pub fn ailment(&self) -> Option<&str> {
         (self.health != "true").then_some(&self.reason)
     }
 }
 
-/// Asks the member at the other end of the stream. None: it does not answer within 3 s, or speaks something else.
+/// Requests the health of the member at the other end of `stream`. Returns `None` if no valid response arrives within 3 s.
 pub async fn health(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<Health> {
@@ -66,7 +66,7 @@ mod tests {
             let size = far.read(&mut request).await.unwrap();
             assert!(request[..size].starts_with(b"GET /health HTTP/1.1\r\n"));
             far.write_all(reply.as_bytes()).await.unwrap();
-            // Held open: who waits for the end waits permanently.
+            // Keep the connection open, so that a client that waits for it to close would hang.
             std::future::pending::<()>().await;
         });
         let health = health(near).await;

@@ -1,4 +1,4 @@
-//! What a member counts, in the text format of Prometheus.
+//! Reader for the Prometheus metrics of an etcd member.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use tokio::time::timeout;
 use crate::plain::get;
 
 const LIMIT: Duration = Duration::from_secs(10);
-/// A member reports some 200 KB.
+/// Maximum response size. A member sends about 200 KB.
 const MOST: usize = 8 << 20;
-/// Snapshots of the state of Raft that were written to the disk (server/etcdserver/api/snap/metrics.go).
+/// Counter of the Raft snapshots written to disk (server/etcdserver/api/snap/metrics.go).
 const SAVED: &str = "etcd_debugging_snap_save_total_duration_seconds_count";
 
-/// How often the member has written down its state since it was started. None: it does not report within 10 s.
+/// Returns the number of Raft snapshots that the member has saved since it started, or `None` if it does not report one within 10 s.
 pub async fn snapshots_saved(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<u64> {
@@ -21,7 +21,7 @@ pub async fn snapshots_saved(
     count(&String::from_utf8(answer).ok()?, SAVED)
 }
 
-/// The value of a counter without labels.
+/// Returns the value of a counter without labels.
 fn count(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|it| it.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok())
 }

@@ -1,7 +1,7 @@
-//! The API of etcd: one connection to one member, over any stream.
+//! Client for the etcd API: one connection to one member, over any stream.
 //!
-//! Nothing is repeated here. A change of membership whose answer is lost is neither done nor failed: only the next list
-//! reports ([`CallError::is_refusal`]).
+//! Calls are never retried here. If the response to a membership change is lost, only the next member list shows whether the change was
+//! applied (see [`CallError::is_refusal`]).
 
 mod channel;
 mod cover;
@@ -32,68 +32,68 @@ pub use self::cover::{Cover, CoverKey};
 pub use self::health::{Health, health};
 pub use self::metrics::snapshots_saved;
 
-/// etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
+/// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
 const LIMIT: Duration = Duration::from_secs(10);
-/// For work on all data of a member: 8 GiB at 5 MB/s.
+/// Timeout for calls that process all data of a member: enough for 8 GiB at 5 MB/s.
 const WORK_LIMIT: Duration = Duration::from_mins(30);
-/// A member reads all its keys for a hash, usually from memory.
+/// Timeout for a hash, for which a member reads all its keys, usually from memory.
 const HASH_LIMIT: Duration = Duration::from_mins(2);
-/// For the handshake, on a host that is reached already.
+/// Timeout for the TLS and HTTP/2 handshakes. The host is already connected at that point.
 const OPEN_LIMIT: Duration = Duration::from_secs(5);
 
-/// Keys of Kubernetes begin with a slash, and hardly any key with a zero.
+/// A key that never exists. Kubernetes keys begin with a slash, and hardly any key begins with a NUL byte.
 const NO_KEY: &[u8] = b"\0terraform-provider-ha/no-such-key";
 
 /// A connection to one member.
 #[derive(Clone)]
 pub struct Api(Arc<Client>);
 
-/// Who is in a cluster, by a linearizable list.
+/// Membership of a cluster, from a linearizable member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Members {
-    /// The cluster.
+    /// ID of the cluster.
     pub cluster: u64,
     /// Voters and learners.
     pub members: Vec<Member>,
 }
 
-/// One of them.
+/// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Given when it was added.
+    /// ID that was assigned when the member was added.
     pub id: u64,
-    /// Empty until it has started.
+    /// Name of the member. Empty until it has started.
     pub name: String,
-    /// Where the others reach it.
+    /// URLs at which the other members reach it.
     pub peer_urls: Vec<String>,
-    /// Without a vote.
+    /// True if the member is a learner, which has no vote.
     pub is_learner: bool,
 }
 
-/// Why a member did not do what it was asked.
+/// Failure of a call to a member.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// There is no connection.
+    /// The connection could not be established.
     #[error("cannot connect")]
     Open(#[from] OpenError),
-    /// It has answered, or the connection broke.
+    /// The member returned an error, or the connection broke.
     #[error("cannot {call}: {}", status.message())]
     Status {
-        /// In the imperative.
+        /// The operation, as an imperative phrase for the error message.
         call: &'static str,
-        /// What it printed.
+        /// The gRPC status.
         status: Box<Status>,
     },
-    /// No answer in time: it may have happened.
+    /// The call timed out. The member may still have executed it.
     #[error("cannot {0}: no answer in time")]
     Late(&'static str),
 }
 
 impl CallError {
-    /// Whether asking once more would give the same answer, and nothing has happened.
+    /// Returns true if the call had no effect, and a retry would fail in the same way.
     pub fn is_refusal(&self) -> bool {
         match self {
-            // tonic gives the same codes to what became of the connection. Only that has a source.
+            // tonic uses the same codes for connection failures. Only those have a source error.
             Self::Status { status, .. } if std::error::Error::source(&**status).is_some() => false,
             Self::Status { status, .. } => matches!(
                 status.code(),
@@ -118,10 +118,10 @@ impl fmt::Debug for Api {
 }
 
 impl Api {
-    /// Speaks to the member that has this address.
+    /// Opens a session over `stream` with the member whose certificate is valid for `address`.
     ///
     /// # Errors
-    /// It is not there, or not who it should be.
+    /// The handshake fails or times out, or the member's certificate is not trusted.
     pub async fn open(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         address: IpAddr,
@@ -129,32 +129,32 @@ impl Api {
     ) -> Result<Self, CallError> {
         let opened = timeout(OPEN_LIMIT, Channel::open(stream, address, credentials)).await;
         let channel = opened.map_err(|_| CallError::Late("connect"))??;
-        // Without a user and a password nothing is sent yet, and no call is ever repeated. Clients for all services of etcd are
-        // large, and would be part of each future that uses one.
+        // Without a user and password, `from_channel` sends nothing and the client never retries a call. The future is boxed because the
+        // clients for all etcd services are large, and would otherwise enlarge every future that awaits this one.
         let client = Box::pin(Client::from_channel(channel.into(), None)).await;
         client.map(|it| Self(Arc::new(it))).map_err(|it| failed("connect", it))
     }
 
-    /// What the member reports of itself. No quorum is needed.
+    /// Returns the member's own status. Needs no quorum.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn status(&self) -> Result<StatusResponse, CallError> {
         Ok(ask("report its status", self.0.maintenance_client().status()).await?.0)
     }
 
-    /// Who is in the cluster, as a quorum knows it: a member that answers serves.
+    /// Returns the member list as a quorum knows it. Success therefore also shows that this member serves requests.
     ///
     /// # Errors
-    /// As every call; also without a quorum, and of a learner.
+    /// The call fails or times out, the cluster has no quorum, or this member is a learner.
     pub async fn members(&self) -> Result<Members, CallError> {
         let listed = async {
-            // etcd-client asks for the list that the member has, which may be old. A linearizable read before it brings the
-            // member up to date, as etcd does itself for a linearizable list.
+            // etcd-client requests the member's local list, which may be stale. A preceding linearizable read brings the member up to
+            // date, as etcd itself does for a linearizable list.
             let nothing = GetOptions::new().with_count_only();
             let read = self.0.kv_client().get(NO_KEY, Some(nothing)).await;
-            // With users, etcd asks for permission once that is done (`Range` in server/etcdserver/v3_server.go), and a list of
-            // members needs none.
+            // With authentication enabled, etcd checks permissions only after the member is up to date (`Range` in
+            // server/etcdserver/v3_server.go). A denied read is therefore enough, and listing members needs no permission.
             let is_barred = |it: &Status| it.code() == Code::PermissionDenied;
             if !matches!(&read, Err(etcd_client::Error::GRpcStatus(it)) if is_barred(it)) {
                 read?;
@@ -184,53 +184,53 @@ impl Api {
         Ok((hashed.hash(), hashed.compact_version()))
     }
 
-    /// Adds a member without a vote.
+    /// Adds a learner, which is a member without a vote.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn add_learner(&self, peer_url: &str) -> Result<(), CallError> {
         let (urls, learner) = ([peer_url.to_owned()], MemberAddOptions::new().with_is_learner());
         let mut client = self.0.cluster_client();
         ask("add a learner", client.member_add(urls, Some(learner))).await.map(drop)
     }
 
-    /// Gives a learner its vote.
+    /// Promotes a learner to a voting member.
     ///
     /// # Errors
-    /// As every call; it is behind, or no learner.
+    /// The call fails or times out, or the member has not caught up or is not a learner.
     pub async fn promote(&self, id: u64) -> Result<(), CallError> {
         ask("promote a learner", self.0.cluster_client().member_promote(id)).await.map(drop)
     }
 
-    /// Takes a member out permanently.
+    /// Removes a member from the cluster permanently.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn remove(&self, id: u64) -> Result<(), CallError> {
         ask("remove a member", self.0.cluster_client().member_remove(id)).await.map(drop)
     }
 
-    /// Announces to others where a member is.
+    /// Changes the peer URL at which the other members reach a member.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn update(&self, id: u64, peer_url: &str) -> Result<(), CallError> {
         let mut client = self.0.cluster_client();
         ask("update a member", client.member_update(id, [peer_url.to_owned()])).await.map(drop)
     }
 
-    /// Lets another member lead; to be asked of the leader.
+    /// Transfers leadership to the member `target`. Must be called on the leader.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn move_leader(&self, target: u64) -> Result<(), CallError> {
         ask("transfer leadership", self.0.maintenance_client().move_leader(target)).await.map(drop)
     }
 
-    /// What is wrong with whom.
+    /// Returns the active alarms of all members.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn alarms(&self) -> Result<Vec<AlarmMember>, CallError> {
         let mut client = self.0.maintenance_client();
         let listed = client.alarm(AlarmAction::Get, AlarmType::None, None);
@@ -240,7 +240,7 @@ impl Api {
     /// Clears an alarm of a member.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn disarm(&self, member: u64, alarm: AlarmType) -> Result<(), CallError> {
         let mut client = self.0.maintenance_client();
         let mut options = AlarmOptions::new();
@@ -249,10 +249,10 @@ impl Api {
         ask("clear an alarm", cleared).await.map(drop)
     }
 
-    /// Drops all but the last value of each key, as of this revision. Returns once this member has done it.
+    /// Compacts the key history up to `revision`. Returns once this member has finished the compaction.
     ///
     /// # Errors
-    /// As every call. That it was done before is none.
+    /// The call fails or times out. A revision that is already compacted is not an error.
     pub async fn compact(&self, revision: u64) -> Result<(), CallError> {
         let mut client = self.0.kv_client();
         let revision = i64::try_from(revision).unwrap_or(i64::MAX);
@@ -269,27 +269,27 @@ impl Api {
         }
     }
 
-    /// Has the member write its data again, without what it does not need. It answers no client until that is done.
+    /// Rewrites the member's database without its free space. The member serves no clients until it has finished.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn defragment(&self) -> Result<(), CallError> {
         let mut client = self.0.maintenance_client();
         ask_within(WORK_LIMIT, "defragment a member", client.defragment()).await.map(drop)
     }
 
-    /// Puts an entry into the log that changes nothing: a key is deleted that does not exist. The revision stays.
+    /// Appends a no-op entry to the Raft log by deleting a key that does not exist. The revision is unchanged.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn pass(&self) -> Result<(), CallError> {
         ask("pass an entry", self.0.kv_client().delete(NO_KEY, None)).await.map(drop)
     }
 
-    /// Whether any key is below this path, by a linearizable read.
+    /// Returns true if any key exists below `path`, using a linearizable read.
     ///
     /// # Errors
-    /// As every call; also without a quorum.
+    /// The call fails or times out, or the cluster has no quorum.
     pub async fn has_below(&self, path: &str) -> Result<bool, CallError> {
         let mut client = self.0.kv_client();
         let options = GetOptions::new().with_prefix().with_limit(1).with_count_only();
@@ -297,11 +297,11 @@ impl Api {
         Ok(ask("look for keys", found).await?.count() != 0)
     }
 
-    /// Sends all data of the member on, with the digest at its end, which is for the receiver to prove. Ends early when
-    /// no reader receives any more.
+    /// Streams a snapshot of the member's data into `to`. The receiver must verify the digest at its end. Returns early if the receiver
+    /// is dropped.
     ///
     /// # Errors
-    /// As every call; nothing came for a while.
+    /// The call fails, or the next chunk does not arrive in time.
     pub async fn snapshot(&self, to: mpsc::Sender<Bytes>) -> Result<(), CallError> {
         const CALL: &str = "take a snapshot";
         let mut parts = ask(CALL, self.0.maintenance_client().snapshot()).await?;
@@ -333,7 +333,7 @@ async fn ask_within<T>(
 fn failed(call: &'static str, error: etcd_client::Error) -> CallError {
     let status = match error {
         etcd_client::Error::GRpcStatus(status) => status,
-        // The others are of what is not used here. Whether anything has happened is for the next observation.
+        // The other variants belong to features that are not used here. The next observation shows whether the call had an effect.
         other => Status::unknown(other.to_string()),
     };
     CallError::Status { call, status: Box::new(status) }
@@ -348,7 +348,7 @@ mod tests {
     use super::fake::{Answer, Player, Question, identity, serve};
     use super::*;
 
-    /// A member with users, none of whom asks.
+    /// A member with authentication enabled, for which the client is not an authorised user.
     #[derive(Clone)]
     struct WithUsers;
 
@@ -385,7 +385,7 @@ mod tests {
             let mut status = Status::new(code, "no");
             let reported = failed("x", status.clone().into());
             assert_eq!(reported.is_refusal(), is_refusal, "{code:?}");
-            // The same code, and it was not etcd that reported it.
+            // The same code, caused by the connection and not reported by etcd.
             status.set_source(Arc::new(std::io::Error::other("the connection broke")));
             assert!(!failed("x", status.into()).is_refusal(), "{code:?}");
         };

@@ -1,4 +1,4 @@
-//! Certificates on their way from a node to the CA of etcd and back: these hosts have no other way to each other.
+//! Exchange of certificates for renewal between a node and the etcd CA, through etcd keys. These hosts have no other way to communicate.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use etcd_client::GetOptions;
 
 use super::{Api, CallError, ask};
 
-/// Keys of Kubernetes begin with a slash, and hardly any key with a zero.
+/// Key prefix. Kubernetes keys begin with a slash, and hardly any key begins with a NUL byte.
 const BELOW: &str = "\0terraform-provider-ha/renewal/";
 
 impl Api {
-    /// The certificates that wait there, in PEM, by the names that they were left under.
+    /// Returns the pending certificates in PEM, by the names under which they were stored.
     ///
     /// # Errors
-    /// As every call; also without a quorum.
+    /// The call fails or times out, or the cluster has no quorum.
     pub async fn renewals(&self) -> Result<BTreeMap<String, String>, CallError> {
         let mut client = self.0.kv_client();
         let found = client.get(BELOW, Some(GetOptions::new().with_prefix()));
@@ -25,10 +25,10 @@ impl Api {
         Ok(entries.collect())
     }
 
-    /// Leaves a certificate there, or removes it.
+    /// Stores a certificate under `name`, or deletes the entry if `pem` is `None`.
     ///
     /// # Errors
-    /// As every call.
+    /// The call fails or times out.
     pub async fn set_renewal(&self, name: &str, pem: Option<&str>) -> Result<(), CallError> {
         let (mut client, key) = (self.0.kv_client(), format!("{BELOW}{name}"));
         match pem {
