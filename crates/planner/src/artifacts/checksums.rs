@@ -1,17 +1,17 @@
-//! Reads files of checksums as projects publish them.
+//! Parser for the checksum files that projects publish.
 
 use super::digest::{Digest, DigestError};
 
-/// Why a file of checksums does not answer.
+/// A reason why a checksum file yields no digest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChecksumError {
-    /// A page of a portal, an error of a mirror.
+    /// A line is not a checksum. The text may be a captive portal's page or a mirror's error message.
     #[error("this is not a checksum file: {0:?} is neither a digest nor a line with one")]
     Unreadable(String),
-    /// Of another release, perhaps.
+    /// The file name is not listed. The checksums may belong to another release.
     #[error("the file of checksums has none for {0}")]
     Absent(String),
-    /// It cannot be determined which one is right.
+    /// The file name is listed with two different digests.
     #[error("the file of checksums has two that differ for {0}")]
     Twice(String),
 }
@@ -20,7 +20,8 @@ pub enum ChecksumError {
 /// name. Ignores byte order marks and comments.
 ///
 /// # Errors
-/// Also when a line is none of these: a file that is partly something else is not to be trusted in the rest.
+/// The file has no digest or conflicting digests, or any line is in none of these formats. A partly invalid checksum file is not trusted
+/// at all.
 pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
     // Concatenated files have a byte order mark at the start of each part.
     let lines = text.split(['\r', '\n']).map(|it| it.trim_start_matches('\u{feff}').trim());

@@ -7,24 +7,24 @@ use std::str::FromStr;
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest([u8; 32]);
 
-/// Why a text is no digest.
+/// Error from parsing a digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DigestError {
-    /// SHA-1 has 40 digits, SHA-512 has 128.
+    /// The text does not have 64 characters. SHA-1 has 40 digits, and SHA-512 has 128.
     #[error("a SHA-256 has 64 hexadecimal digits, not {0} characters")]
     Length(usize),
-    /// Something else than a hexadecimal digit.
+    /// A character is not a hexadecimal digit.
     #[error("{0:?} is not a hexadecimal digit")]
     Sign(char),
 }
 
 impl Digest {
-    /// From its bytes.
+    /// Creates a digest from its bytes.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// As messages carry it.
+    /// Returns the raw bytes, as messages to the agent carry them.
     pub fn bytes(&self) -> &[u8; 32] {
         &self.0
     }

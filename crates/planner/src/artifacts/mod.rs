@@ -1,4 +1,4 @@
-//! What is installed on hosts: where it comes from, and by which digest it is known.
+//! Release files that are installed on hosts: their download locations and their digests.
 
 mod checksums;
 mod digest;
@@ -12,25 +12,25 @@ pub use self::release::{Architecture, Member, Project, Release, Version, Version
 pub use self::source::{Checksum, Located, Source};
 pub use self::template::{Template, TemplateError};
 
-/// One file of a release, of which everything is known before a host is asked to fetch it.
+/// One file of a release, fully resolved before a host is asked to fetch it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Artifact {
-    /// What it belongs to.
+    /// The project that releases the file.
     pub project: Project,
-    /// Of the project.
+    /// Version of the project.
     pub version: Version,
-    /// What it runs on, in addition to Linux.
+    /// CPU architecture. The operating system is always Linux.
     pub architecture: Architecture,
-    /// What it is called where it comes from.
+    /// File name at the download location.
     pub file: String,
-    /// Of the file as it is downloaded.
+    /// Digest of the file as it is downloaded.
     pub digest: Digest,
-    /// What is installed of it.
+    /// The binaries to install from the file.
     pub members: Vec<Member>,
 }
 
 impl Artifact {
-    /// A release that was located, once its digest is known.
+    /// Creates an artifact from a release, its download location and its digest.
     pub fn new(release: &Release, located: &Located, digest: Digest) -> Self {
         Self {
             project: release.project(),

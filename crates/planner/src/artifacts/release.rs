@@ -1,21 +1,21 @@
-//! What upstream projects release, and what of it is installed.
+//! Releases of upstream projects, and the binaries that are installed from them.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Whose binaries are installed.
+/// An upstream project whose binaries are installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Project {
-    /// One archive with the server and its tools.
+    /// etcd, released as one archive with the server and its tools.
     Etcd,
-    /// Each binary is a file of its own.
+    /// Kubernetes, released as one file per binary.
     Kubernetes,
-    /// One archive with the runtime, its shim and its client.
+    /// containerd, released as one archive with the runtime, its shim and its client.
     Containerd,
 }
 
 impl Project {
-    /// In URLs, in paths of hosts, and to people.
+    /// Returns the name that is used in URLs, host paths and messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Etcd => "etcd",
@@ -25,17 +25,17 @@ impl Project {
     }
 }
 
-/// What the binaries run on, in addition to Linux.
+/// CPU architecture of a binary. The operating system is always Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Architecture {
-    /// x86 with 64 bits.
+    /// 64-bit x86.
     Amd64,
-    /// ARM with 64 bits.
+    /// 64-bit ARM.
     Arm64,
 }
 
 impl Architecture {
-    /// From the word of the kernel. None for what nothing is released for that we know of.
+    /// Parses the kernel's name of an architecture. Returns `None` if no release is known for it.
     pub fn of_kernel(word: &str) -> Option<Self> {
         match word {
             "x86_64" => Some(Self::Amd64),
@@ -44,7 +44,7 @@ impl Architecture {
         }
     }
 
-    /// As Go and the releases call it.
+    /// Returns the name that Go and the release files use.
     pub fn name(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -53,17 +53,17 @@ impl Architecture {
     }
 }
 
-/// A version as it stands in URLs and paths, without a `v` before it: `3.6.16`, `1.35.0-rc.1`.
+/// A version as it appears in URLs and paths, without a leading `v`: `3.6.16`, `1.35.0-rc.1`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Version(String);
 
-/// Why a text is no version.
+/// Error from parsing a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid version: three numbers with dots, and perhaps `-` and a pre-release")]
 pub struct VersionError(String);
 
 impl Version {
-    /// As it was written.
+    /// Returns the version as it was written.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -93,7 +93,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// A file as upstream releases it, before anybody knows where it is taken from.
+/// A file of an upstream release, independent of its download location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     project: Project,
@@ -102,22 +102,22 @@ pub struct Release {
     name: &'static str,
 }
 
-/// What is installed of a file.
+/// A binary that is installed from a release file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it is in the archive. Absent: the file is no archive but this one binary.
+    /// Path in the archive. `None` if the release file is the binary itself.
     pub path: Option<String>,
-    /// What it is called on the host.
+    /// File name on the host.
     pub name: String,
 }
 
 impl Release {
-    /// The archive of etcd.
+    /// Returns the release archive of etcd.
     pub fn etcd(version: Version, architecture: Architecture) -> Self {
         Self { project: Project::Etcd, version, architecture, name: Project::Etcd.name() }
     }
 
-    /// The archive of containerd.
+    /// Returns the release archive of containerd.
     pub fn containerd(version: Version, architecture: Architecture) -> Self {
         Self {
             project: Project::Containerd,
@@ -127,32 +127,32 @@ impl Release {
         }
     }
 
-    /// One binary of Kubernetes, as `kubelet`.
+    /// Returns the release of one Kubernetes binary, such as `kubelet`.
     pub fn kubernetes(version: Version, architecture: Architecture, program: &'static str) -> Self {
         Self { project: Project::Kubernetes, version, architecture, name: program }
     }
 
-    /// Whose release it is.
+    /// Returns the project that publishes the release.
     pub fn project(&self) -> Project {
         self.project
     }
 
-    /// Of the project.
+    /// Returns the version of the project.
     pub fn version(&self) -> &Version {
         &self.version
     }
 
-    /// What it runs on.
+    /// Returns the CPU architecture.
     pub fn architecture(&self) -> Architecture {
         self.architecture
     }
 
-    /// What stands for `{name}` in a URL.
+    /// Returns the value of the placeholder `{name}` in a URL template.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// What is installed of it.
+    /// Returns the binaries to install from the release file.
     pub fn members(&self) -> Vec<Member> {
         let Self { project, version, architecture, name } = self;
         match project {

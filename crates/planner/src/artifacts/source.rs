@@ -1,4 +1,4 @@
-//! Where the files of a project are taken from.
+//! Download locations of a project's release files.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,39 +7,41 @@ use super::digest::Digest;
 use super::release::{Project, Release};
 use super::template::{Template, file};
 
-/// Where the files of a project and their checksums are.
+/// Locations of a project's release files and of their checksums.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Of the file.
+    /// URL template of the release file.
     pub url: Template,
-    /// Of the file with its checksum.
+    /// URL template of the checksum file.
     pub checksums_url: Template,
-    /// Checksums by the name of the file, or by as much of the end of its URL as makes it unique. They win.
+    /// Checksums that the user gave, by file name or by a longer URL suffix where the name is ambiguous. They take precedence over
+    /// published checksums.
     pub checksums: BTreeMap<String, Digest>,
 }
 
-/// A release in its place.
+/// Download location and checksum source of one release file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Located {
-    /// Of the file.
+    /// URL of the file.
     pub url: String,
-    /// The last part of it.
+    /// File name: the last segment of the URL's path.
     pub file: String,
-    /// By what it is known.
+    /// Source of the file's checksum.
     pub checksum: Checksum,
 }
 
-/// By what a file is known.
+/// Source of a file's checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Checksum {
-    /// The user gave it.
+    /// The user gave this digest.
     Given(Digest),
-    /// It has to be read there.
+    /// The digest must be read from the checksum file at this URL.
     Published(String),
 }
 
 impl Located {
-    /// Whether anybody on the way could give another file, and the checksum for it: both come by plain HTTP from elsewhere.
+    /// Returns true if an attacker on the network could replace both the file and its checksum, because both come from remote servers
+    /// over plain HTTP.
     pub fn is_forgeable(&self) -> bool {
         matches!(&self.checksum, Checksum::Published(url) if is_open(url) && is_open(&self.url))
     }
@@ -53,7 +55,7 @@ fn is_open(url: &str) -> bool {
 }
 
 impl Source {
-    /// As the project itself publishes.
+    /// Returns the project's official download locations.
     pub fn upstream(project: Project) -> Self {
         let (url, checksums_url) = match project {
             Project::Etcd => (
@@ -73,7 +75,7 @@ impl Source {
         Self { url, checksums_url, checksums: BTreeMap::new() }
     }
 
-    /// Where a release is to be found.
+    /// Returns the download location and checksum source of a release.
     pub fn locate(&self, release: &Release) -> Located {
         let url = self.url.render(release);
         let checksum = match self.given(&url) {

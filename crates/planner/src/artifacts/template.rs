@@ -1,4 +1,4 @@
-//! URLs with gaps, so that mirrors and closed sites can lay files out as they like.
+//! URL templates, which let mirrors and air-gapped sites choose their own file layout.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,37 +6,37 @@ use std::str::FromStr;
 
 use super::release::Release;
 
-/// A URL with `{version}`, `{os}`, `{arch}` and `{name}` where the release is filled in.
+/// A URL with the placeholders `{version}`, `{os}`, `{arch}` and `{name}`, which are filled in from a release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Cow<'static, str>);
 
-/// Why a text is no template of a URL.
+/// Error from parsing a URL template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
-    /// A local path, `ftp://`, or nothing.
+    /// The scheme is not HTTP or HTTPS: for example a local path, `ftp://`, or an empty text.
     #[error("the URL begins neither with https:// nor with http://")]
     Scheme,
-    /// No server to ask.
+    /// The server is missing, invalid or contains a placeholder.
     #[error("the URL names no server")]
     Server,
-    /// They would be sent to every host, and to the reader that reads a log.
+    /// The URL contains credentials, which would be sent to every host and appear in logs.
     #[error(
         "the URL holds a user or a password; give them to a proxy, or protect the mirror otherwise"
     )]
     Credentials,
-    /// Spaces, line ends, letters beyond ASCII, quotes.
+    /// The URL contains a forbidden character, such as a space, a line break, a quote or a non-ASCII letter.
     #[error("{0:?} has no place in a URL")]
     Sign(char),
-    /// `{`, or `}` without its other half.
+    /// A `{` or `}` is unmatched.
     #[error("a brace of the URL stands alone")]
     Brace,
-    /// A gap that nothing fills.
+    /// A placeholder is unknown.
     #[error("nothing is known for {{{0}}}: there are {{version}}, {{os}}, {{arch}} and {{name}}")]
     Placeholder(String),
-    /// A directory, or a name that no file on a host could have.
+    /// The URL ends in a directory, or in a name that is not allowed for a file on a host.
     #[error("the last part of the URL is not a valid file name: letters, digits, `.`, `_` and `-`")]
     File,
-    /// More than servers take.
+    /// The URL is longer than servers accept.
     #[error("the URL has more than {MOST_BYTES} characters")]
     Length,
 }
@@ -45,12 +45,12 @@ const MOST_BYTES: usize = 2000;
 const PLACEHOLDERS: [&str; 4] = ["version", "os", "arch", "name"];
 
 impl Template {
-    /// One that is known to be right.
+    /// Creates a template from a built-in URL, without validation.
     pub(super) const fn upstream(text: &'static str) -> Self {
         Self(Cow::Borrowed(text))
     }
 
-    /// The URL for a release.
+    /// Returns the URL for a release.
     pub fn render(&self, release: &Release) -> String {
         self.0
             .replace("{version}", release.version().as_str())
@@ -98,7 +98,7 @@ impl fmt::Display for Template {
     }
 }
 
-/// The last part of the path of a URL, or of a path.
+/// Returns the last segment of a URL's path, or of a plain path.
 pub(super) fn file(url: &str) -> &str {
     let path = url.split('?').next().unwrap_or_default();
     path.rsplit('/').next().unwrap_or_default()
@@ -112,7 +112,7 @@ fn is_file(name: &str) -> bool {
         && !name.starts_with(['.', '-'])
 }
 
-/// With a letter in each gap.
+/// Validates the placeholders and replaces each with a letter.
 fn without_placeholders(text: &str) -> Result<String, TemplateError> {
     let mut bare = String::new();
     let mut parts = text.split('{');

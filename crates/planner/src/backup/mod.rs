@@ -1,19 +1,19 @@
-//! How a backup comes to the hosts of a cluster, and goes from them: the spec, what was seen, and the one next step.
+//! Planner that installs a backup on the hosts of a cluster and removes it: the observed state and the next step.
 //!
-//! # To those who observe
-//! - A host that did not answer completely is unobserved.
-//! - `former` has every host that the state names and the spec does not.
-//! - `needs_snapshot` is true until this run has taken the snapshot that was asked for.
+//! # Requirements for observations
+//! - A host that did not answer completely counts as unobserved.
+//! - `former` has every host that is in the state but not in the configuration.
+//! - `needs_snapshot` is true until this run has taken the requested snapshot.
 //!
-//! # To those who perform
-//! | step | what it must guarantee |
+//! # Requirements for steps
+//! | step | guarantee |
 //! |---|---|
-//! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
-//! | `Write` | settings, unit and, where there is none, the agent are whole; nothing reads them yet |
-//! | `Take` | the snapshot counts, or nothing is kept |
-//! | `UpdateAgent` | the agent that is there is that of this provider, and the service runs it; no other service restarts |
-//! | `Start` | enabled, and what runs has read what is there |
-//! | `Decommission`, `Destroy` | the service ends first; the record goes last. Snapshots stay, but for those that `Destroy` is asked to delete |
+//! | `TakeOwnership` | the host record, with the ID and marked as unfinished, is on disk before any other file |
+//! | `Write` | the settings, the unit and, if it was missing, the agent are completely written; nothing reads them yet |
+//! | `Take` | either a verified snapshot is stored, or nothing is kept |
+//! | `UpdateAgent` | the agent of this provider version is installed and the service runs it; no other service restarts |
+//! | `Start` | the service is enabled, and the running process has read the current files |
+//! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless `Destroy` purges |
 
 mod next;
 mod refusal;
@@ -29,54 +29,54 @@ pub use self::steps::Step;
 use crate::host::{MachineId, Owner};
 use crate::name::{Name, OnDestroy};
 
-/// What was seen.
+/// Observed state of a backup on all its hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// The hosts that are specified. None: unobserved.
+    /// The configured hosts. `None` marks an unobserved host.
     pub hosts: BTreeMap<Name, Option<Facts>>,
-    /// Those that are not any more.
+    /// Hosts that are in the state but no longer in the configuration.
     pub former: BTreeMap<Name, Option<Facts>>,
-    /// Whether there is a state.
+    /// True if the backup already has a Terraform state.
     pub is_known: bool,
-    /// Whether a snapshot is to be taken, whatever the schedule specifies.
+    /// True if a snapshot must be taken now, regardless of the schedule.
     pub needs_snapshot: bool,
 }
 
-/// A host that answered completely.
+/// Observed state of a host that answered completely.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// Which machine it is.
+    /// Identity of the machine.
     pub machine: MachineId,
-    /// Whose it is.
+    /// Owner of the backup on this host, according to the host record.
     pub owner: Owner,
-    /// A file of another party in the place of one of ours.
+    /// Path of a third-party file that is in the place of one of the backup's files.
     pub foreign: Option<String>,
-    /// Settings and unit are as specified, and there is an agent.
+    /// True if the settings and the unit are as configured, and an agent is installed.
     pub is_written: bool,
-    /// Which agent takes the snapshots.
+    /// Version of the agent that takes the snapshots.
     pub agent: Agent,
-    /// The service runs, and has read them.
+    /// True if the service is running with the current settings and unit.
     pub runs: bool,
-    /// Its member runs.
+    /// True if the etcd member on this host is running.
     pub has_member: bool,
-    /// The disk for its snapshots is not mounted.
+    /// The disk of the snapshot directory, if it is not mounted.
     pub missing_disk: Option<MissingDisk>,
 }
 
-/// The binary that the service runs. Its digest identifies it.
+/// Version of the agent binary that the service runs, identified by its digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agent {
-    /// That of this provider, or none yet.
+    /// The agent of this provider version, or no agent yet.
     Current,
-    /// That of another version of the provider.
+    /// The agent of another provider version.
     Outdated,
 }
 
-/// The spec when a backup ends.
+/// Settings for destroying a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leave {
-    /// What becomes of the snapshots.
+    /// The choice between keeping and deleting the snapshots.
     pub on_destroy: OnDestroy,
-    /// Hosts whose machines are gone permanently: nothing waits for them.
+    /// Hosts whose machines are gone permanently. The destroy does not wait for them.
     pub lost_hosts: BTreeSet<Name>,
 }

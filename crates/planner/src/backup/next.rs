@@ -1,4 +1,4 @@
-//! Facts in, one step out.
+//! Choice of the next backup step from the observed state.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::{Name, OnDestroy};
 
-/// The one next step towards a backup on all specified hosts, and on no others.
+/// Returns the next step towards a backup that runs on all configured hosts and on no others.
 ///
 /// # Guarantees
-/// - Nothing is begun, overwritten or removed on a host that did not answer, or that is another's.
-/// - A service runs only with what was written whole. The snapshot that was asked for is taken before it starts: what does
-///   not work is found out by the apply.
-/// - Agents are updated on one host at a time, the next one only when all services run that were updated before: while one
-///   restarts, the others take what is due.
-/// - What is as desired stays untouched: then it is done.
+/// - Nothing is created, overwritten or removed on a host that did not answer or that another resource owns.
+/// - A service starts only after its files are completely written. A requested snapshot is taken before the service starts, so that the
+///   apply reveals settings that do not work.
+/// - Agents are updated one host at a time, and only while all previously updated services run. While one service restarts, the others
+///   take any snapshot that is due.
+/// - A host in the desired state is not touched. When all hosts are in that state, the planner is done.
 pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse(observed) {
         return Next::Refuse(refusal);
@@ -50,7 +50,7 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     }
 }
 
-/// On a host that has a member, and a place for what it takes.
+/// Chooses a host for the requested snapshot: one whose member is running and whose snapshot disk is not missing.
 fn take(observed: &Observed) -> Next<Step, Refusal> {
     let members = || seen(&observed.hosts).filter(|it| it.1.has_member);
     if let Some((host, _)) = members().find(|it| it.1.missing_disk.is_none()) {
@@ -63,11 +63,12 @@ fn take(observed: &Observed) -> Next<Step, Refusal> {
     })
 }
 
-/// The one next step towards no backup at all.
+/// Returns the next step towards removing the backup from all hosts.
 ///
 /// # Guarantees
-/// - Nothing ends while a host that is not lost is unreachable: one that is left would continue alone.
-/// - It is done only when every other host has reported that nothing is there. What is another's stays.
+/// - Nothing is stopped while a host is unreachable and not declared lost, because that host would keep taking snapshots.
+/// - The planner is done only when every host that is not lost reports no trace of the backup. Anything that another resource owns
+///   stays.
 pub fn leave(spec: &Leave, observed: &Observed) -> Next<Step, Refusal> {
     let all = observed.hosts.iter().chain(&observed.former);
     let is_awaited =
@@ -84,7 +85,7 @@ pub fn leave(spec: &Leave, observed: &Observed) -> Next<Step, Refusal> {
     Next::Act(Step::Destroy { hosts, purges: spec.on_destroy == OnDestroy::Purge })
 }
 
-/// What a step is expected to do.
+/// Applies the expected effect of a step to `observed`.
 pub fn predict(observed: &mut Observed, step: &Step) {
     let on = |map: &mut BTreeMap<Name, Option<Facts>>, hosts: &[Name], change: fn(&mut Facts)| {
         map.iter_mut()
@@ -186,7 +187,7 @@ mod tests {
 
     const OURS: Owner = Owner::Ours { is_current: true };
 
-    /// All steps, and how it ends.
+    /// Runs the planner to the end, and returns all steps and the outcome.
     fn steps_until_done(
         mut it: Observed,
         next: impl Fn(&Observed) -> Next<Step, Refusal>,
@@ -228,7 +229,7 @@ mod tests {
             steps_until_done(new.clone(), next),
             ["c must answer before the backup is made: nothing is begun without them"]
         );
-        // What is there already continues without it.
+        // An existing backup continues without the unreachable host.
         let mut old = observed(&[("a", Some(facts("1", OURS))), ("c", None)]);
         assert_eq!(steps_until_done(old.clone(), next), [""; 0]);
         old.former.insert(name("b"), Some(facts("2", OURS)));
@@ -255,7 +256,7 @@ mod tests {
             observed(&[("a", outdated("1")), ("b", Some(facts("2", OURS))), ("c", outdated("3"))]);
         assert_eq!(steps_until_done(found.clone(), next), [update("a"), update("c")]);
 
-        // The service did not become ready: no other host loses its own.
+        // The updated service did not become ready, so no other host is updated until it runs.
         let updated = Facts { runs: false, ..facts("1", OURS) };
         found.hosts.insert(name("a"), Some(updated));
         assert_eq!(
@@ -263,7 +264,7 @@ mod tests {
             ["start backups on a".to_owned(), update("c")]
         );
 
-        // New settings are read by the new agent alone: each service restarts once.
+        // Only the new agent reads the new settings, so each service restarts once.
         for facts in found.hosts.values_mut().flatten() {
             (facts.is_written, facts.runs, facts.agent) = (false, true, Agent::Outdated);
         }
@@ -344,7 +345,7 @@ mod tests {
             it.needs_snapshot = needs_snapshot;
             for (at, (owner, [is_written, runs, has_member, is_former, is_outdated])) in hosts.iter().enumerate() {
                 let owners = [Owner::Unowned, Owner::Unfinished, OURS, Owner::Ours { is_current: false }];
-                // The fifth is unreachable.
+                // The fifth case, which has no owner, is an unreachable host.
                 let owner = owners.get(usize::from(*owner)).cloned();
                 let agent = if *is_outdated { Agent::Outdated } else { Agent::Current };
                 let found = owner.map(|owner| Facts {

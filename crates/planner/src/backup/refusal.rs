@@ -1,4 +1,4 @@
-//! Why the planner does not continue.
+//! Refusals of the backup planner.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,74 +7,74 @@ use formats::backup::MissingDisk;
 
 use crate::name::{List, Name};
 
-/// Why the planner does not continue. Each text ends with the way out where there is one.
+/// A reason why the planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Before anything is there, a host that does not answer may be one that does not exist.
+    /// These hosts did not answer during creation. Without a state, such a host may not exist at all.
     #[error("{} must answer before the backup is made: nothing is begun without them", List(.0))]
     StateUnknown(Vec<Name>),
-    /// An object of the same kind and name.
+    /// Another resource of the same kind and name owns the host.
     #[error("{name} belongs to {owner}")]
     Foreign {
         /// The host.
         name: Name,
-        /// Whose it is.
+        /// Description of the owner.
         owner: String,
     },
-    /// What a later provider wrote.
+    /// A newer provider version wrote the host record.
     #[error(
         "the record on {name} has format {format}: use the provider that wrote it, or a later one"
     )]
     Newer {
         /// The host.
         name: Name,
-        /// Of its record.
+        /// Format version of the record.
         format: u32,
     },
-    /// A file that we did not write.
+    /// A file that the provider did not write is in the place of one of the backup's files.
     #[error("{path} on {name} is not of this provider: move it away")]
     ForeignFile {
         /// The host.
         name: Name,
-        /// The file.
+        /// Path of the file.
         path: String,
     },
-    /// Two keys lead to one machine.
+    /// Two host entries refer to the same machine.
     #[error("{other} and {name} are the same machine")]
     SameMachine {
-        /// The later one.
+        /// The host whose name sorts later.
         name: Name,
-        /// The earlier one.
+        /// The host whose name sorts earlier.
         other: Name,
     },
-    /// No host to ask for data.
+    /// No reachable host has a running member to take a snapshot from.
     #[error("a snapshot cannot be taken: etcd runs on none of the hosts that answer")]
     NoMember,
-    /// Each host that could take one lacks the disk for it.
+    /// The snapshot disk is missing on every host that has a running member.
     #[error(
         "a snapshot cannot be taken on {name}: {disk}. Mount it there, or choose another `directory`"
     )]
     DiskMissing {
         /// The host.
         name: Name,
-        /// What is missing.
+        /// The disk that is not mounted.
         disk: MissingDisk,
     },
-    /// A destroy cannot clean them.
+    /// A destroy cannot clean up these hosts, because they are unreachable.
     #[error(
         "{} cannot be reached, and would continue taking snapshots. Make it reachable, or, if its machine is gone permanently, set {}, apply, and destroy again",
         List(hosts),
         LostHosts(lost_hosts)
     )]
     UnreachableAtDestroy {
-        /// Which.
+        /// The unreachable hosts.
         hosts: Vec<Name>,
-        /// What the attribute would have to be.
+        /// The value of `lost_hosts` that would let the destroy continue.
         lost_hosts: BTreeSet<Name>,
     },
 }
 
-/// The attribute as the configuration writes it: `lost_hosts = ["a", "b"]`.
+/// The attribute `lost_hosts`, displayed in configuration syntax: `lost_hosts = ["a", "b"]`.
 #[derive(Clone, Copy, Debug)]
 pub struct LostHosts<'a>(pub &'a BTreeSet<Name>);
 

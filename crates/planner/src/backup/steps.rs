@@ -1,32 +1,32 @@
-//! One thing to do. What each must guarantee is in the documentation of [`super`].
+//! Steps of the backup planner. The documentation of [`super`] lists what each step must guarantee.
 
 use std::fmt;
 
 use crate::Kind;
 use crate::name::{List, Name};
 
-/// One thing to do.
+/// A step of the backup planner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Write the record of an unfinished creation.
+    /// Write the host record, marked as an unfinished creation.
     TakeOwnership(Vec<Name>),
-    /// Write settings and unit, and the agent where there is none.
+    /// Write the settings and the unit, and install the agent if there is none.
     Write(Vec<Name>),
     /// Take a snapshot now.
     Take(Name),
-    /// Replace the agent by that of this provider, and restart the service that runs it.
+    /// Replace the agent with that of this provider version, and restart the service that runs it.
     UpdateAgent(Name),
-    /// Let the service run with what is there.
+    /// Start or restart the service with the files that are on the host.
     Start(Vec<Name>),
-    /// Remove all but the snapshots from hosts that leave.
+    /// Remove everything except the snapshots from hosts that are no longer configured.
     Decommission(Vec<Name>),
-    /// Write what was applied into the records.
+    /// Write the applied configuration to the host records.
     Record(Vec<Name>),
-    /// End the backup on these hosts.
+    /// Remove the backup from its hosts.
     Destroy {
-        /// Which.
+        /// The hosts to clean up.
         hosts: Vec<Name>,
-        /// And delete the snapshots.
+        /// True if the snapshots are deleted too.
         purges: bool,
     },
 }

@@ -1,4 +1,4 @@
-//! What a record set holds.
+//! Types and contents of DNS record sets.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,58 +14,58 @@ pub enum Type {
     A,
     /// IPv6 addresses.
     Aaaa,
-    /// Another name for the same thing.
+    /// An alias for another name.
     Cname,
-    /// Texts.
+    /// Text records.
     Txt,
 }
 
-/// The text names none of the types.
+/// Error for a record type that is unknown or unsupported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it is none of A, AAAA, CNAME and TXT")]
 pub struct NoType;
 
-/// One record, without its name. Two spellings of the same are equal.
+/// The data of one record, without its name. Different spellings of the same value compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Data {
     /// An IPv4 address.
     A(Ipv4Addr),
     /// An IPv6 address.
     Aaaa(Ipv6Addr),
-    /// The name that is meant.
+    /// The target of an alias.
     Cname(Name),
-    /// A text. How it is cut into pieces of at most 255 bytes means nothing (RFC 7208, section 3.3).
+    /// A text. Its division into strings of at most 255 bytes is not significant (RFC 7208, section 3.3).
     Txt(Vec<u8>),
 }
 
-/// Why a text is not a record.
+/// Error from parsing the data of a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DataError {
-    /// No IPv4 address.
+    /// The text is not an IPv4 address.
     #[error("{0:?} is not an IPv4 address")]
     A(String, #[source] AddrParseError),
-    /// No IPv6 address.
+    /// The text is not an IPv6 address.
     #[error("{0:?} is not an IPv6 address")]
     Aaaa(String, #[source] AddrParseError),
-    /// No name.
+    /// The text is not a DNS name.
     #[error("{0:?} is not a valid name")]
     Cname(String, #[source] NameError),
 }
 
-/// All records of one name and type, with the time that they may be kept by the client that asked for them.
+/// All records of one name and type, with their TTL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Records {
-    /// In seconds.
+    /// Time for which clients may cache the records, in seconds.
     pub ttl: u32,
-    /// In any order on the wire.
+    /// The records. Their order in a DNS message is not significant.
     pub data: BTreeSet<Data>,
 }
 
 impl Data {
-    /// Reads what the user wrote.
+    /// Parses record data as the user writes it in the configuration.
     ///
     /// # Errors
-    /// It is not a record of this type.
+    /// The text is not valid for this record type.
     pub fn parse(ty: Type, text: &str) -> Result<Self, DataError> {
         let owned = || text.to_owned();
         Ok(match ty {
@@ -77,7 +77,7 @@ impl Data {
     }
 }
 
-/// As a state has it. A text that is not UTF-8 is shown as far as it is.
+/// Formats the data as the Terraform state stores it. Invalid UTF-8 in a text becomes replacement characters.
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -89,7 +89,7 @@ impl fmt::Display for Data {
     }
 }
 
-/// `10.0.0.1, 10.0.0.2 for 30 s`
+/// Formats the set as `10.0.0.1, 10.0.0.2 for 30 s`.
 impl fmt::Display for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data: Vec<_> = self.data.iter().map(ToString::to_string).collect();

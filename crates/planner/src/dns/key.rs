@@ -1,4 +1,4 @@
-//! Which record set is meant.
+//! Identity of a record set.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,44 +6,44 @@ use std::str::FromStr;
 use super::data::NoType;
 use super::{Name, NameError, Type};
 
-/// A record set by its place. Its text, `zone/name/type` in lower case, is the id of the resource.
+/// The zone, name and type that identify a record set. Its text form, `zone/name/type` in lower case, is the ID of the resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// The zone that it is in.
+    /// The zone that contains the record set.
     pub zone: Name,
-    /// The whole name, with the zone.
+    /// Fully qualified name, including the zone.
     pub name: Name,
     /// The type of its records.
     pub ty: Type,
 }
 
-/// Why there can be no such record set.
+/// Error from building or parsing a [`Key`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// No zone.
+    /// The zone is invalid.
     #[error("the zone is not a valid name")]
     Zone(#[source] NameError),
-    /// No name.
+    /// The name is invalid, or too long together with the zone.
     #[error("the name is not one that a zone can hold")]
     Name(#[source] NameError),
-    /// No type.
+    /// The record type is not supported.
     #[error("the type is not known")]
     Type(#[source] NoType),
-    /// RFC 1034, section 3.6.2: an alias stands alone, and each zone has records at its own name.
+    /// A CNAME at the zone apex. A CNAME cannot coexist with other records, and the apex always has some (RFC 1034, section 3.6.2).
     #[error(
         "a zone itself cannot be a CNAME: SOA and NS records stand at its name, and a CNAME stands alone"
     )]
     AliasOfZone,
-    /// No id.
+    /// The ID does not have three parts.
     #[error("{0:?} is not of the form `<zone>/<name>/<type>`")]
     Form(String),
 }
 
 impl Key {
-    /// The record set `name` of `zone`.
+    /// Creates the key of the record set `name` in `zone`.
     ///
     /// # Errors
-    /// One of the three does not fit.
+    /// The zone, name or type is invalid, or the key would be a CNAME at the zone apex.
     pub fn new(zone: &str, name: &str, ty: &str) -> Result<Self, KeyError> {
         let zone: Name = zone.parse().map_err(KeyError::Zone)?;
         let name = Name::within(name, &zone).map_err(KeyError::Name)?;
@@ -54,7 +54,7 @@ impl Key {
         Ok(Self { zone, name, ty })
     }
 
-    /// The name without the zone; `@` for the zone itself.
+    /// Returns the name relative to the zone, or `@` for the zone apex.
     pub fn relative(&self) -> &str {
         self.name.relative_to(&self.zone).unwrap_or("@")
     }

@@ -1,4 +1,4 @@
-//! Record sets in the DNS: what they are called, what they hold, and what is to be done about one.
+//! DNS record sets: their names, their data, and the planner that reconciles one set.
 
 mod data;
 mod key;

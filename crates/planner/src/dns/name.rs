@@ -1,4 +1,4 @@
-//! Names of the DNS, as they are compared: in lower case, without a dot at the end.
+//! DNS names, normalised for comparison: in lower case and without a trailing dot.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,36 +7,36 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(String);
 
-/// Why a text is not a valid name.
+/// Error from parsing a DNS name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing, or nothing between two dots.
+    /// The name is empty, or has an empty label.
     #[error("a label is empty")]
     Empty,
-    /// Internationalised names travel in another form.
+    /// A label is not ASCII. Internationalised names must be written in Punycode.
     #[error("{0:?} has letters beyond ASCII: write it in its ASCII form, which begins with `xn--`")]
     Foreign(String),
-    /// A sign that names of hosts and services do not have.
+    /// A label has a character that is not allowed in host and service names.
     #[error("{0:?} has signs other than letters, digits, `-` and `_`")]
     Sign(String),
-    /// RFC 1035, section 2.3.4.
+    /// A label exceeds 63 characters (RFC 1035, section 2.3.4).
     #[error("{0:?} is longer than 63 characters")]
     LongLabel(String),
-    /// RFC 1035, section 2.3.4: 255 bytes on the wire, of which a name in text lacks two.
+    /// The name exceeds 253 characters, which take 255 bytes on the wire (RFC 1035, section 2.3.4).
     #[error("it has {0} characters, and a name at most 253")]
     Long(usize),
 }
 
-/// Signs of the longest name.
+/// Maximum length of a name, in characters.
 const MOST: usize = 253;
-/// Signs of the longest label.
+/// Maximum length of a label, in characters.
 const MOST_OF_LABEL: usize = 63;
 
 impl Name {
-    /// The name `relative` in `zone`; `@` is the zone itself.
+    /// Returns the fully qualified name for `relative` in `zone`. `@` means the zone apex.
     ///
     /// # Errors
-    /// It is not a valid name, or too long together with the zone.
+    /// `relative` is not a valid name, or is too long together with the zone.
     pub fn within(relative: &str, zone: &Self) -> Result<Self, NameError> {
         if relative == "@" {
             return Ok(zone.clone());
@@ -45,17 +45,17 @@ impl Name {
         format!("{relative}.{zone}").parse()
     }
 
-    /// A name as a server sent it, whatever it holds: nothing of the kind is ever sent back as a spec.
+    /// Normalises a name that a server sent, without validating it. Such a name is never sent back as desired state.
     pub fn received(text: &str) -> Self {
         Self(text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase())
     }
 
-    /// The labels, from the left.
+    /// Returns the labels from left to right.
     pub fn labels(&self) -> impl Iterator<Item = &str> {
         self.0.split('.')
     }
 
-    /// What stands before the zone; `@` for the zone itself. `None` if the name is not in the zone.
+    /// Returns the part of the name before the zone, `@` for the zone apex, or `None` if the name is not in the zone.
     pub fn relative_to(&self, zone: &Self) -> Option<&str> {
         match self.0.strip_suffix(zone.0.as_str())? {
             "" => Some("@"),

@@ -1,73 +1,73 @@
-//! What is to be done about one record set.
+//! Planner for one DNS record set.
 //!
-//! There is no step that adds a record to a set: a set is created whole where there is none, replaced whole, or removed
-//! whole. So nothing is ever merged into what another party has put there.
+//! No step adds a record to an existing set. A set is always created, replaced or removed as a whole, so records are never merged with
+//! those of a third party.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Data, Name, Records};
 
-/// What is wanted of a record set.
+/// Desired state of a record set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired {
-    /// The set; `None` when there is to be none.
+    /// The desired records. `None` if the set must not exist.
     pub records: Option<Records>,
-    /// What the set held when it was last seen as ours; `None` when it never was.
+    /// The records of the set when this resource last owned it. `None` if it never has.
     pub owned: Option<BTreeSet<Data>>,
-    /// Whether a set of another party may be replaced.
+    /// True if a set that a third party created or changed may be replaced.
     pub adopts: bool,
 }
 
-/// What a server that answers for the zone reports.
+/// State of a record set, as an authoritative server reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observed {
     /// There is no such set.
     Absent,
-    /// The set.
+    /// The set exists with these records.
     Present(Records),
-    /// The name is an alias of another one, so that it cannot have records of other types.
+    /// The name is an alias (CNAME) of this name, so it cannot have records of other types.
     Alias(Name),
-    /// The name has records of other types, so that it cannot be an alias.
+    /// The name has records of other types, so it cannot become an alias.
     Occupied,
 }
 
-/// One message to the server.
+/// One DNS update to send to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Create the set, unless there is one.
     Create,
-    /// Replace the set, if it holds what was seen.
+    /// Replace the set, provided that it still has the observed records.
     Replace,
-    /// Remove the set, if it holds what was seen.
+    /// Remove the set, provided that it still has the observed records.
     Remove,
 }
 
-/// Why nothing is done.
+/// A reason why the planner refuses to change the record set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A set that was never ours.
+    /// The set exists, and this resource never owned it.
     #[error("it exists already, and holds {0}")]
     Foreign(Records),
-    /// Ours, until an administrator changed it.
+    /// This resource owned the set, but someone changed it outside Terraform.
     #[error("it was changed outside Terraform meanwhile: it holds {0}")]
     Changed(Records),
-    /// An alias.
+    /// The name is an alias, so it cannot have other records.
     #[error("the name is an alias (CNAME) of {0}, and an alias stands alone")]
     Alias(Name),
-    /// No alias.
+    /// An alias is desired, but the name has records of other types.
     #[error("the name has records of other types, and an alias (CNAME) stands alone")]
     Occupied,
 }
 
-/// The next message; none when all is as desired. A TTL that an administrator changed is repaired, and never a reason to
-/// refuse.
+/// Returns the next update, or `None` if the set is as desired. A TTL that was changed outside Terraform is repaired, and never causes a
+/// refusal.
 ///
 /// # Errors
-/// Nothing must be done.
+/// The update would overwrite foreign records, or would put a CNAME next to other records.
 pub fn next(desired: &Desired, observed: &Observed) -> Result<Option<Step>, Refusal> {
     match (observed, &desired.records) {
-        // What was ours is gone, and what may stand there instead is not ours to remove.
+        // The owned set is gone. Any records that replaced it belong to someone else and must stay.
         (Observed::Absent | Observed::Alias(_) | Observed::Occupied, None) => Ok(None),
         (Observed::Absent, Some(_)) => Ok(Some(Step::Create)),
         (Observed::Present(seen), Some(wanted)) if seen == wanted => Ok(None),
@@ -75,7 +75,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Result<Option<Step>, Refu
             let step = if wanted.is_some() { Step::Replace } else { Step::Remove };
             match &desired.owned {
                 Some(owned) if *owned == seen.data => Ok(Some(step)),
-                // Another run of ours may have come this far.
+                // An earlier run may already have written the desired records.
                 Some(_) if wanted.as_ref().is_some_and(|it| it.data == seen.data) => Ok(Some(step)),
                 _ if desired.adopts && wanted.is_some() => Ok(Some(step)),
                 Some(_) => Err(Refusal::Changed(seen.clone())),
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use crate::dns::Type;
 
-    /// `1 2/30`: addresses by their last number, and the TTL; `-` is none.
+    /// Parses a set such as `1 2/30`: the last octet of each address, then the TTL. `-` means no set.
     fn records(text: &str) -> Option<Records> {
         let (data, ttl) = text.split_once('/')?;
         let one = |it: &str| Data::parse(Type::A, &format!("10.0.0.{it}")).unwrap();
@@ -161,7 +161,7 @@ mod tests {
         check("1/60", "1/30", "1/30", false, "replace");
         check("1/30", "2/30", "1/30", false, "done");
         check("1/30", "2/30", "-", false, "create");
-        // An update of which only the records got there is finished.
+        // The records are already as desired but the TTL is not, so the update is completed.
         check("1/60", "2/30", "1/30", false, "replace");
         check("1/30", "2/30", "3/30", false, "refuse: it was changed outside Terraform meanwhile");
         check(
