@@ -1,4 +1,4 @@
-//! Where things are on a host, and what they are to contain.
+//! Paths and contents of a backup's files on a host.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,49 +13,49 @@ use planner::name::{ClusterName, Name};
 
 use crate::actions::{OwnedResource, etcd};
 
-/// What stands for the binary in a stamp, wherever it is.
+/// Fixed path that represents the agent binary in a stamp, regardless of where it is installed.
 pub(super) const PROGRAM: &str = "/usr/local/lib/ha/backup/ha-agent";
 const DIRECTORY: &str = "/etc/etcd-backup";
-/// Of the file with the keys.
+/// File mode of the store's credentials file.
 pub(super) const KEYS_MODE: u32 = 0o600;
-/// Where snapshots wait for a store.
+/// Directory in which snapshots wait for their upload to a store.
 const WAITING: &str = "/var/lib/ha/backups";
 
-/// Where snapshots go.
+/// Destination of snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Where {
-    /// On each host.
+    /// A directory on each host.
     Directory(String),
-    /// Into one for all hosts.
+    /// An object store that all hosts share.
     Store(Arc<ObjectStore>),
 }
 
-/// The spec, and what stands around it.
+/// Configuration of a backup, and the context of the current run.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
-    /// Of the backup.
+    /// Name of the backup.
     pub name: ClusterName,
-    /// Of the cluster.
+    /// Name of the cluster.
     pub cluster: ClusterName,
-    /// The id of the cluster in Terraform.
+    /// Terraform ID of the cluster.
     pub cluster_id: String,
-    /// Five fields of cron, and a time zone.
+    /// Five-field cron expression and time zone.
     pub schedule: (String, String),
-    /// Where they go.
+    /// Destination of the snapshots.
     pub into: Where,
-    /// How they are stored.
+    /// Compression of the snapshots.
     pub compression: Compression,
-    /// Which of them stay.
+    /// Retention policy.
     pub retention: Retention,
-    /// Whose hosts they are.
+    /// Identity of the resource, as the host records store it.
     pub own: OwnedResource,
     /// Hosts whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
-    /// Whether there is a state.
+    /// True if the backup already has a Terraform state.
     pub is_known: bool,
-    /// Whether one is to be taken now.
+    /// True if a snapshot must be taken in this run.
     pub needs_snapshot: bool,
-    /// Who has the agents.
+    /// Connections to the hosts, which also provide the agent binaries.
     pub hosts: Arc<Hosts>,
 }
 
@@ -73,18 +73,18 @@ pub(super) fn settings_path(title: &str) -> String {
 }
 
 impl RunConfig {
-    /// What distinguishes this backup from all others on a host. No name has a `_`.
+    /// Returns the name that identifies a backup on a host. It is unambiguous, because cluster and backup names contain no `_`.
     pub fn called(cluster: &str, name: &str) -> String {
         format!("{cluster}_{name}")
     }
 
-    /// Its snapshots.
+    /// Returns the filter that matches the snapshots of this backup.
     pub fn selection(&self) -> Selection<'_> {
         let (cluster, backup) = (self.cluster.as_str(), self.name.as_str());
         Selection { cluster, resource: &self.cluster_id, backup }
     }
 
-    /// The directory on each host. With a store: where snapshots lie until it has them.
+    /// Returns the snapshot directory on each host. With a store, snapshots stay there only until they are uploaded.
     pub fn directory(&self) -> String {
         match &self.into {
             Where::Directory(path) => path.clone(),
@@ -92,7 +92,7 @@ impl RunConfig {
         }
     }
 
-    /// The store, if they go to one.
+    /// Returns the object store, if snapshots go to one.
     pub(super) fn store(&self) -> Option<&Arc<ObjectStore>> {
         match &self.into {
             Where::Directory(_) => None,
@@ -100,7 +100,7 @@ impl RunConfig {
         }
     }
 
-    /// What proves to the store who asks. None: nothing is to lie there.
+    /// Returns the content of the store's credentials file, or `None` if the file must not exist.
     pub(super) fn keys(&self) -> Option<String> {
         self.store()?.keys.as_ref()?.print().ok()
     }
@@ -134,30 +134,31 @@ impl RunConfig {
     }
 }
 
-/// A host of the cluster.
+/// Settings of the backup that are specific to one host of the cluster.
 #[derive(Clone, Debug)]
 pub struct HostLayout {
-    /// The key of its member.
+    /// Key of the host's etcd member.
     pub key: Name,
-    /// How errors call it.
+    /// Name of the host in error messages.
     pub host: HostName,
-    /// Where clients reach its member.
+    /// Client address of the host's member.
     pub endpoint: SocketAddr,
-    /// How many come before it.
+    /// Number of members that take their turn before this one when the leader fails to take a snapshot.
     pub rank: u32,
-    /// What stands before each path in what binaries are given.
+    /// Prefix for each path that is passed to a binary.
     pub root: String,
-    /// Where the host keeps binaries.
+    /// Directory in which the host keeps binaries.
     pub binaries: String,
 }
 
 impl HostLayout {
-    /// The binary that stays when the one that speaks to us is gone. All backups of a host share it.
+    /// Returns the path of the permanently installed agent, which outlives the agent of the provider's session. All backups on a host
+    /// share it.
     pub(super) fn program(&self) -> String {
         format!("{}/backup/ha-agent", self.binaries)
     }
 
-    /// The files that are to lie there: settings and unit. None: no unit can hold the spec.
+    /// Returns the desired settings file and unit, or `None` if the configuration cannot be expressed as a unit.
     pub(super) fn files(&self, run_config: &RunConfig) -> Option<[File; 2]> {
         let at = etcd::client_files(run_config.cluster.as_str());
         let settings = Settings::new(
@@ -194,15 +195,15 @@ impl HostLayout {
         if root.is_empty() {
             it.after = vec!["network-online.target".to_owned(), run_config.member_unit()];
             it.wants = vec!["network-online.target".to_owned()];
-            // The directory may be anywhere, and on a disk that is mounted later: no path is hidden or read-only.
+            // No path is hidden or read-only, because the snapshot directory may be anywhere, even on a disk that is mounted later.
             it.hardening = [Hardening::Privileges, Hardening::Memory].into();
-            // To read the key of the member, and to write where another user owns the directory.
+            // These allow reading the member's key, and writing to a directory that another user owns.
             let capabilities = ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER"];
             it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
         } else {
             it.arguments.extend(["--root", root].map(str::to_owned));
         }
-        // The agent turns core dumps off itself.
+        // The inline unit has no `LimitCORE`, but the agent disables core dumps itself.
         let unit = service::render_inline(&Definition::new(it).ok()?);
         Some([
             file(run_config.settings_path(), settings.print().ok()?, 0o600),

@@ -1,7 +1,6 @@
-//! Backups of etcd: what is seen of them on the hosts, and how each step of the planner is done.
+//! Observation of etcd backups on hosts, and execution of the backup planner's steps.
 //!
-//! [`Backups`] is the world of one run. The snapshots themselves are taken by a service on the hosts; [`stored`] reports
-//! what there is.
+//! [`Backups`] implements the engine's `World` for one run. A service on the hosts takes the snapshots, and [`stored`] lists them.
 
 mod check;
 mod layout;
@@ -25,25 +24,25 @@ pub use self::stored::{Stored, stored, stored_in};
 use crate::actions::{former_key, is_former, parted, seen};
 use crate::engine::{Fleet, World};
 
-/// What this resource is called in records.
+/// Kind of this resource in host records.
 pub const KIND: &str = "etcd_backup";
 
-/// The world of one run.
+/// State of one run of the engine for a backup.
 #[derive(Debug)]
 pub struct Backups<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
-    /// By the keys of the fleet.
+    /// Layout of each host, by its key in the fleet.
     layouts: BTreeMap<String, HostLayout>,
-    /// The end of it is wanted.
+    /// Set if the backup is being destroyed.
     leaves: Option<Leave>,
     observations: BTreeMap<String, HostObservation>,
-    /// The snapshot that was asked for.
+    /// True once this run has taken the requested snapshot.
     is_taken: bool,
 }
 
 impl<'a> Backups<'a> {
-    /// Nothing is checked yet. `leaves`: no backup at all is wanted.
+    /// Prepares a run without contacting any host. Pass `leaves` to destroy the backup.
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
@@ -54,12 +53,12 @@ impl<'a> Backups<'a> {
         Self { fleet, run_config, layouts, leaves, observations, is_taken: false }
     }
 
-    /// What was seen last of each host that answered, by the keys of the fleet.
+    /// Returns the latest observation of each host that answered, by its key in the fleet.
     pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
         &self.observations
     }
 
-    /// The id that the backup has, or gets: that of a creation that stopped partway is kept.
+    /// Returns the ID of the backup. A run that resumes an interrupted creation keeps the ID of that creation.
     pub fn id(&self) -> &str {
         &self.run_config.own.id
     }
@@ -91,7 +90,7 @@ impl<'a> Backups<'a> {
         Observed { hosts, former, is_known: self.run_config.is_known, needs_snapshot }
     }
 
-    /// The wanted hosts of these keys; the former one where there is no other, or `is_former`.
+    /// Returns the fleet keys of these hosts. Uses the key of the former host if `is_former` is set or the host has no current entry.
     fn keys(&self, hosts: &[Name], is_former: bool) -> BTreeSet<String> {
         let key = |it: &Name| {
             let own = it.to_string();
@@ -120,7 +119,7 @@ impl World for Backups<'_> {
     }
 }
 
-/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
+/// Observes every host without locking it, for a read. Returns the observations, and the error of each host that did not answer.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,

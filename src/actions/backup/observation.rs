@@ -1,4 +1,4 @@
-//! One host in one observation.
+//! Observation of a backup on one host.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use sha256::Sha256;
 use super::layout::{HostLayout, KEYS_MODE, PROGRAM, RunConfig};
 use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
 
-/// How the sentence of drift ends for a host whose agent is to be updated.
+/// End of the drift message for a host whose agent must be updated.
 pub const OTHER_AGENT: &str = "the backup agent is of another provider version";
 
-/// A host that answered completely.
+/// Observed state of a host that answered completely.
 #[derive(Clone, Debug)]
 pub struct HostObservation {
     pub(super) facts: Facts,
-    /// What its record states of an object of this kind and name.
+    /// Marker from the host's record for a resource of this kind and name.
     pub(super) marker: Option<Marker>,
-    /// What is to lie there.
+    /// The desired settings file and unit.
     pub(super) files: [File; 2],
-    /// The digest of the agent that is to lie there.
+    /// Digest of the desired agent binary.
     agent: [u8; 32],
-    /// What is in its place: its digest.
+    /// Digest of the installed agent binary, if there is one.
     program: Option<Vec<u8>>,
     keys: Keys,
     edited: Vec<String>,
@@ -34,14 +34,14 @@ pub struct HostObservation {
     host_key: Option<String>,
 }
 
-/// What proves to a store who asks.
+/// State of the store's credentials file on a host.
 #[derive(Clone, Copy, Debug)]
 struct Keys {
-    /// Stands for what is to lie there.
+    /// Digest of the desired file. `None` if the file must not exist.
     specified: Option<[u8; 32]>,
-    /// Something does.
+    /// True if something exists at the file's path.
     are_there: bool,
-    /// It is that, or nothing is to be there.
+    /// True if the file has the desired content and mode, or is absent as desired.
     are_right: bool,
 }
 
@@ -63,22 +63,22 @@ impl Keys {
 }
 
 impl HostObservation {
-    /// The key that the host has proven to have, for pinning. None for a local one.
+    /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
     }
 
-    /// Whether it is as specified, and its record shows it.
+    /// Returns true if the host's record names this backup, its files are as configured, and the service runs with them.
     pub fn is_joined(&self) -> bool {
         self.facts.owner.is_us() && self.facts.is_written && self.facts.runs
     }
 
-    /// Whether anything of the backup is there.
+    /// Returns true if the host's record names this backup as its owner.
     pub fn is_ours(&self) -> bool {
         self.facts.owner.is_us()
     }
 
-    /// What an apply would repair here.
+    /// Returns a message for each difference on this host that an apply would repair.
     pub fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<String> {
         let (key, unit) = (&layout.key, run_config.unit());
         if !self.is_ours() {
@@ -102,17 +102,17 @@ impl HostObservation {
         found
     }
 
-    /// Stands for all that the service reads when it starts with the agent of this provider.
+    /// Returns the digest of everything that the service reads at startup, assuming the agent of this provider version.
     pub(super) fn stamp(&self) -> [u8; 32] {
         stamp_of(&self.files, Some(&self.agent), self.keys.specified)
     }
 
-    /// Whether something is in the place of the agent.
+    /// Returns true if an agent binary of any version is installed.
     pub(super) fn has_program(&self) -> bool {
         self.program.is_some()
     }
 
-    /// Whether it is the agent of this provider.
+    /// Returns true unless the installed agent is from another provider version.
     pub(super) fn has_agent(&self) -> bool {
         self.facts.agent == Agent::Current
     }
@@ -139,7 +139,7 @@ fn stamp_of(files: &[File; 2], program: Option<&[u8]>, keys: Option<[u8; 32]>) -
     stamp(&all)
 }
 
-/// By what the agent has noted when it took a snapshot.
+/// Returns the snapshot directory's disk if it is not mounted, according to the record that the agent wrote when it took a snapshot.
 fn missing_disk(
     directory: &str,
     facts: &FactsReply,
@@ -150,10 +150,10 @@ fn missing_disk(
     MissingDisk::find(directory, &noted.content, &String::from_utf8_lossy(&disk.mount))
 }
 
-/// Checks one host.
+/// Observes the backup on one host.
 ///
 /// # Errors
-/// It did not answer, or not completely: it is unobserved then.
+/// The host did not answer, or answered incompletely. It then counts as unobserved.
 pub(super) async fn observe(
     host: &Host,
     layout: &HostLayout,

@@ -1,4 +1,4 @@
-//! How each step is done. What it must guarantee is in the documentation of the planner.
+//! Execution of the backup planner's steps. The planner's documentation lists what each step must guarantee.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ impl Backups<'_> {
             }
             Step::Destroy { hosts, purges } => {
                 let keys = hosts.iter().flat_map(|it| [it.to_string(), former_key(it)]);
-                // What is there and not ours is kept.
+                // Leave hosts alone that this backup does not own.
                 let is_ours =
                     |it: &String| self.observations.get(it).is_some_and(HostObservation::is_ours);
                 let keys = keys.filter(is_ours).collect();
@@ -53,7 +53,7 @@ impl Backups<'_> {
         let layouts = &self.layouts;
         let written = async |key: String, host: Locked| {
             let Some(observation) = observations.get(&key) else { return Ok(()) };
-            // Another one may run, and is replaced when its service restarts.
+            // An installed agent of another version may be running. It is replaced when its service restarts.
             if !observation.has_program() {
                 host.install_agent(&layouts[&key].program()).await?;
             }
@@ -79,7 +79,7 @@ impl Backups<'_> {
         Ok(())
     }
 
-    /// With the agent of this provider.
+    /// Starts or restarts the service, after replacing an agent from another provider version.
     async fn start(&mut self, hosts: &[Name]) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
         let (observations, layouts) = (&self.observations, &self.layouts);
@@ -99,14 +99,14 @@ impl Backups<'_> {
         most_severe(self.fleet.some(&keys, started).await).map(drop)
     }
 
-    /// The record goes last: until then the next run knows whose this is.
+    /// Removes the backup from these hosts. The host record is removed last, so that a later run still knows who owns any leftovers.
     async fn clean(&mut self, keys: &BTreeSet<String>, purges: bool) -> Result<(), HostError> {
         let run_config = &self.run_config;
-        // On all hosts first: no host brings any more what is to go.
+        // Stop the service on all hosts first, so that none adds snapshots while they are being deleted.
         let ended = async |_, host: Locked| remove_service(&host, &run_config.unit()).await;
         most_severe(self.fleet.some(keys, ended).await)?;
         if let (true, Some(store)) = (purges, run_config.store()) {
-            // One for all.
+            // The hosts share the store, so one of them purges it.
             let one = keys.iter().next().cloned().into_iter().collect();
             let of = run_config.selection();
             let of = (of.cluster, of.resource, of.backup);
@@ -118,7 +118,8 @@ impl Backups<'_> {
             remove_snapshots(&host, run_config, purges).await?;
             host.remove(&run_config.settings_path(), false).await?;
             host.remove(&run_config.keys_path(), false).await?;
-            // Another backup with this directory notes a disk again only while it is there.
+            // Keep the disk record while the disk is missing: another backup with this directory can record the disk again only while it
+            // is mounted.
             let seen = observations.get(&key);
             let is_missing = seen.is_some_and(|it| it.facts.missing_disk.is_some());
             if !is_missing {
@@ -130,7 +131,7 @@ impl Backups<'_> {
     }
 }
 
-/// Keys that are not specified are deleted, so that no other user finds them.
+/// Writes the store's credentials file. If no credentials are configured, deletes the file so that nobody can find the old ones.
 async fn write_keys(
     host: &Locked,
     observation: &HostObservation,
@@ -147,7 +148,8 @@ async fn write_keys(
     }
 }
 
-/// What waits for a store, and is not to be purged, stays: it may be the only one.
+/// Deletes the backup's local snapshots if `purges` is set. Otherwise even those that wait for upload stay, because they may be the only
+/// copies.
 async fn remove_snapshots(
     host: &Locked,
     run_config: &RunConfig,
@@ -159,7 +161,7 @@ async fn remove_snapshots(
         return Ok(());
     }
     let of = run_config.selection();
-    // What waits for a store may be of an earlier cluster of this name.
+    // Snapshots that wait for upload may belong to an earlier cluster with the same name, so match any cluster ID.
     let resource = if is_own { "" } else { of.resource };
     let all = host.backups(&directory, (of.cluster, resource, of.backup)).await?.backups;
     if is_own {

@@ -1,4 +1,4 @@
-//! The snapshots that there are.
+//! Listing of the existing snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,30 +8,30 @@ use host::messages::{self, Backup};
 use crate::actions::unreachable;
 use crate::engine::{Fleet, chain};
 
-/// What is on the hosts of a fleet, or in a store.
+/// The snapshots on the hosts of a fleet, or in an object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
-    /// Those that count, each with the key of its host or the name of the store; the oldest first.
+    /// Verified snapshots, oldest first, each with the key of its host or the name of the store.
     pub snapshots: Vec<(String, Manifest)>,
-    /// Those that do not, by their names, each with where it is and why not.
+    /// Unusable snapshots by name, each with its location and the reason.
     pub unverified: BTreeMap<String, (String, String)>,
-    /// Hosts that did not answer, or the store that could not be read, and why.
+    /// The error of each host that did not answer, or of the store if it could not be read.
     pub unreachable: BTreeMap<String, String>,
-    /// The key of the host through which a store was read.
+    /// Key of the host through which the store was read.
     pub through: Option<String>,
-    /// Hosts on which something waits for a store, and why.
+    /// Hosts with snapshots that still wait for upload, each with the reason.
     pub waits: BTreeMap<String, String>,
 }
 
 impl Stored {
-    /// The newest that counts.
+    /// Returns the manifest of the newest verified snapshot.
     pub fn newest(&self) -> Option<&Manifest> {
         self.snapshots.last().map(|it| &it.1)
     }
 
     fn take(&mut self, at: &str, backups: Vec<Backup>) {
         for backup in backups {
-            // The agent has judged; a later one may write what this version cannot read.
+            // The agent has already validated the snapshot, but a newer agent may write a manifest that this version cannot read.
             match Manifest::parse(&backup.manifest, &backup.name) {
                 Ok(manifest) => self.snapshots.push((at.to_owned(), manifest)),
                 Err(error) => {
@@ -45,7 +45,7 @@ impl Stored {
     }
 }
 
-/// Looks into a directory of every host.
+/// Lists the snapshots in a directory on every host.
 pub async fn stored(fleet: &Fleet, directory: &str, of: Selection<'_>) -> Stored {
     let of = (of.cluster, of.resource, of.backup);
     let answers = fleet.observe(async |_, host| host.backups(directory, of).await).await;
@@ -60,7 +60,7 @@ pub async fn stored(fleet: &Fleet, directory: &str, of: Selection<'_>) -> Stored
     found
 }
 
-/// Looks into a store through the first host that can.
+/// Lists the snapshots in an object store, through the first host that can read it.
 pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) -> Stored {
     let of = (of.cluster, of.resource, of.backup);
     let asked =
@@ -72,7 +72,7 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
             found.through = Some(key);
         }
         Err(why) => {
-            // Hosts often report the same.
+            // Remove duplicates, because hosts often report the same error.
             let why: BTreeSet<_> = why.values().map(|it| chain(it)).collect();
             let why = why.into_iter().collect::<Vec<_>>().join("; ");
             found.unreachable.insert(store.name.clone(), why);
@@ -81,7 +81,7 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
     found
 }
 
-/// As agents are informed of it.
+/// Converts a store to the message that is sent to agents.
 pub(in crate::actions) fn message(store: &ObjectStore) -> messages::ObjectStore {
     let keys = store.keys.as_ref().and_then(|it| it.print().ok()).unwrap_or_default();
     let bucket = store.bucket.print().unwrap_or_default();

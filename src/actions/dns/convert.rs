@@ -1,17 +1,17 @@
-//! Between the values of the domain and those of messages.
+//! Conversion between the planner's DNS types and the types of DNS messages.
 
 use clients::dns::{self, Answer, Question, RData, RecordType, rdata};
 use planner::dns::{Data, Name, Observed, Records, Type};
 
-/// The longest piece of a text, in bytes (RFC 1035, section 3.3).
+/// Maximum length of one string in a TXT record, in bytes (RFC 1035, section 3.3).
 const PIECE: usize = 255;
 
-/// What is asked for a record set.
+/// Builds the query for a record set.
 pub fn question(name: &Name, ty: Type) -> Question {
     Question { name: in_message(name), ty: type_in_message(ty) }
 }
 
-/// The records of an answer, but for those of other types.
+/// Returns the records of an answer, skipping unsupported types.
 pub fn data(answer: &Answer) -> impl Iterator<Item = Data> {
     answer.data.iter().filter_map(|it| {
         Some(match it {
@@ -34,12 +34,12 @@ pub(super) fn observed(answer: &Answer) -> Observed {
     }
 }
 
-/// The labels of a name have been checked, but for those that a server sent: these are never sent back.
+/// Converts a name for use in a message. Names are already validated, except those received from a server, which are never sent back.
 pub(super) fn in_message(name: &Name) -> dns::Name {
     dns::Name::from_labels(name.labels().map(str::as_bytes)).unwrap_or_default()
 }
 
-/// What is not a text is shown as far as it is one.
+/// Converts a name that a server sent. Invalid UTF-8 becomes replacement characters.
 pub(super) fn received(name: &dns::Name) -> Name {
     let labels: Vec<_> = name.iter().map(String::from_utf8_lossy).collect();
     Name::received(&labels.join("."))
@@ -59,7 +59,7 @@ pub(super) fn data_in_message(data: &Data) -> RData {
         Data::A(address) => RData::A(rdata::A(*address)),
         Data::Aaaa(address) => RData::AAAA(rdata::AAAA(*address)),
         Data::Cname(name) => RData::CNAME(rdata::CNAME(in_message(name))),
-        // A record has one piece at least.
+        // A TXT record must have at least one string.
         Data::Txt(text) if text.is_empty() => RData::TXT(rdata::TXT::from_bytes(vec![b""])),
         Data::Txt(text) => RData::TXT(rdata::TXT::from_bytes(text.chunks(PIECE).collect())),
     }

@@ -1,7 +1,7 @@
-//! Record sets on name servers: looks, updates, and the loop between them.
+//! Reconciliation of record sets on name servers: queries, updates, and the loop that alternates between them.
 //!
-//! It is not the engine's loop, for there is no host and no lock here: the server itself holds each update against its
-//! prerequisites, so that a message that arrives twice, late, or from two runs at once does no harm.
+//! The engine's loop is not used, because there are no hosts to lock. The server checks the prerequisites of each update instead, so a
+//! message that arrives twice, late, or from two concurrent runs does no harm.
 
 mod convert;
 mod propagation;

@@ -1,4 +1,4 @@
-//! Every name server of the zone.
+//! Waiting for a record set to propagate to every name server of its zone.
 #![expect(clippy::disallowed_methods, reason = "resolves names, and keeps a time limit")]
 
 use std::collections::BTreeSet;
@@ -15,36 +15,36 @@ use super::RecordReconciler;
 use super::convert::{in_message, observed, question, received};
 use super::record_reconciler::Limits;
 
-/// Where name servers listen.
+/// Standard port of name servers.
 const PORT: u16 = 53;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// A name server of the zone.
+/// Propagation status of one name server of the zone.
 #[derive(Debug)]
 pub struct NameserverStatus {
-    /// Its name in the zone, and its address once that is known.
+    /// Name from the zone's NS record, followed by the address if it is known.
     pub server: String,
-    /// What it shows.
+    /// The server's last answer.
     pub shown: Shown,
 }
 
-/// What a name server shows when the waiting ends.
+/// The state of the record set on a name server when the wait ends.
 #[derive(Debug)]
 pub enum Shown {
-    /// What is desired.
+    /// The server has the desired records.
     All,
-    /// Something else.
+    /// The server still has this other state.
     Old(Observed),
-    /// It cannot be asked.
+    /// The server cannot be queried.
     Nothing(DnsError),
 }
 
 impl RecordReconciler<'_> {
-    /// Waits until every name server of the zone shows the records, and reports each what it shows at last. A server
-    /// that does not answer is not waited for.
+    /// Waits until every name server of the zone returns `records`, and reports the last answer of each. Does not wait for a server that
+    /// fails to answer.
     ///
     /// # Errors
-    /// No server reports which name servers the zone has.
+    /// No server answered the query for the zone's NS records.
     pub async fn propagation(
         &mut self,
         records: &Records,
@@ -82,7 +82,8 @@ impl RecordReconciler<'_> {
         Ok(answer.data.iter().filter_map(name).collect())
     }
 
-    /// By the zone itself, or else by this machine. A server that the settings list is asked at the port that they report.
+    /// Resolves a name server through the configured servers, falling back to this machine's resolver. An address that is also a
+    /// configured server keeps its configured port.
     async fn addresses(&mut self, name: &Name, by: Instant) -> BTreeSet<Server> {
         let mut addresses = BTreeSet::new();
         for ty in [Type::A, Type::Aaaa] {

@@ -1,4 +1,4 @@
-//! One record set on its way to what is desired.
+//! Reconciliation of one record set with its desired state.
 #![expect(clippy::disallowed_methods, reason = "keeps a time limit")]
 
 use std::time::Duration;
@@ -14,68 +14,68 @@ use tracing::{debug, info, warn};
 
 use super::convert::{data_in_message, in_message, observed, question, type_in_message};
 
-/// How long a run may take.
+/// Deadline and cancellation of a run.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Nothing is sent after this.
+    /// Deadline, after which nothing is sent.
     pub by: Instant,
-    /// Asks the run to stop.
+    /// Token that asks the run to stop.
     pub cancelled: CancellationToken,
 }
 
-/// All is as desired.
+/// Result of a run after which the record set is as desired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunResult {
-    /// By this run, and not before it.
+    /// True if this run changed the set or may have. False if the set was already as desired.
     pub by_us: bool,
 }
 
-/// Why it is not all as desired.
+/// A reason why a run ended before the record set was as desired.
 #[derive(Debug, thiserror::Error)]
 pub enum Stopped {
-    /// It must not be done.
+    /// The planner refused the change.
     #[error(transparent)]
     Refused(Refusal),
-    /// No server has done it.
+    /// No server answered the query or accepted the update.
     #[error("no server takes the update: {source}")]
     Failed {
-        /// What each of them failed of.
+        /// The error of each server.
         source: Failed,
-        /// An update may have been done whose answer was lost.
+        /// True if an update was applied, or may have been applied although its answer was lost.
         may_have_run: bool,
     },
-    /// The server has agreed and does not show it, or has a prerequisite of its own.
+    /// The server accepted the update but does not return the result, or keeps rejecting prerequisites that its own answers satisfy.
     #[error("the server has taken the message to {step}, and still does not show it: {shown}")]
     NoEffect {
-        /// What was sent.
+        /// The step that was sent.
         step: Step,
-        /// What it shows.
+        /// Description of the state that the server returns.
         shown: String,
     },
-    /// The user wants it to end.
+    /// The user interrupted the run.
     #[error("interrupted")]
     Cancelled {
-        /// An update was done, or may have been.
+        /// True if an update was applied, or may have been.
         may_have_run: bool,
     },
 }
 
-/// As often as an update is sent whose prerequisites do not hold although an observation has just shown that they do.
+/// Maximum number of times that an update is sent whose prerequisites fail although a query has just shown that they hold.
 const MOST_UNMET: usize = 5;
-/// How long to wait until a server shows what it has taken: zones that are signed by the server lag behind.
+/// Pause between queries while waiting for an accepted update to become visible. Zones that the server signs lag behind.
 const SHOW_PAUSE: Duration = Duration::from_millis(200);
-/// How long to wait until servers are tried again, and at most.
+/// Initial and maximum pause before the servers are tried again.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// One record set, and who is asked about it.
+/// Reconciler of one record set, with the client for its name servers.
 #[derive(Debug)]
 pub struct RecordReconciler<'a> {
     client: Client<'a>,
     key: &'a Key,
 }
 
-/// What was seen, as the domain and as messages have it.
+/// An observed record set, both in the planner's types and as raw record data.
 struct Sight {
     observed: Observed,
     data: Vec<RData>,
@@ -86,8 +86,9 @@ impl Sight {
         Self { observed: Observed::Absent, data: Vec::new() }
     }
 
-    /// A create and a removal begin without an observation: their prerequisites look closer, for they see no wildcards. A
-    /// replacement does not: whether one is needed depends on the TTL, which no prerequisite asks for.
+    /// Returns the state to assume instead of querying first. Creation and removal rely on their prerequisites, which are more precise
+    /// than a query because they ignore wildcards. Replacement needs a query, because the TTL decides whether it is needed and no
+    /// prerequisite can test the TTL.
     fn presumed(desired: &Desired) -> Option<Self> {
         match (&desired.records, &desired.owned) {
             (Some(_), None) => Some(Self::absent()),
@@ -101,13 +102,13 @@ impl Sight {
 }
 
 impl<'a> RecordReconciler<'a> {
-    /// Nothing is sent yet.
+    /// Creates a reconciler without sending anything.
     pub fn new(settings: &'a Settings, key: &'a Key) -> Self {
         Self { client: Client::new(settings), key }
     }
 
-    /// Observes once, and names the server that answered. Only the first server is trusted that something is absent or has changed: another
-    /// one may lag behind.
+    /// Queries the record set once. Returns its state, the server that answered, and whether that is the first configured server. Only
+    /// the first server is trusted to report that the set is absent or changed, because the others may lag behind.
     ///
     /// # Errors
     /// No server answered.
@@ -125,14 +126,14 @@ impl<'a> RecordReconciler<'a> {
         self.key
     }
 
-    /// Brings the record set to what is desired, and sees that it is.
+    /// Brings the record set to the desired state and verifies the result.
     ///
     /// # Guarantees
-    /// - Every update has a prerequisite: that there is no such set, or that it holds what was seen.
-    /// - When the answer to an update is lost, nothing is sent before an observation.
+    /// - Every update has a prerequisite: that the set does not exist, or that it has the observed records.
+    /// - If the answer to an update is lost, the set is queried before another update is sent.
     ///
     /// # Errors
-    /// It is not as desired, for the reason reported.
+    /// The set did not reach the desired state. [`Stopped`] gives the reason.
     pub async fn reach(
         &mut self,
         desired: &Desired,
@@ -154,7 +155,7 @@ impl<'a> RecordReconciler<'a> {
                     continue;
                 }
                 (Err(refusal), None) => {
-                    // What an observation shows may be made of a wildcard. To be refused it must exist.
+                    // The answer may have been synthesised from a wildcard. Refuse only if the set really exists.
                     if is_confirmed || !self.is_absent(&mut run).await? {
                         return Err(Stopped::Refused(refusal));
                     }
@@ -188,7 +189,7 @@ impl<'a> RecordReconciler<'a> {
         }
     }
 
-    /// A closer look where a prerequisite did not hold; none when the usual observation can determine.
+    /// Determines the state of the set after a prerequisite failed. Returns `None` if an ordinary query is enough.
     async fn after_unmet(
         &mut self,
         step: Step,
@@ -217,14 +218,14 @@ impl<'a> RecordReconciler<'a> {
         }
     }
 
-    /// Asks the server to hold its own prerequisites against the zone, and to change nothing.
+    /// Returns true if the set is absent, by sending an update that has only prerequisites and changes nothing.
     async fn is_absent(&mut self, run: &mut Run<'_>) -> Result<bool, Stopped> {
         let (zone, prerequisites) = (in_message(&self.key.zone), self.absent());
         let update = Update { zone, prerequisites, changes: Vec::new() };
         loop {
             match self.client.update(&update, run.limits.by).await {
                 Ok(updated) => return Ok(updated == Updated::Done),
-                // An observation changes nothing, so whether it ran does not matter.
+                // This update changes nothing, so it does not matter whether the server executed it.
                 Err(failed) => run.fail_to_observe(failed).await?,
             }
         }
@@ -247,7 +248,8 @@ impl<'a> RecordReconciler<'a> {
         Update { zone: in_message(&self.key.zone), prerequisites, changes }
     }
 
-    /// An alias stands alone: servers pass over what does not obey, silently (RFC 2136, section 3.4.2.2).
+    /// Returns the prerequisites for creating the set. They also rule out CNAME conflicts, because servers silently ignore an update
+    /// that would put a CNAME next to other records (RFC 2136, section 3.4.2.2).
     fn absent(&self) -> Vec<Prerequisite> {
         let name = in_message(&self.key.name);
         let absent = |ty| Prerequisite::Absent(name.clone(), type_in_message(ty));
@@ -258,12 +260,12 @@ impl<'a> RecordReconciler<'a> {
     }
 }
 
-/// What a run has gone through.
+/// Progress of one run.
 struct Run<'a> {
     limits: &'a Limits,
-    /// In a row.
+    /// Number of transient failures in this run, which determines the backoff.
     failures: u32,
-    /// An update was done, or may have been.
+    /// True if an update was applied, or may have been.
     has_acted: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Record sets on a server that goes wrong.
+//! Tests of record set reconciliation against a server that injects faults.
 #![expect(clippy::disallowed_methods, reason = "keeps time limits")]
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Limits, RecordReconciler, Shown};
 
-/// `10.0.0.1 10.0.0.2/30`; `-` is none.
+/// Parses a set such as `10.0.0.1 10.0.0.2/30`. `-` means no set.
 fn records(key: &Key, text: &str) -> Option<Records> {
     let (data, ttl) = text.rsplit_once('/')?;
     let data = data.split(' ').map(|it| Data::parse(key.ty, it).unwrap()).collect();
@@ -23,12 +23,12 @@ fn limits(time: Duration) -> Limits {
 
 struct Case {
     id: &'static str,
-    /// What the server has at first, parted by `;`.
+    /// Initial record sets of the server, separated by `;`.
     has: &'static str,
     wanted: &'static str,
     owned: &'static str,
     quirks: &'static [Quirk],
-    /// How it ends, and the messages.
+    /// Expected outcome. `asked` has the expected requests.
     ends: &'static str,
     asked: &'static [&'static str],
     holds: &'static str,
@@ -196,7 +196,7 @@ async fn ignores_wildcard_answers() {
         ..Case::of(API, WILD, "10.0.0.1/30", "-")
     };
     created.check().await;
-    // It was removed by another party, and a read took the wildcard for it.
+    // A third party removed the set, and a read mistook the wildcard for it.
     let again = Case {
         asked: &["A?", REPLACE, PROBE, CREATE, "A?"],
         holds: "* A 60 10.0.0.9; api A 30 10.0.0.1",
