@@ -1,67 +1,66 @@
-//! What a user may add to the command line and the environment of etcd.
+//! Validation of the extra arguments and environment variables that a user passes to etcd.
 //!
-//! Flags that are not on the list are refused before anything restarts: etcd does not start with a flag that it does
-//! not know, and some that it knows make it lose data. The names are those of `server/embed/config.go` and
-//! `server/etcdmain/config.go` of 3.5.33, 3.6.16 and 3.7.1.
+//! Flags outside the allowlist are rejected before any restart: etcd does not start with an unknown flag, and some known flags can lose
+//! data. The names come from `server/embed/config.go` and `server/etcdmain/config.go` of 3.5.33, 3.6.16 and 3.7.1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::name::is_variable;
 
-/// `--flag=value`, as etcd is given it, after the arguments of the provider.
+/// Extra arguments in the form `--flag=value`. etcd receives them after the provider's own arguments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arguments(Vec<String>);
 
-/// Variables of the process, none of them etcd's own.
+/// Extra environment variables for the etcd process. No name begins with `ETCD_`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment(BTreeMap<String, String>);
 
-/// Why an argument or a variable is not passed on.
+/// The reason why an argument or environment variable is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArgumentError {
-    /// It is not written as one.
+    /// The argument does not have the form `--flag=value`.
     #[error("`{0}` is not written as --flag=value")]
     Malformed(String),
-    /// The provider sets it.
+    /// The provider sets this flag itself.
     #[error("--{flag} belongs to the provider: use {instead}")]
     Owned {
         /// The flag without dashes.
         flag: String,
-        /// The attribute, or the reason why there is none.
+        /// The attribute to use instead, or the reason why there is none.
         instead: &'static str,
     },
-    /// It risks what has been written.
+    /// The flag puts the data at risk.
     #[error("--{0} is never passed on: it risks the data")]
     Unsafe(String),
-    /// Another version has it, or none.
+    /// The flag is not on the allowlist for this minor version.
     #[error("etcd 3.{minor} has no flag --{flag} that can be passed on")]
     Unknown {
         /// The flag without dashes.
         flag: String,
-        /// The minor that was asked.
+        /// The minor version that was checked.
         minor: u16,
     },
-    /// Not a feature gate and its value.
+    /// A feature gate does not have the form `Name=true` or `Name=false`.
     #[error("`{0}` is not written as Name=true or Name=false")]
     MalformedGate(String),
-    /// It finds damaged data.
+    /// The argument disables a feature gate that detects corrupt data.
     #[error("the feature gate {0} stays on: it finds data that is corrupt")]
     OwnedGate(String),
-    /// Another version has it, or none.
+    /// The feature gate does not exist in this minor version.
     #[error("etcd 3.{minor} has no feature gate {gate}")]
     UnknownGate {
-        /// As it was written.
+        /// The gate's name as the user wrote it.
         gate: String,
-        /// The minor that was asked.
+        /// The minor version that was checked.
         minor: u16,
     },
-    /// The later one would win silently.
+    /// The flag is given twice. The later value would silently override the earlier one.
     #[error("--{0} is given twice")]
     Twice(String),
-    /// etcd reads its flags from such variables, and does not start when both are given.
+    /// The variable begins with `ETCD_`. etcd reads flags from such variables, and does not start if a flag is set both ways.
     #[error("{0} is a flag of etcd in disguise: use extra_args")]
     Variable(String),
-    /// It could end the line of the file that holds it.
+    /// The variable's name is invalid, or its value could end the line in the file that stores it.
     #[error("`{0}` is not a valid variable name, or its value has a line end")]
     MalformedVariable(String),
 }
@@ -114,7 +113,7 @@ const UNSAFE: &[&str] = &[
     "peer-skip-client-san-verification",
 ];
 
-/// Flag, first and last minor that has it.
+/// The allowed flags, each with the first and last minor version that has it.
 const ALLOWED: &[(&str, u16, u16)] = &[
     ("auth-token", 5, 7),
     ("auth-token-ttl", 5, 7),
@@ -192,13 +191,13 @@ const ALLOWED: &[(&str, u16, u16)] = &[
     ("watch-progress-notify-interval", 6, 7),
 ];
 
-/// etcd adds what it reports to the gates that the provider sets.
+/// The flag for feature gates. etcd merges the user's gates with those that the provider sets.
 const FEATURE_GATES: &str = "feature-gates";
 
-/// Those that the provider sets.
+/// The feature gates that the provider enables.
 const OWNED_GATES: [&str; 2] = ["CompactHashCheck", "InitialCorruptCheck"];
 
-/// Gate, first and last minor that has it (`server/features/etcd_features.go`).
+/// The feature gates, each with the first and last minor version that has it (`server/features/etcd_features.go`).
 const GATES: &[(&str, u16, u16)] = &[
     ("AllAlpha", 6, 7),
     ("AllBeta", 6, 7),
@@ -214,10 +213,10 @@ const GATES: &[(&str, u16, u16)] = &[
 ];
 
 impl Arguments {
-    /// The arguments in the order in which they were written.
+    /// Validates the arguments and preserves their order.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its place in the list.
+    /// Returns every error, each with the index of its argument.
     pub fn new(written: Vec<String>) -> Result<Self, Vec<(usize, ArgumentError)>> {
         let mut seen = BTreeSet::new();
         let errors: Vec<_> = written
@@ -228,18 +227,18 @@ impl Arguments {
         if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
-    /// What a minor of etcd does not know, each with its place in the list.
+    /// Returns an error, with its index, for each argument whose flag or feature gate this minor version lacks.
     pub fn unknown_to(&self, minor: u16) -> Vec<(usize, ArgumentError)> {
         let errors = self.0.iter().map(|it| unknown_in(it, minor)).enumerate();
         errors.filter_map(|(at, error)| Some((at, error?))).collect()
     }
 
-    /// Whether this flag is among them.
+    /// Returns true if an argument sets this flag.
     pub fn has(&self, flag: &str) -> bool {
         self.0.iter().any(|it| flag_of(it) == Some(flag))
     }
 
-    /// As etcd gets them.
+    /// Returns the arguments as they are passed to etcd.
     pub fn as_slice(&self) -> &[String] {
         &self.0
     }
@@ -249,14 +248,14 @@ fn flag_of(argument: &str) -> Option<&str> {
     argument.strip_prefix("--")?.split_once('=').map(|(flag, _)| flag)
 }
 
-/// The gates that an argument sets, each as `Name=true`.
+/// Returns the feature gates that an argument sets, each in the form `Name=true`.
 fn gates_of(argument: &str) -> impl Iterator<Item = &str> {
     let value = argument.strip_prefix("--").and_then(|it| it.split_once('='));
     let value = value.filter(|(flag, _)| *flag == FEATURE_GATES).map(|(_, value)| value);
     value.into_iter().flat_map(|it| it.split(','))
 }
 
-/// What a minor does not know of an argument.
+/// Returns an error if this minor version lacks the argument's flag or one of its feature gates.
 fn unknown_in(argument: &str, minor: u16) -> Option<ArgumentError> {
     let has = |table: &[(&str, u16, u16)], name: &str| {
         table.iter().any(|(it, from, to)| *it == name && (*from..=*to).contains(&minor))
@@ -297,10 +296,10 @@ fn error_of<'a>(argument: &'a str, seen: &mut BTreeSet<&'a str>) -> Option<Argum
 }
 
 impl Environment {
-    /// The variables by name.
+    /// Validates the variables.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its name.
+    /// Returns every error, each with the name of its variable.
     pub fn new(written: BTreeMap<String, String>) -> Result<Self, Vec<(String, ArgumentError)>> {
         let error = |(name, value): (&String, &String)| {
             if name.to_ascii_uppercase().starts_with("ETCD_") {
@@ -314,7 +313,7 @@ impl Environment {
         if errors.is_empty() { Ok(Self(written)) } else { Err(errors) }
     }
 
-    /// Name and value.
+    /// Iterates over the names and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }

@@ -1,4 +1,4 @@
-//! The first start of a cluster, on hosts that have all been checked.
+//! The first start of a cluster, which requires all hosts to be reachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use super::steps::Step;
 use super::version::Version;
 use crate::Next;
 
-/// Claim, certify, prepare, start together. Before a quorum was seen nothing that was written can have been
-/// acknowledged to anybody, so what an earlier try left is cleaned rather than repaired.
+/// Claims the hosts, issues certificates, prepares the members and starts them together.
+///
+/// No write can have been acknowledged before the first quorum, so leftovers of an earlier attempt are removed rather than repaired.
 pub(super) fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let names = desired.members.keys();
     let facts = |it: &Name| observed.hosts.get(it).and_then(super::observed::Host::seen);
@@ -47,7 +48,8 @@ pub(super) fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal
     Next::Wait("the first members to find each other".to_owned())
 }
 
-/// A host on which the data would not fit into memory. Members that run are not judged, for they may have to be repaired.
+/// Returns a refusal if a host's memory does not exceed the quota. Callers omit running members that they do not change, because such
+/// members may need repair.
 pub(super) fn too_small(hosts: &[(&Name, &Facts)], desired: &Desired) -> Option<Refusal> {
     let quota = desired.quota;
     hosts.iter().find_map(|(name, facts)| {
@@ -56,7 +58,7 @@ pub(super) fn too_small(hosts: &[(&Name, &Facts)], desired: &Desired) -> Option<
     })
 }
 
-/// Cleans what was made for other members, or by more than one try.
+/// Returns a cleanup step if the hosts were prepared for a different set of members, or by different attempts.
 fn clean_up(hosts: &[(&Name, &Facts)], seeds: &BTreeMap<Name, PeerUrl>) -> Option<Step> {
     let tokens: BTreeSet<_> = hosts.iter().filter_map(|(_, it)| it.token.as_ref()).collect();
     let clusters: BTreeSet<_> =
@@ -69,11 +71,11 @@ fn clean_up(hosts: &[(&Name, &Facts)], seeds: &BTreeMap<Name, PeerUrl>) -> Optio
     if !is_mixed && !hosts.iter().any(|(_, it)| is_other(it)) {
         return None;
     }
-    // All of them: the next try gets a token that no process has heard of.
+    // Clean all of our hosts, so that the next attempt gets a token that no process has seen.
     Some(Step::CleanUp { hosts: names_of(hosts, Facts::is_ours) })
 }
 
-/// What hosts need before a member can start there; the same for first members and for later ones.
+/// Returns the next step that these hosts need before a member can start. Applies to initial members and to members added later.
 pub(super) fn prepare_hosts(
     hosts: &[(&Name, &Facts)],
     version: Version,
@@ -97,12 +99,12 @@ pub(super) fn prepare_hosts(
     (!unprepared.is_empty()).then_some(Step::Prepare { hosts: unprepared, version })
 }
 
-/// Whether there are settings, and they are the spec for this version.
+/// Returns true if the settings exist and match the spec for this version.
 pub(super) fn is_spec(settings: Option<Settings>, version: Version) -> bool {
     settings.is_some_and(|it| it.is_spec(version))
 }
 
-/// The names of the hosts of which this is true.
+/// Returns the names of the hosts whose facts satisfy the predicate.
 pub(super) fn names_of(hosts: &[(&Name, &Facts)], is_it: impl Fn(&Facts) -> bool) -> Vec<Name> {
     hosts.iter().filter(|(_, it)| is_it(it)).map(|(name, _)| (*name).clone()).collect()
 }

@@ -1,4 +1,4 @@
-//! New versions, settings, names and addresses: one member at a time, followers first, the leader last.
+//! Rolling changes of version, settings, name and address: one member at a time, with the leader last.
 
 use super::bootstrap::{is_spec, names_of, too_small};
 use super::next::PhaseResult;
@@ -10,7 +10,7 @@ use super::version::Version;
 use super::view::{MemberView, View};
 use crate::Next;
 
-/// The first minor that reads no requests of v2.
+/// The first minor version that cannot read v2 requests in the Raft log.
 const READS_NO_V2: u16 = 7;
 
 /// A member to change.
@@ -21,7 +21,7 @@ struct Candidate<'a> {
     to: Version,
 }
 
-/// Everything is brought to the hosts before the first restart.
+/// Returns the next step of a rolling change. Certificates and binaries reach all hosts before the first restart.
 pub(super) fn next(view: &View) -> PhaseResult {
     let version = view.desired.version;
     let candidates: Vec<_> =
@@ -51,7 +51,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     (!unreachable.is_empty()).then_some(Next::Refuse(Refusal::Unreachable(unreachable)))
 }
 
-/// New settings alone: each member stays at its version, whose binary is there.
+/// Returns the next step that rolls out only the settings. Each member keeps its current version, which is already installed.
 pub(super) fn settings(view: &View) -> PhaseResult {
     let candidates: Vec<_> =
         view.member_views.iter().filter_map(|it| candidate(view, it, |runs| runs)).collect();
@@ -65,7 +65,7 @@ pub(super) fn settings(view: &View) -> PhaseResult {
     prepare(view, &candidates).or_else(|| roll_first(view, &candidates))
 }
 
-/// What the hosts of these members need before any of them restarts.
+/// Checks the candidates' memory and reissues certificates with outdated names, before any member restarts.
 fn prepare(view: &View, candidates: &[Candidate]) -> PhaseResult {
     let changing: Vec<_> = candidates
         .iter()
@@ -86,7 +86,7 @@ fn roll_first(view: &View, candidates: &[Candidate]) -> PhaseResult {
     Some(roll(view, first, candidates))
 }
 
-/// A member that does not run as specified in the version that it is `to` have.
+/// Returns the member as a candidate if its settings, peer URL or version must change. `to` maps its running version to the target.
 fn candidate<'a>(
     view: &'a View<'a>,
     member_view: &'a MemberView<'a>,
@@ -99,7 +99,7 @@ fn candidate<'a>(
     (!running.is_spec(to) || is_moved).then_some(Candidate { member_view, member, runs, to })
 }
 
-/// What stands against a new version.
+/// Returns a refusal if the upgrade is unsupported, or changes the minor version while a voter is unhealthy.
 fn refuse(view: &View, candidate: &Candidate) -> Option<Refusal> {
     let (from, to) = (candidate.runs, candidate.to);
     if from == to {
@@ -127,7 +127,7 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
     if let Some(step) = cut_logs(view, all) {
         return Next::Act(step);
     }
-    // One or two cannot do without each other: then all must be well, so that the pause is short.
+    // A cluster of one or two loses its quorum during any restart. Require all members to be healthy, so that the pause is short.
     let is_small = cluster.voters() <= 2 && cluster.healthy() == cluster.voters();
     if !is_small && !cluster.tolerates_loss_of(member) {
         let (healthy, voters) = (cluster.healthy() - 1, cluster.voters());
@@ -141,7 +141,7 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
     }
     let (host, peer_url) = (member_view.name.clone(), view.url(member_view));
     if !member.peer_urls.contains(&peer_url) {
-        // Should the run break off now, no list could inform the next one where this member is.
+        // If the run were interrupted after the update, the next run could not read the member list to find this member.
         if cluster.voters() == 2 {
             return Next::Refuse(Refusal::OneOfTwoMoves(host));
         }
@@ -150,9 +150,11 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
     Next::Act(Step::Reconfigure { host, version })
 }
 
-/// What members of 3.5 wrote into the log when they joined, 3.7 cannot read, and ends (`applyEntryNormal` in etcd's
-/// server/etcdserver/server.go, which lost its branch for requests of v2). A member of 3.6 that has written down its
-/// state since the last one of 3.5 was there starts from that, and not from the log before it.
+/// Returns a step that forces a Raft snapshot before an upgrade to 3.7, once per run.
+///
+/// etcd 3.7 exits on the log entries that 3.5 members wrote when they joined: `applyEntryNormal` in `server/etcdserver/server.go` no
+/// longer handles v2 requests. A 3.6 member that took a snapshot after the last 3.5 member was gone starts from that snapshot and skips
+/// the earlier entries.
 fn cut_logs(view: &View, all: &[Candidate]) -> Option<Step> {
     let version = view.desired.version;
     let may_hold_them =
@@ -162,7 +164,7 @@ fn cut_logs(view: &View, all: &[Candidate]) -> Option<Step> {
         .then_some(Step::ForceRaftSnapshot { hosts, version })
 }
 
-/// Whether a host that does not answer ran something else when it last did.
+/// Returns true unless this unreachable host matched the spec when it was last observed.
 fn is_behind(view: &View, member_view: &MemberView) -> bool {
     let last = match view.observed.hosts.get(member_view.name) {
         Some(super::observed::Host::Unreachable { last }) => *last,

@@ -32,7 +32,7 @@ const DAMAGE: [&str; 16] = [
     "already freed",
     "invalid page type",
     "snap: snapshot file doesn't exist",
-    // Data that differs from that of the others, or is older than the leader knows it to be.
+    // Data that differs from the other members' data, or is older than the leader expects.
     "found data inconsistency with peers",
     "Was the raft log corrupted, truncated, or lost?",
 ];
@@ -86,7 +86,7 @@ pub enum Obstacle {
 
 /// Returns true if the member on this host does not serve because its data is damaged.
 ///
-/// A member with another version than those that serve is in the middle of an upgrade, which may be the cause of its exits.
+/// Returns false for a member whose version differs from that of the serving members: the unfinished upgrade may be causing its exits.
 pub fn is_damaged(facts: &Facts, cluster: Option<&Cluster>) -> bool {
     if !facts.exit.as_ref().is_some_and(|it| it.is_damage) {
         return false;

@@ -1,4 +1,4 @@
-//! What the user specifies, in types that hold no invalid spec.
+//! The desired state of an etcd cluster, in types that cannot hold an invalid spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,74 +17,74 @@ use crate::host::Metrics;
 pub use crate::host::Placement;
 pub use crate::name::{ClusterName, DirPath, Name, OnDestroy, TextError};
 
-/// Where members reach a member: `https://192.0.2.1:2380`.
+/// The URL at which other members reach a member, such as `https://192.0.2.1:2380`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerUrl(String);
 
 /// The three ports of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
-    /// For clients.
+    /// The port for clients.
     pub client: u16,
-    /// For members.
+    /// The port for traffic between members.
     pub peer: u16,
-    /// Plain HTTP, on loopback; on a local host on its address.
+    /// The plain HTTP port for metrics. It listens on loopback or, for a local host, on the host's address.
     pub metrics: u16,
 }
 
-/// One of the three.
+/// The name of one of a member's three ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// For clients.
+    /// The client port.
     Client,
-    /// For members.
+    /// The peer port.
     Peer,
-    /// For metrics.
+    /// The metrics port.
     Metrics,
 }
 
-/// Everything that a user specifies for a cluster, part by part.
+/// The user's configuration of a cluster. [`Desired::new`] validates it as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// Of the cluster.
+    /// The cluster name.
     pub name: ClusterName,
-    /// That all members are to run.
+    /// The etcd version that all members should run.
     pub version: Version,
-    /// By name.
+    /// The placement of each member, by name.
     pub members: BTreeMap<Name, Placement>,
-    /// The same on all.
+    /// The ports, which are the same on all members.
     pub ports: Ports,
-    /// Null in the configuration is `/var/lib/etcd/<name>`.
+    /// The data directory. The default in the configuration is `/var/lib/etcd/<name>`.
     pub data_dir: DirPath,
-    /// None: inside the data directory.
+    /// The directory of the write-ahead log. `None` keeps the log inside the data directory.
     pub wal_dir: Option<DirPath>,
-    /// The same on all.
+    /// The heartbeat interval and election timeout of all members.
     pub timing: Timing,
-    /// Bytes.
+    /// The database size limit in bytes.
     pub quota: u64,
-    /// None: clients compact.
+    /// The retention period for automatic compaction. `None` leaves compaction to clients.
     pub auto_compaction: Option<Duration>,
-    /// Where their port is open, in addition to loopback.
+    /// The address on which the metrics port listens in addition to loopback.
     pub metrics: Metrics,
-    /// For all members.
+    /// Extra command-line arguments for all members.
     pub arguments: Arguments,
-    /// For all members.
+    /// Extra environment variables for all members.
     pub environment: Environment,
-    /// The same, for values that are not stored.
+    /// Extra environment variables whose values are secret and are not stored.
     pub secrets: Secrets,
     /// Members whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
-    /// Refuses to destroy.
+    /// True if the cluster must not be destroyed.
     pub is_protected: bool,
-    /// What becomes of the data.
+    /// The treatment of the data when the cluster is destroyed.
     pub on_destroy: OnDestroy,
 }
 
-/// A [`Spec`] whose parts fit each other.
+/// A validated [`Spec`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired(Spec);
 
-/// The most members that a cluster has: more make it slower and no safer.
+/// The maximum number of members. More members make a cluster slower without making it safer.
 pub const MOST_MEMBERS: usize = 7;
 
 /// The smallest quota that a configuration may set, in bytes. An empty database has 20 KiB, and a quota of 32 KiB is used up
@@ -95,14 +95,14 @@ pub const LEAST_QUOTA: u64 = 64 << 10;
 /// readable, so that its quota can be raised.
 pub const LEAST_STORED_QUOTA: u64 = 16 << 10;
 
-/// The most that etcd suggests for its data (`server/storage/quota.go`), in bytes.
+/// The largest quota that etcd recommends (`server/storage/quota.go`), in bytes.
 pub const MOST_QUOTA: u64 = 8 << 30;
 
 impl Desired {
-    /// A spec that can be followed.
+    /// Validates a spec.
     ///
     /// # Errors
-    /// Everything that does not fit, each with the attribute that is at fault.
+    /// Returns every problem found, each with the attribute that causes it.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
         let mut errors = Vec::new();
         if spec.version.lowest().is_none() {
@@ -141,7 +141,7 @@ impl Desired {
         if errors.is_empty() { Ok(Self(spec)) } else { Err(errors) }
     }
 
-    /// Where the member of this name is to be reached by the others.
+    /// Returns the peer URL of a member with this placement.
     pub fn peer_url(&self, placement: Placement) -> PeerUrl {
         PeerUrl::new(placement.address, self.ports.peer)
     }
@@ -156,14 +156,14 @@ impl Deref for Desired {
 }
 
 impl Default for Ports {
-    /// Those that are registered for etcd, and the one after them.
+    /// Returns etcd's registered ports, and the next port for metrics.
     fn default() -> Self {
         Self { client: 2379, peer: 2380, metrics: 2381 }
     }
 }
 
 impl Ports {
-    /// One that is 0 or has the number of another: rather one that a user chose than one that was left as it is.
+    /// Returns a port that is 0 or collides with another. Prefers a port that the user set over one that has its default.
     fn invalid(self) -> Option<Port> {
         let all = |it: Self| {
             [(Port::Client, it.client), (Port::Peer, it.peer), (Port::Metrics, it.metrics)]
@@ -178,7 +178,7 @@ impl Ports {
 }
 
 impl Port {
-    /// What it is called in the configuration.
+    /// Returns the name of the port's attribute in the configuration.
     pub fn attribute(self) -> &'static str {
         match self {
             Self::Client => "client_port",
@@ -189,23 +189,23 @@ impl Port {
 }
 
 impl PeerUrl {
-    /// Of an address and a port.
+    /// Builds the HTTPS URL for an address and port.
     pub fn new(address: IpAddr, port: u16) -> Self {
         Self(format!("https://{}", std::net::SocketAddr::new(address, port)))
     }
 
-    /// As a list of members has it. It is only compared, so its form does not matter.
+    /// Wraps a URL from etcd's member list. The URL is only compared, so it is not validated.
     pub fn listed(text: &str) -> Self {
         Self(text.to_owned())
     }
 
-    /// Whether it leads to this address.
+    /// Returns true if the URL's host is this address.
     pub fn is_at(&self, address: IpAddr) -> bool {
         let at = self.0.strip_prefix("https://").and_then(|it| it.parse().ok());
         at.is_some_and(|it: std::net::SocketAddr| it.ip() == address)
     }
 
-    /// As etcd writes it.
+    /// Returns the URL as etcd formats it.
     pub fn as_str(&self) -> &str {
         &self.0
     }

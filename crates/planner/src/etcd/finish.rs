@@ -1,4 +1,4 @@
-//! What an earlier run left half done comes before anything new.
+//! Completion of work that an earlier run left unfinished. This phase runs before any new change.
 
 use super::bootstrap::{names_of, prepare_hosts};
 use super::desired::Name;
@@ -10,10 +10,10 @@ use super::version::Version;
 use super::view::{MemberView, View};
 use crate::Next;
 
-/// Notes the quorum, renews what no client accepts any more, and leads the one learner to its vote or out.
+/// Records the quorum, renews unusable certificates, and then promotes or removes the learner.
 pub(super) fn next(view: &View) -> PhaseResult {
     let members: Vec<_> = view.member_views.iter().filter_map(member_host).collect();
-    // With `new` on its disk, a member that loses its data could start a second cluster.
+    // A member whose files still say `new` could start a second cluster if it lost its data.
     let unnoted = names_of(&members, |it| it.is_ours() && (!it.is_formed || it.seeds.is_some()));
     if !unnoted.is_empty() {
         return Some(Next::Act(Step::RecordFormed { hosts: unnoted }));
@@ -23,7 +23,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
     let learners: Vec<_> = view.cluster.members.iter().filter(|it| it.is_learner).collect();
     let member_view = |learner: &Member| view_of_member(view, learner);
-    // Of several, those that no host waits for go first.
+    // With several learners, first remove those that belong to no desired host.
     let learner = match learners.as_slice() {
         [] => return None,
         [one] => one,
@@ -38,7 +38,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
 }
 
-/// What no client accepts is renewed before all else.
+/// Returns a step that reissues the certificates that clients reject. This takes priority over other repairs.
 pub(super) fn renew_refused(view: &View) -> Option<Step> {
     let is_refused = |it: &&MemberView| {
         let is_degraded = it.member.is_some_and(|it| !it.is_healthy());
@@ -49,22 +49,22 @@ pub(super) fn renew_refused(view: &View) -> Option<Step> {
     (!hosts.is_empty()).then_some(Step::IssueCertificates { hosts })
 }
 
-/// No client accepts its certificates, so nothing else can be done with its member.
+/// Returns true if the member's certificates are missing or invalid, so that no client can connect to it.
 pub(super) fn is_refused(facts: &Facts) -> bool {
     matches!(facts.certificates, Certificates::Missing | Certificates::Invalid)
 }
 
-/// No client may find the name in its certificates by which the member is reached.
+/// Returns true if the certificates were issued for other names, so that clients may fail to verify the member.
 pub(super) fn is_for_others(facts: &Facts) -> bool {
     facts.certificates == Certificates::OtherNames
 }
 
-/// The host of a member whose data it holds.
+/// Returns the key and the host's facts, if the host holds the member's data.
 fn member_host<'a>(member_view: &MemberView<'a>) -> Option<(&'a Name, &'a Facts)> {
     Some((member_view.name, member_view.facts.filter(|_| member_view.holds)?))
 }
 
-/// The key that this learner is for: by its data, or by its address.
+/// Returns the key that this learner belongs to, matched by data or by address.
 fn view_of_member<'a, 'b>(view: &'b View<'a>, learner: &Member) -> Option<&'b MemberView<'a>> {
     let member_view =
         view.member_views.iter().find(|it| it.member.is_some_and(|it| it.id == learner.id))?;
@@ -83,10 +83,10 @@ fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) 
         }
         return Some(Next::Act(Step::Promote { host: host(), member: learner.id }));
     }
-    // Growing waits for a host that does not answer.
+    // If the host is unreachable, the `grow` phase reports it.
     let facts = member_view.facts?;
     if member_view.holds {
-        // A member that has its data is rescued like the others; but nothing depends on this one.
+        // A learner with data is restarted like any other member. If that has already failed, reset it: nothing depends on a learner.
         let is_degraded = facts.unit.is_down() || facts.unit == Unit::Stuck;
         let is_in_vain = is_degraded && view.observed.done.started.contains(member_view.name);
         return is_in_vain
@@ -95,7 +95,7 @@ fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) 
     if facts.data.is_some() {
         return Some(drop(view, learner));
     }
-    // The host was checked before the members were asked: in between it may have made its data and reported its name.
+    // The host was observed before the member list was read. The learner may have created its data and published its name in between.
     if facts.unit == Unit::Starting {
         return Some(Next::Wait(format!("{} to join", member_view.name)));
     }
@@ -106,7 +106,7 @@ fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) 
     Some(Next::Act(step.unwrap_or_else(|| Step::StartLearner { host: host() })))
 }
 
-/// What a new member runs: as the others do, until an upgrade has begun.
+/// Returns the version for a new member: the desired one if a voter already runs that minor version, otherwise the oldest running one.
 pub(super) fn joining_version(view: &View) -> Version {
     let wanted = view.desired.version;
     let voters = view.cluster.members.iter().filter(|it| !it.is_learner);

@@ -1,4 +1,4 @@
-//! New members: a learner first, one at a time.
+//! Addition of members. Each joins as a learner, one at a time.
 
 use super::bootstrap::{prepare_hosts, too_small};
 use super::finish::{joining_version, settling};
@@ -8,7 +8,7 @@ use super::steps::Step;
 use super::view::View;
 use crate::Next;
 
-/// All new members are made ready together, and join one at a time.
+/// Prepares the hosts of all new members together, then adds the first as a learner.
 pub(super) fn next(view: &View) -> PhaseResult {
     let has_learner = |it: &&super::view::MemberView| it.member.is_some_and(|it| it.is_learner);
     if let Some(member_view) = view.member_views.iter().find(has_learner) {
@@ -27,8 +27,8 @@ pub(super) fn next(view: &View) -> PhaseResult {
     {
         return Some(Next::Refuse(Refusal::Version(error)));
     }
-    // Its member is not in the list any more, so no member can ever use it again. Without its data it may still be started
-    // over and over by systemd, and would be taken for a learner that hangs.
+    // Leftover data belongs to a member that is no longer listed, so it can never be used again. Even without data, systemd may keep
+    // restarting the old unit, which would be mistaken for a hung learner.
     if let Some((member_view, _)) =
         new.iter().find(|(_, it)| it.data.is_some() || !it.unit.is_down())
     {

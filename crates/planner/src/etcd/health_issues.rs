@@ -1,4 +1,4 @@
-//! What an observation without a quorum reports that no apply repairs automatically: not drift, but something to know.
+//! Health problems that can be observed without a quorum and that no apply repairs automatically. They are warnings, not drift.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,41 +10,42 @@ use super::refusal::Refusal;
 use super::version::Version;
 use crate::name::List;
 
-/// What a host reported of its member.
+/// The health of a member, as reported by its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberHealth {
-    /// What the member reports is wrong with it, in etcd's words. None: nothing, or it does not answer.
+    /// The member's health error, as etcd words it. `None` if the member reports no error or does not respond.
     pub ailment: Option<String>,
-    /// What was started there.
+    /// The etcd version that was started on the host.
     pub version: Option<Version>,
 }
 
-/// Something to know.
+/// A health problem to warn the user about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HealthIssue {
     /// A member with damaged data cannot be rebuilt, for the reason in this refusal.
     Damaged(Name, Refusal),
-    /// Data of a member differs from that of the others, and no host reports which, or it cannot be replaced.
+    /// A member's data differs from the others', and either no host identifies the member or it cannot be replaced.
     Corrupt,
     /// The data of these members is gone, and the others are too few to replace them.
     Lost(Vec<Name>),
-    /// The hosts of so many members have other addresses that no quorum finds each other.
+    /// So many hosts have changed their addresses that the members cannot form a quorum.
     AddressesGone(Vec<(Name, IpAddr)>),
-    /// A voter that no spec names.
+    /// A voter that is not in `members`.
     UnmanagedVoter(String),
-    /// It is never taken back.
+    /// A member runs a newer version than is configured. Members are never downgraded.
     Newer {
-        /// Where.
+        /// The member.
         name: Name,
-        /// What runs there.
+        /// The running version.
         found: Version,
-        /// The spec.
+        /// The configured version.
         specified: Version,
     },
 }
 
-/// Everything to know, the most severe first. The words are those of `checkHealth` in
-/// `server/etcdserver/api/etcdhttp/health.go`; an alarm hides what it would report otherwise.
+/// Returns the problems in the hosts' reports, most severe first.
+///
+/// The error texts come from `checkHealth` in `server/etcdserver/api/etcdhttp/health.go`, where an alarm hides any other error.
 pub fn health_issues(
     desired: &Desired,
     reports: &BTreeMap<Name, MemberHealth>,
@@ -62,15 +63,15 @@ pub fn health_issues(
     found
 }
 
-/// What it means that these, of so many members, cannot start where the others look for them. Fewer than a majority move by an
-/// apply.
+/// Returns an issue if the members in `gone`, whose hosts have lost their addresses, leave a cluster of size `members` without a quorum.
+/// Otherwise an apply can move them.
 pub fn addresses_gone(gone: Vec<(Name, IpAddr)>, members: usize) -> Option<HealthIssue> {
     let is_lost = 1 < members && members.saturating_sub(gone.len()) < quorum(members);
     is_lost.then_some(HealthIssue::AddressesGone(gone))
 }
 
-/// Whether members whose data is gone can be replaced one at a time, when all others of `voters` serve: the first of
-/// them must be bearable among those that then have a vote.
+/// Returns true if `lost` members without data can be replaced one at a time, given that all other voters serve. The serving voters must
+/// form a quorum after the first removal.
 pub fn are_replaceable(lost: usize, voters: usize) -> bool {
     let serving = voters.saturating_sub(lost);
     1 < voters && quorum(voters - 1) <= serving
@@ -153,7 +154,7 @@ mod tests {
         check("a", 3, false);
         check("a b", 3, true);
         check("a", 2, true);
-        // It needs no member to find it.
+        // A single member has no peers that need to find it.
         check("a", 1, false);
     }
 

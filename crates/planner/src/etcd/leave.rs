@@ -1,4 +1,4 @@
-//! The end of a cluster. It needs no quorum.
+//! Destruction of a cluster, which needs no quorum.
 
 use super::desired::{Desired, Name, OnDestroy};
 use super::next::name_disk;
@@ -7,9 +7,9 @@ use super::refusal::Refusal;
 use super::steps::Step;
 use crate::Next;
 
-/// The one next step towards no cluster at all: every host that has our record is cleaned, all others stay untouched.
+/// Returns the next step towards destroying the cluster. Only hosts that have this resource's record are cleaned.
 ///
-/// A host that does not answer stops it before anything is done, unless it is known to be lost.
+/// Refuses before changing anything if a host is unreachable and is not listed in `lost_hosts`.
 pub fn leave(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     if desired.is_protected {
         return Next::Refuse(Refusal::Protected);

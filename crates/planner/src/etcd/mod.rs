@@ -1,57 +1,57 @@
-//! The planner of an etcd cluster: the spec, what was seen, the one next step. Pure.
+//! The etcd cluster planner: a pure function from the desired and observed state to the next step.
 //!
-//! [`next`] brings a cluster where it is specified to be and keeps it there, [`leave`] ends it. The phases are files, in
-//! the order in which they are asked: `bootstrap` (no quorum was ever seen), `finish`, `rescue`, `space`, `grow`,
-//! `shrink`, `change`, `renew`. `view` finds out which member belongs to which key. [`predict`] shows what a step is expected to
-//! do, for the steps of a plan.
+//! [`next`] converges a cluster on its spec, and [`leave`] destroys it. Each phase is a module. They are consulted in this order:
+//! `bootstrap` (only if no quorum was ever seen), `finish`, `rescue`, `space`, `grow`, `shrink`, `change`, `renew`. `view` matches etcd
+//! members to the keys of the `members` map. [`predict`] applies the expected effect of a step, so that a plan can list the steps that
+//! follow.
 //!
-//! # To those who observe
-//! - The list of members is linearizable, or there is none. A member is healthy if it answers a linearizable read of
-//!   its own (a learner: a status), asked through its own host or, when that is unreachable, through another.
-//! - A host that did not answer completely is unobserved. A file that cannot be read is no absent file.
-//! - `former` has every member that the state or a record names and the spec does not, and the former host of a key
-//!   whose `host.address` was edited. It is empty only if there is none.
-//! - What is in the journal is reported as well: the token, whether a quorum was seen, the voters, and the address by
-//!   which the others were asked to find the member. It is written before each change of these is asked for, for a lost
-//!   answer must not hide a vote that was given.
+//! # Requirements for observations
+//! - The member list comes from a linearizable read, or is absent. A member is healthy if it answers a linearizable read itself (for a
+//!   learner, a status request). It is queried through its own host, or through another if that host is unreachable.
+//! - A host that answered only in part counts as unobserved. An unreadable file must not be reported as absent.
+//! - `former` contains every member that the state or a record names but the spec does not, and the previous host of every key whose
+//!   `host.address` was edited. It is empty only if there are no such members or hosts.
+//! - The journal's contents are reported too: the token, whether a quorum was seen, the voters, and the peer address that was announced
+//!   to the other members. The journal is written before a change to any of these is requested, so that a lost response cannot hide a
+//!   promotion.
 //!
-//! # To those who perform
-//! A name means the wanted host of that key; in [`Step::Decommission`] the former one, in [`Step::Destroy`] both. Steps
-//! with many hosts do them all at once, and one that ended partway is asked for again for what is left. A change of
-//! membership whose answer is lost is neither done nor failed: the next list decides. No step works around a refusal of
-//! etcd.
+//! # Requirements for performing steps
+//! A name refers to the desired host of that key. In [`Step::Decommission`] it refers to the former host, and in [`Step::Destroy`] to
+//! both. A step with several hosts runs on all of them concurrently. If it completes only in part, the planner returns it again for the
+//! remaining hosts. If the response to a membership change is lost, the next member list shows whether the change happened. No step
+//! works around a request that etcd rejects.
 //!
-//! | step | what it must guarantee |
+//! | step | required guarantee |
 //! |---|---|
-//! | `TakeOwnership` | the record (unfinished, with the id and one token for all: that of the hosts that have one, otherwise a new one) is on disk before anything else is |
-//! | `CleanUp` | only with an unfinished record and no quorum in the journal: stops the unit, puts data aside, removes certificates, CA, seeds, and the record last |
-//! | `IssueCertificates` | asks the planner of certificates until it is content with these hosts; nothing restarts |
-//! | `InstallRelease` | the binary is next to the others, its digest verified; nothing runs it |
-//! | `Prepare` | user, directories, unit, settings. Before a quorum: the seeds, with state `new`. After: state `existing` with the full list, and the journal states that a quorum was seen |
-//! | `Bootstrap` | each host has reached the others on their port for members; then starts them at the same time, and waits for none: none is ready before there is a quorum |
-//! | `RecordFormed` | the journal states that a quorum was seen and which cluster it is; state `existing` with the full list takes the place of `new` |
-//! | `Start` | starts the units. Refuses where the data directory is not that of a listed member, for etcd then panics or makes a second cluster |
-//! | `CorrectOwner` | gives the data and log directories, with everything in them, to the user of the member; nothing restarts |
-//! | `Restart` | ends a process that hangs, if need be with SIGKILL, and starts it |
-//! | `Reconfigure` | writes settings and binary, then restarts that unit alone, and waits until it has joined. A stop takes up to 15 s: etcd waits for watchers |
-//! | `AddLearner` | its host and those of the members have reached each other on that port; the journal of that host has the address first; then `MemberAdd` as a learner with this peer URL |
-//! | `StartLearner` | only with an empty data directory, what is left of a log put aside, and with the list of that moment |
-//! | `Promote` | `MemberPromote`; etcd refuses a learner that is behind |
-//! | `DropLearner` | `MemberRemove` of this id, if it is a learner still |
-//! | `MoveLeader` | `MoveLeader`, asked of the leader; etcd waits until it is done |
-//! | `RemoveMember` | `MemberRemove` of this id; the process ends on its own, with status 0 |
-//! | `ResetLearner` | `MemberRemove` of this id, if it is a learner still; then as `MoveAside` |
-//! | `MoveAside` | only data whose id is not in the list that was just read, under our record: stops the unit, renames data and log directory |
-//! | `Decommission` | as `MoveAside`; removes the unit, wipes the key of the CA and the leaves, and removes the record last |
-//! | `UpdatePeerUrl` | the journal of that host has the address first; then `MemberUpdate` of this id with this URL alone. Never of a learner: early patches promote it |
-//! | `Snapshot` | the agent of that host streams all data of its member into a file of mode 0600 in [`snapshots`], named after version and revision. It is kept, with the one before it, once its size and the digest at its end are proven; where the disk has no room nothing is begun |
-//! | `Rewrite` | files and unit as rendered; nothing restarts |
-//! | `Disarm` | clears the CORRUPT alarm of this id |
-//! | `Compact` | `Compact` to this revision, and waits until that member has done it; one that was compacted already is no failure |
-//! | `Defragment` | `Defragment`, asked of this member alone; waits until it is done |
-//! | `AcceptWrites` | disarms each NOSPACE alarm of that moment |
-//! | `Record` | the record is complete and holds the spec, with consumers kept |
-//! | `Destroy` | as `Decommission`, on all hosts at once; deletes the data if it is to be purged |
+//! | `TakeOwnership` | Persists the record before anything else. The record is marked unfinished and has the id and one token for all hosts: an existing token if a host has one, otherwise a new one. |
+//! | `CleanUp` | Requires an unfinished record and no quorum in the journal. Stops the unit, moves the data aside, and removes the certificates, the CA, the seeds and, last, the record. |
+//! | `IssueCertificates` | Runs the certificate planner until it is done with these hosts. Restarts nothing. |
+//! | `InstallRelease` | Installs the binary next to the other versions and verifies its digest. Does not run it. |
+//! | `Prepare` | Creates the user, directories, unit and settings. Before the first quorum, writes the seeds with state `new`. Afterwards, writes state `existing` with the full member list, and records in the journal that a quorum was seen. |
+//! | `Bootstrap` | Checks that each host reaches the others on the peer port, then starts all members at once. Waits for none, because no member is ready before there is a quorum. |
+//! | `RecordFormed` | Records in the journal that a quorum was seen, and the cluster id. Replaces state `new` by `existing` with the full member list. |
+//! | `Start` | Starts the units. Refuses if the data directory does not belong to a listed member, because etcd would panic or form a second cluster. |
+//! | `CorrectOwner` | Makes the member's user the owner of the data and WAL directories, recursively. Restarts nothing. |
+//! | `Restart` | Stops a hung process, with SIGKILL if necessary, and starts it again. |
+//! | `Reconfigure` | Writes the settings and the binary, restarts only that unit, and waits until the member has joined. Stopping takes up to 15 s, because etcd waits for watchers. |
+//! | `AddLearner` | Checks that the new host and the members' hosts reach each other on the peer port. Writes the address to the new host's journal, then calls `MemberAdd` for a learner with this peer URL. |
+//! | `StartLearner` | Requires an empty data directory. Moves any leftover WAL aside and uses the current member list. |
+//! | `Promote` | Calls `MemberPromote`. etcd rejects a learner that has not caught up. |
+//! | `DropLearner` | Calls `MemberRemove` for this id, if the member is still a learner. |
+//! | `MoveLeader` | Calls `MoveLeader` on the leader. etcd responds when the transfer is complete. |
+//! | `RemoveMember` | Calls `MemberRemove` for this id. The process then exits by itself with status 0. |
+//! | `ResetLearner` | Calls `MemberRemove` for this id, if the member is still a learner, then continues like `MoveAside`. |
+//! | `MoveAside` | Requires our record, and data whose member id is absent from a freshly read member list. Stops the unit and renames the data and WAL directories. |
+//! | `Decommission` | Acts like `MoveAside`. Also removes the unit, wipes the CA key and the leaf certificates, and removes the record last. |
+//! | `UpdatePeerUrl` | Writes the address to the host's journal, then calls `MemberUpdate` for this id with only this URL. Never updates a learner, because early patch releases would promote it. |
+//! | `Snapshot` | The host's agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
+//! | `Rewrite` | Writes the files and the unit as rendered. Restarts nothing. |
+//! | `Disarm` | Clears the CORRUPT alarm of this id. |
+//! | `Compact` | Calls `Compact` with this revision and waits until the called member has finished. An already compacted revision is not an error. |
+//! | `Defragment` | Calls `Defragment` on this member only, and waits until it has finished. |
+//! | `AcceptWrites` | Clears every active NOSPACE alarm. |
+//! | `Record` | Marks the record complete and stores the spec in it. Preserves the consumers. |
+//! | `Destroy` | Acts like `Decommission` on all hosts at once. Deletes the data if a purge was requested. |
 
 mod arguments;
 mod bootstrap;

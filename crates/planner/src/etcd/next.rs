@@ -1,4 +1,4 @@
-//! Facts in, one step out.
+//! The planner's entry point, which runs the safety checks and then each phase in order.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use super::view::{View, others};
 use super::{bootstrap, change, finish, grow, renew, rescue, shrink, space};
 use crate::Next;
 
-/// What a phase reports. None: nothing is left to do in it.
+/// The decision of a phase, or `None` if the phase has nothing left to do.
 pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 
-/// The one next step towards what is desired.
+/// Returns the next step towards the desired state.
 ///
 /// # Guarantees
-/// - Nothing is started, removed or renamed to `*.aside-*` because a host did not answer.
-/// - A quorum serves before, during and after each step; but a cluster of one or two members has to pause while one of
-///   them restarts.
-/// - One change of membership at a time, one learner at most, one member away at most by our own hand.
-/// - A member is removed only if its key has left the map, its machine or its data is proven to be gone, or its data is
-///   known to be corrupt or damaged.
-/// - What is as desired stays untouched: then it is done.
+/// - Nothing is started, removed or renamed to `*.aside-*` merely because a host is unreachable.
+/// - A quorum is available before, during and after each step. The exception is a cluster of one or two members, which pauses while a
+///   member restarts.
+/// - Membership changes happen one at a time. There is at most one learner, and the planner takes down at most one member at a time.
+/// - A member is removed only if its key was removed from `members`, its machine or its data is proven to be gone, or its data is known
+///   to be corrupt or damaged.
+/// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     match decide(desired, observed) {
         Next::Refuse(refusal) => Next::Refuse(name_disk(observed, refusal)),
@@ -30,7 +30,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     }
 }
 
-/// What is refused for want of a host that only lacks a disk reports it.
+/// Replaces `refusal` with [`Refusal::DiskMissing`] if it concerns a host that counts as unreachable only because a disk is missing.
 pub(super) fn name_disk(observed: &Observed, refusal: Refusal) -> Refusal {
     let mut missing = observed.missing_disks.iter();
     let disk = match &refusal {
@@ -69,7 +69,7 @@ fn decide(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
         .unwrap_or(Next::Done)
 }
 
-/// Whether a quorum was ever seen, as far as anybody knows who answers.
+/// Returns true if the state or any reachable host shows that the cluster once had a quorum.
 fn is_formed(observed: &Observed) -> bool {
     let knows = |it: &Facts| it.is_formed || matches!(it.owner, Owner::Ours { .. });
     let former = others(observed).map(|(_, it)| &it.host);
@@ -77,7 +77,7 @@ fn is_formed(observed: &Observed) -> bool {
         || observed.hosts.values().chain(former).filter_map(Host::seen).any(knows)
 }
 
-/// What must not be touched, or not be distinguished.
+/// Returns a refusal if the hosts belong to another cluster, owner or newer provider, or if two keys refer to the same machine.
 pub(super) fn refuse_hosts(observed: &Observed) -> Option<Refusal> {
     let found = observed.cluster.as_ref().map(|it| it.id);
     if let (Some(found), Some(known)) = (found, observed.known)
@@ -112,7 +112,7 @@ fn is_foreign(facts: &Facts, observed: &Observed, ours: Option<ClusterId>) -> bo
     if ours.is_some_and(|it| it != data.cluster) {
         return true;
     }
-    // Without a record only the list can vouch for it.
+    // Without our record, only the member list can prove that the data belongs to this cluster.
     let listed = observed.cluster.iter().flat_map(|it| &it.members);
     !facts.is_ours() && !listed.into_iter().any(|it| it.id == data.member)
 }
@@ -121,20 +121,20 @@ fn seen(observed: &Observed) -> impl Iterator<Item = (&Name, &Facts)> {
     observed.hosts.iter().filter_map(|(name, host)| Some((name, host.seen()?)))
 }
 
-/// What makes every further step wrong.
+/// Checks for conditions under which no phase may run, such as a lost quorum or an unmanaged voter.
 fn refuse(view: &View) -> PhaseResult {
     let (healthy, voters) = (view.cluster.healthy(), view.cluster.voters());
     if healthy < quorum(voters) {
         let needed = quorum(voters);
         let lost = Next::Refuse(Refusal::QuorumLost { healthy, voters, needed });
-        // The list is a proof of a quorum, so members that were not heard may only be slow.
+        // Reading the member list required a quorum, so the members that did not respond may just be slow.
         return Some(rescue::await_those_that_hold_data(view).unwrap_or(lost));
     }
     let unmanaged = view.leaving.iter().find(|it| it.key.is_none() && !it.member.is_learner);
     if let Some(unmanaged) = unmanaged {
         return Some(Next::Refuse(Refusal::UnmanagedVoter(unmanaged.member.label())));
     }
-    // It may be the machine of a member under a new name and address: no member leaves before it was checked.
+    // An unreachable new host may be an existing member under a new name and address. Remove no member until that host has been checked.
     let unknown = view.member_views.iter().filter(|it| it.member.is_none() && it.facts.is_none());
     let unknown: Vec<_> = unknown.map(|it| it.name.clone()).collect();
     if !unknown.is_empty() {

@@ -1,4 +1,4 @@
-//! What was seen in one observation.
+//! The observed state of an etcd cluster and its hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,44 +12,44 @@ use super::steps::Step;
 use super::version::Version;
 pub use crate::host::{Certificates, MachineId, Owner, Unit};
 
-/// Everything that was seen.
+/// The result of observing all hosts and the cluster once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// The host of each wanted member, by the key of the member.
+    /// The host of each desired member, by member key.
     pub hosts: BTreeMap<Name, Host>,
-    /// What the state or the records on the hosts name and the spec does not: keys that left the map, and the former
-    /// host of a key whose `host.address` was edited. By the former key. When it proves to be the machine of a wanted
-    /// member it is ignored: that is a rename, or a move of its address.
+    /// Hosts that the state or the host records name but the spec does not, by former key: keys removed from `members`, and the previous
+    /// host of a key whose `host.address` was edited. An entry that turns out to be the machine of a desired member is ignored, because
+    /// the member was only renamed or given a new address.
     pub former: BTreeMap<Name, Former>,
-    /// The id of the cluster that the state or a record on a host knows. None while it was never formed.
+    /// The cluster id according to the state or a host record. `None` if the cluster was never formed.
     pub known: Option<ClusterId>,
-    /// The voters of the last list that the state or a journal knows of, with the member that may have been given a vote since.
+    /// The voters in the last member list known to the state or a journal, plus any member that may have been promoted since.
     pub last_voters: BTreeSet<MemberId>,
-    /// What the cluster itself reports. None when no linearizable list could be had.
+    /// The state reported by etcd itself. `None` if no linearizable member list could be read.
     pub cluster: Option<Cluster>,
-    /// Hosts without a disk on which there was data of their member. They count as unreachable.
+    /// Hosts that lack the disk that held their member's data. They count as unreachable.
     pub missing_disks: BTreeMap<Name, Disk>,
-    /// What this run did.
+    /// The steps already performed in this run.
     pub done: Done,
 }
 
-/// What was done since a run began, and cannot be seen.
+/// Steps performed in this run whose effect an observation cannot show.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Done {
     /// A snapshot was taken and verified.
     pub snapshot: bool,
-    /// Members were made to write down their state, so that they read no log before it.
+    /// Members were forced to take a Raft snapshot, so they will not replay earlier log entries.
     pub cut_logs: bool,
     /// The history of the keys was compacted.
     pub compacted: bool,
-    /// Members that gave back the space that they do not need.
+    /// Members that were defragmented.
     pub defragmented: BTreeSet<MemberId>,
-    /// Whose service was started again with the data that it had.
+    /// Members that were started or restarted with their existing data.
     pub started: BTreeSet<Name>,
 }
 
 impl Done {
-    /// Notes a step that succeeded.
+    /// Records a successful step.
     pub fn note(&mut self, step: &Step) {
         match step {
             Step::Snapshot { .. } => self.snapshot = true,
@@ -62,7 +62,7 @@ impl Done {
             Step::Restart { host } => {
                 self.started.insert(host.clone());
             }
-            // It will have other data.
+            // The new learner starts with fresh data, so earlier start attempts no longer count.
             Step::AddLearner { host, .. } => {
                 self.started.remove(host);
             }
@@ -71,58 +71,58 @@ impl Done {
     }
 }
 
-/// Where a member was that the spec does not name.
+/// The location of a member that the spec no longer names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Former {
-    /// How the others reached it.
+    /// The peer URL that the member had.
     pub peer_url: PeerUrl,
-    /// Its host.
+    /// The host that the member ran on.
     pub host: Host,
 }
 
-/// A host, if it answered.
+/// The result of observing one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
-    /// It did not answer. That is no absence of anything.
+    /// The host did not respond. This does not imply that anything on it is gone.
     Unreachable {
-        /// What ran there when it was last seen.
+        /// The settings that were running when the host was last observed.
         last: Option<Settings>,
     },
-    /// It answered.
+    /// The host responded with these facts.
     Seen(Box<Facts>),
 }
 
-/// What a host reports of itself.
+/// The facts that a host reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// Which machine it is.
+    /// The identity of the machine.
     pub machine: MachineId,
-    /// How much memory it has, in bytes, where that is known.
+    /// The machine's memory in bytes, if known.
     pub memory: Option<u64>,
-    /// Whose it is, by its record.
+    /// The owner according to the host's record.
     pub owner: Owner,
-    /// The token that its record holds: one per incarnation of a cluster.
+    /// The token in the host's record. Each incarnation of a cluster has its own token.
     pub token: Option<Token>,
-    /// Whether its journal states that a quorum was once seen.
+    /// True if the host's journal records that the cluster once had a quorum.
     pub is_formed: bool,
-    /// What is in the data directory (and the separate one of the log).
+    /// The identity of the data in the data directory and the separate WAL directory, if there is any data.
     pub data: Option<Data>,
-    /// The service.
+    /// The state of the etcd service.
     pub unit: Unit,
-    /// The seeds in the file that a first start reads, while that file contains `new`.
+    /// The initial members in the file that etcd reads at its first start. `None` unless that file has the cluster state `new`.
     pub seeds: Option<BTreeMap<Name, PeerUrl>>,
-    /// The releases whose binaries are there, verified.
+    /// The versions whose binaries are installed and verified.
     pub installed: BTreeSet<Version>,
-    /// Where the others look for the member, by the journal: written before each change of its peer URL is asked for,
-    /// when it is added, and with the first start.
+    /// The peer address announced to the other members, according to the journal. It is written before the first start, before the
+    /// member is added, and before each change of its peer URL is requested.
     pub reported: Option<IpAddr>,
-    /// What its files contain.
+    /// The settings in the files on the host.
     pub on_disk: Option<Settings>,
-    /// Whether the address that its files contain is none of the host any more, so that no process can bind to it.
+    /// True if the host no longer has the address in the member's files, so etcd cannot bind to it.
     pub is_address_gone: bool,
-    /// What the process was started with. None when none runs.
+    /// The settings that the running process was started with. `None` if no process is running.
     pub running: Option<Settings>,
-    /// The leaves of the member, and the copy of the CA.
+    /// The state of the member's leaf certificates and of its copy of the CA.
     pub certificates: Certificates,
     /// The last exit of the member, if it exited a moment ago and was not stopped since.
     pub exit: Option<Exit>,
@@ -132,49 +132,49 @@ pub struct Facts {
     pub free_space: Option<u64>,
 }
 
-/// The id of a member: unlike its name it is never used again.
+/// An etcd member id. Unlike a member name, it is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(pub u64);
 
-/// The id of a cluster: follows from the token and the first members.
+/// An etcd cluster id, derived from the token and the initial members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u64);
 
-/// What distinguishes one incarnation of a cluster from another.
+/// A value that distinguishes one incarnation of a cluster from another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub String);
 
-/// Whose data is on a host.
+/// The cluster and member that the data on a host belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Data {
-    /// The cluster.
+    /// The cluster id stored in the data.
     pub cluster: ClusterId,
-    /// The member.
+    /// The member id stored in the data.
     pub member: MemberId,
 }
 
 /// Binary and settings of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Load balancer software.
+    /// The etcd version.
     pub version: Version,
-    /// What it binds to.
+    /// The address that the member binds to.
     pub address: IpAddr,
-    /// Whether arguments, environment and unit are exactly what the spec renders to for this version, key and address.
+    /// True if the arguments, environment and unit match those rendered from the spec for this version, key and address.
     pub is_current: bool,
 }
 
-/// A linearizable look at a cluster.
+/// The state of a cluster, obtained by a linearizable read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// Its id.
+    /// The cluster id.
     pub id: ClusterId,
     /// Voters and learners.
     pub members: Vec<Member>,
-    /// What is wrong with whom.
+    /// The active alarms, each with the affected member.
     pub alarms: BTreeSet<(MemberId, Alarm)>,
-    /// Whether the healthy voters have been connected with each other for 5 s since the membership last changed and
-    /// since one of them was last started: etcd refuses changes before (`HealthInterval` in `server.go`).
+    /// True if the healthy voters have been connected to each other for 5 s since the last membership change and the last start of a
+    /// voter. Until then, etcd rejects membership changes (`HealthInterval` in `server.go`).
     pub is_settled: bool,
     /// The result of comparing the data of the voters that serve. They are compared only while a member is damaged.
     pub hashes: Hashes,
@@ -201,38 +201,38 @@ pub enum Alarm {
     Corrupt,
 }
 
-/// A member as the list has it, and what it reports itself.
+/// An entry of the member list, with the status that the member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// For life.
+    /// The id, which never changes.
     pub id: MemberId,
-    /// Empty until it has started for the first time.
+    /// The name, which is empty until the member has started for the first time.
     pub name: String,
-    /// How the others reach it.
+    /// The URLs at which the other members reach this member.
     pub peer_urls: Vec<PeerUrl>,
-    /// Whether it has no vote yet.
+    /// True if the member cannot vote yet.
     pub is_learner: bool,
-    /// What it answered, asked through its own host or another. None: it does not serve.
+    /// The member's status, queried through its own host or another. `None` if the member is not serving.
     pub status: Option<Status>,
 }
 
-/// What a member that serves reports of itself.
+/// The status that a serving member reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Whether it leads.
+    /// True if the member is the leader.
     pub is_leader: bool,
-    /// What it runs.
+    /// The running etcd version.
     pub version: Version,
-    /// How far it has come in the log.
+    /// The member's position in the Raft log.
     pub raft_index: u64,
-    /// How often the data was changed.
+    /// The revision of the key-value store.
     pub revision: u64,
-    /// Bytes.
+    /// The size of the database in bytes.
     pub db_size: u64,
 }
 
 impl Host {
-    /// What it reports, if it answered.
+    /// Returns the host's facts, or `None` if it was unreachable.
     pub fn seen(&self) -> Option<&Facts> {
         match self {
             Self::Seen(facts) => Some(facts),
@@ -242,7 +242,7 @@ impl Host {
 }
 
 impl Settings {
-    /// The same, where the binary proves to be this version. None: it isn't known.
+    /// Returns these settings with the binary's actual version, if known. A different version also clears `is_current`.
     #[must_use]
     pub fn with_actual(self, version: Option<Version>) -> Self {
         match version {
@@ -251,14 +251,14 @@ impl Settings {
         }
     }
 
-    /// Whether it is this version with exactly the spec.
+    /// Returns true if these settings match the spec and have this version.
     pub fn is_spec(self, version: Version) -> bool {
         self.is_current && self.version == version
     }
 }
 
 impl Facts {
-    /// A machine on which nothing is.
+    /// Returns the facts of a machine with nothing installed.
     pub fn new(machine: MachineId) -> Self {
         Self {
             machine,
@@ -281,59 +281,59 @@ impl Facts {
         }
     }
 
-    /// Whether a run of ours has put something there, and may change it.
+    /// Returns true if this resource has claimed the host and may change it.
     pub fn is_ours(&self) -> bool {
         self.owner.is_us()
     }
 }
 
 impl Member {
-    /// Whether it serves.
+    /// Returns true if the member is serving.
     pub fn is_healthy(&self) -> bool {
         self.status.is_some()
     }
 
-    /// Whether it leads.
+    /// Returns true if the member is the leader.
     pub fn is_leader(&self) -> bool {
         self.status.is_some_and(|it| it.is_leader)
     }
 
-    /// Its name, or its id before it had one.
+    /// Returns the member's name for display, or its id if it has no name yet.
     pub fn label(&self) -> String {
         if self.name.is_empty() { format!("member {}", self.id) } else { self.name.clone() }
     }
 }
 
-/// How many voters must agree. Of all voters, whether they are healthy or not.
+/// Returns the size of a majority. `voters` must include the unhealthy voters.
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
 impl Cluster {
-    /// All that have a vote, healthy or not.
+    /// Returns the number of voters, healthy or not.
     pub fn voters(&self) -> usize {
         self.members.iter().filter(|it| !it.is_learner).count()
     }
 
-    /// Those with a vote that serve.
+    /// Returns the number of healthy voters.
     pub fn healthy(&self) -> usize {
         self.members.iter().filter(|it| !it.is_learner && it.is_healthy()).count()
     }
 
-    /// Whether a quorum remains while this member is away.
+    /// Returns true if the cluster keeps its quorum while `member` is down.
     pub fn tolerates_loss_of(&self, member: &Member) -> bool {
         let is_counted = !member.is_learner && member.is_healthy();
         quorum(self.voters()) <= self.healthy() - usize::from(is_counted)
     }
 
-    /// Whether a quorum remains once this member has no vote any more.
+    /// Returns true if the cluster keeps its quorum after `member` is removed.
     pub fn tolerates_removal_of(&self, member: &Member) -> bool {
         let is_counted = !member.is_learner && member.is_healthy();
         let voters = self.voters() - usize::from(!member.is_learner);
         voters != 0 && quorum(voters) <= self.healthy() - usize::from(is_counted)
     }
 
-    /// Whether a learner has nine tenths of what the leader has: etcd promotes none before.
+    /// Returns true if the learner has reached 90% of the leader's Raft index, which etcd requires for promotion.
     pub fn is_in_sync(&self, learner: &Member) -> bool {
         let leader = self.members.iter().filter_map(|it| it.status).find(|it| it.is_leader);
         match (learner.status, leader) {
@@ -344,7 +344,7 @@ impl Cluster {
         }
     }
 
-    /// Whether this alarm is on, of whichever member.
+    /// Returns true if any member has raised this alarm.
     pub fn has_alarm(&self, alarm: Alarm) -> bool {
         self.alarms.iter().any(|(_, it)| *it == alarm)
     }

@@ -1,4 +1,4 @@
-//! What a step is expected to do, for the steps of a plan. Apply never trusts it: it observes again.
+//! The expected effect of each step, used to list the steps of a plan. An apply never relies on it and observes again instead.
 
 use super::desired::{Desired, Name, Placement};
 use super::observed::{
@@ -8,7 +8,7 @@ use super::observed::{
 use super::steps::Step;
 use super::version::Version;
 
-/// Changes an observation as if the step had done all that it is for, and its members had become ready.
+/// Updates `observed` as if the step had succeeded and the affected members had become ready.
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     let on = |observed: &mut Observed, hosts: &[Name], edit: &dyn Fn(&mut Facts)| {
         for name in hosts {
@@ -107,12 +107,12 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     }
 }
 
-/// What a step changes in the list of members.
+/// Applies a step's effect on the member list and the alarms.
 fn enlist(observed: &mut Observed, step: &Step) {
     match step {
         Step::AddLearner { peer_url, .. } => {
             let Some(cluster) = &mut observed.cluster else { return };
-            // From the other end than where the ids of real members are likely to be.
+            // Count down from the largest id, where a collision with a real member is unlikely.
             let made = cluster.members.iter().map(|it| it.id.0).filter(|it| u64::MAX - 1000 < *it);
             let id = MemberId(made.min().unwrap_or(u64::MAX) - 1);
             cluster.members.push(Member {
@@ -139,7 +139,7 @@ fn enlist(observed: &mut Observed, step: &Step) {
             }
         }
         Step::UpdatePeerUrl { member, peer_url, .. } => {
-            // No member finds it there until it has restarted.
+            // The other members cannot reach it at the new URL until it has restarted.
             let is_alone = observed.cluster.as_ref().is_some_and(|it| it.voters() == 1);
             edit(observed, *member, |it| {
                 it.peer_urls = vec![peer_url.clone()];
@@ -175,7 +175,7 @@ fn clean(facts: &mut Facts) {
     };
 }
 
-/// The files of these hosts report the spec.
+/// Sets the on-disk settings of these hosts to the spec.
 fn put(desired: &Desired, observed: &mut Observed, hosts: &[Name], version: Version) {
     for name in hosts {
         if let Some(Host::Seen(facts)) = observed.hosts.get_mut(name)
@@ -187,7 +187,7 @@ fn put(desired: &Desired, observed: &mut Observed, hosts: &[Name], version: Vers
     }
 }
 
-/// The unit of this host becomes ready, and its member serves.
+/// Marks the host's unit as running and its member as serving.
 fn run(observed: &mut Observed, host: &Name) {
     let Some(Host::Seen(facts)) = observed.hosts.get_mut(host) else { return };
     facts.unit = Unit::Running;

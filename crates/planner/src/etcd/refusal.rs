@@ -1,4 +1,4 @@
-//! Why the planner does not continue, and which attribute can change that.
+//! The reasons why the planner refuses to continue, and the attribute that each concerns.
 
 use std::net::IpAddr;
 
@@ -12,184 +12,184 @@ use super::version::VersionError;
 use crate::likely;
 use crate::name::List;
 
-/// Why the planner does not continue. Each text ends with the way out where there is one.
+/// A reason why the planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The map is empty.
+    /// `members` is empty.
     #[error("a cluster has at least one member: to end it, destroy it")]
     NoMembers,
-    /// The map is too long.
+    /// `members` has too many entries.
     #[error(
         "{0} members are more than {MOST_MEMBERS}, and more make a cluster slower and no safer: remove some from `members`"
     )]
     TooManyMembers(usize),
-    /// A first cluster of an even size.
+    /// A new cluster would have an even number of members.
     #[error(
         "a new cluster has 1, 3, 5 or 7 members, not {0}: an even number tolerates no more failures than one member fewer"
     )]
     EvenStart(usize),
-    /// No member could reach a member there.
+    /// A member's address cannot be reached by other members.
     #[error("{address} is not an address at which members can reach {name}")]
     Address {
         /// The member.
         name: Name,
-        /// The spec.
+        /// The configured address.
         address: IpAddr,
     },
-    /// Two members on one address.
+    /// Two members have the same address.
     #[error("{other} and {name} have the same address {address}")]
     SameAddress {
-        /// The later one.
+        /// The second member in key order.
         name: Name,
-        /// The earlier one.
+        /// The first member in key order.
         other: Name,
-        /// Of both.
+        /// The shared address.
         address: IpAddr,
     },
-    /// Members that swap their addresses.
+    /// A member's new address is still used by another member, as when two members swap addresses.
     #[error(
         "the address of {name} is still that of {other}: give one of them another address in between"
     )]
     AddressTaken {
-        /// The member that is to get it.
+        /// The member that should get the address.
         name: Name,
-        /// The member that has it.
+        /// The member that still has the address.
         other: String,
     },
-    /// An address that changes in a cluster of two.
+    /// A member's address would change in a cluster of two.
     #[error(
         "{0} cannot get another address while there are two members: add a third one before, or remove one"
     )]
     OneOfTwoMoves(Name),
-    /// An address that members cannot learn of without a quorum.
+    /// A member's address would change while there is no quorum to announce it.
     #[error(
         "there is no quorum, and the members expect {name} at {reported}: give it that address again, apply, and change it then, or set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
     OtherAddressFirst {
         /// The member.
         name: Name,
-        /// Where they look.
+        /// The address at which the other members expect this member.
         reported: IpAddr,
     },
-    /// Members can neither start nor be found where they were.
+    /// So many hosts have lost their members' addresses that no quorum can form.
     #[error(
         "the hosts have other addresses than those at which the members look for each other ({}), so there is no quorum: set the new ones in `members`, and `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data; or give the hosts these addresses again",
         at_addresses(.0)
     )]
     AddressesGone(Vec<(Name, IpAddr)>),
-    /// A member cannot start.
+    /// A member cannot start because its host lacks the configured address.
     #[error(
         "the host of {name} does not have the address {address}, so its member cannot start: set the one that it has, or give it this one again"
     )]
     AddressGone {
         /// The member.
         name: Name,
-        /// The spec.
+        /// The configured address.
         address: IpAddr,
     },
-    /// Two ports alike.
+    /// A port is 0 or equal to another port.
     #[error("the three ports differ, and none is 0")]
     Ports(Port),
-    /// The log in the place of the data.
+    /// `wal_dir` is the same as `data_dir`.
     #[error("wal_dir and data_dir differ: leave wal_dir out to have the log inside data_dir")]
     WalDir,
-    /// Out of range.
+    /// The quota is out of range.
     #[error(
         "a quota of {0} bytes is not between {LEAST_QUOTA} and {MOST_QUOTA}{meant}", meant = likely::bytes(*.0)
     )]
     Quota(u64),
-    /// etcd keeps its data mapped into memory.
+    /// A host's memory does not exceed the quota. etcd maps its whole database into memory.
     #[error(
         "{name} has {memory} bytes of memory, and a quota of {quota} is not below that: lower it, or give that machine more"
     )]
     Memory {
         /// The host.
         name: Name,
-        /// Its own, in bytes.
+        /// The host's memory in bytes.
         memory: u64,
-        /// The spec.
+        /// The configured quota in bytes.
         quota: u64,
     },
-    /// etcd would be given none at all.
+    /// The compaction retention has a fraction of a second. etcd is given whole seconds, so it could end up as zero.
     #[error(
         "a retention of {0:?} is not a whole number of seconds: choose one, or `0s` to let clients compact"
     )]
     Compaction(std::time::Duration),
-    /// Intervals that do not fit.
+    /// The heartbeat interval or the election timeout is invalid.
     #[error(transparent)]
     Timing(#[from] TimingError),
-    /// A version that does not fit.
+    /// The version or the upgrade is not supported.
     #[error(transparent)]
     Version(#[from] VersionError),
-    /// An argument or a variable that does not fit.
+    /// An extra argument or environment variable is invalid.
     #[error("{error}")]
     Argument {
-        /// Which one.
+        /// The invalid element.
         subject: Subject,
-        /// Why.
+        /// The reason why it is invalid.
         error: ArgumentError,
     },
-    /// One machine behind two keys.
+    /// Two keys refer to the same machine.
     #[error(
         "{other} and {name} are the same machine: each member needs one of its own. If {name} was cloned, run `{}` there, and reboot it",
         crate::host::RENEW_IDENTITY
     )]
     SameMachine {
-        /// The later one.
+        /// The second member in key order.
         name: Name,
-        /// The earlier one.
+        /// The first member in key order.
         other: Name,
     },
-    /// It has to be checked before anything is done.
+    /// These hosts are unreachable, and must be checked for data before anything is changed.
     #[error("{} cannot be checked, and may hold data of this cluster: make it reachable, or change `members`", List(.0))]
     StateUnknown(Vec<Name>),
-    /// None of the hosts can be checked.
+    /// All hosts are unreachable.
     #[error(
         "none of {} answers: start their machines, or correct their `host`",
         List(.0)
     )]
     AllUnreachable(Vec<Name>),
-    /// The host of these keys was another before, and none that answers holds data.
+    /// No reachable host holds data, and the former hosts of these keys are unreachable.
     #[error(
         "no host that answers holds data of the cluster, and the former one of {} does not answer: start it, or set `host` back",
         List(.0)
     )]
     FormerUnreachable(Vec<Name>),
-    /// All hosts were checked.
+    /// All hosts are reachable, and none holds the cluster's data.
     #[error(
         "every host answers, and none holds data of the cluster any more: attach the disk of one again, or restore a snapshot"
     )]
     NothingLeft,
-    /// It answers, and what its member needs is not there.
+    /// A host is reachable, but the disk with its member's data is not mounted.
     #[error(
         "the data of {name} is on {device}, which is not mounted at {mount}: mount it there, or an empty one if it is lost, and apply again; until then nothing is changed on that host", device = .disk.device, mount = .disk.mount
     )]
     DiskMissing {
         /// The host.
         name: Name,
-        /// What is missing.
+        /// The missing disk.
         disk: Disk,
     },
-    /// It does not answer and must change.
+    /// These hosts need a change but are unreachable.
     #[error("{} cannot be reached to be changed: make it reachable, or remove it from `members`", List(.0))]
     Unreachable(Vec<Name>),
-    /// Another cluster's host.
+    /// A host belongs to another cluster.
     #[error("{name} belongs to {owner}: import that cluster, or clean the host")]
     Foreign {
         /// The host.
         name: Name,
-        /// What its record contains.
+        /// The owner named in the host's record.
         owner: String,
     },
-    /// A later provider has been there.
+    /// A host's record was written by a newer provider.
     #[error("the record on {name} has format {format}: use a later provider")]
     Newer {
         /// The host.
         name: Name,
-        /// Of its record.
+        /// The format version of the record.
         format: u32,
     },
-    /// Data that is not this cluster's.
+    /// A host holds the data of another cluster.
     #[error(
         "{name} holds data of an etcd cluster that is not this one: import that cluster, or clean the host"
     )]
@@ -197,73 +197,73 @@ pub enum Refusal {
         /// The host.
         name: Name,
     },
-    /// The members speak for another cluster than the state does.
+    /// The members report a different cluster id than the state has.
     #[error(
         "the members belong to cluster {found}, and the state knows {known}: correct `host` of the members, or import cluster {found}"
     )]
     OtherCluster {
-        /// What the members report.
+        /// The id that the members report.
         found: ClusterId,
-        /// What the state contains.
+        /// The id in the state.
         known: ClusterId,
     },
-    /// An administrator added a member by other means.
+    /// A voter was added outside this resource.
     #[error(
         "{0} is a voter that this resource has not made: add it to `members` by its address, or remove it with etcdctl"
     )]
     UnmanagedVoter(String),
-    /// None of the present members stays.
+    /// None of the current members would remain.
     #[error(
         "no member of the present cluster is in `members`: keep one, apply, and remove it then; if these are its machines with new addresses, set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
     NothingInCommon,
-    /// Only a restore helps.
+    /// Too few voters can serve to form a quorum.
     #[error(
         "{healthy} of {voters} voters can serve, and {needed} are needed: make hosts reachable, or restore"
     )]
     QuorumLost {
-        /// Voters that serve, or could.
+        /// The number of voters that serve or could serve.
         healthy: usize,
-        /// All voters.
+        /// The total number of voters.
         voters: usize,
-        /// For a quorum.
+        /// The number of voters needed for a quorum.
         needed: usize,
     },
-    /// The step would end the quorum.
+    /// The next step would cost the cluster its quorum.
     #[error(
         "without {without}, {healthy} of {voters} voters would serve, less than a quorum: repair the others first"
     )]
     WouldLoseQuorum {
-        /// The member that would be away.
+        /// The member that would be stopped or removed.
         without: String,
-        /// Voters that would serve.
+        /// The number of voters that would still serve.
         healthy: usize,
-        /// All that would have a vote.
+        /// The total number of voters after the step.
         voters: usize,
     },
-    /// A member serves from a machine that is not behind its key.
+    /// A member is serving, but from a different machine than its key refers to.
     #[error(
         "{0} serves, but the machine behind that key holds no data of it: check which machine answers there"
     )]
     WrongMachine(Name),
-    /// Some hosts have the data of a restore in place, and others what was there before.
+    /// A restore of this generation is unfinished: some hosts have the restored data, and others the old data.
     #[error(
         "a restore of generation {0} was begun and is not at its end: set `restore` back to it, and apply"
     )]
     HalfRestored(u64),
-    /// Members are not well enough for the change.
+    /// These members are unhealthy, which blocks the change.
     #[error("{} does not serve, and members are not changed meanwhile: repair it, or remove it from `members`", List(.0))]
     Unhealthy(Vec<Name>),
-    /// What the member holds is no history.
+    /// A member's database still fills the quota after compaction and defragmentation.
     #[error(
         "{name} holds {size} bytes after it was compacted and defragmented, and `quota_backend_bytes` is {quota}, so writes are still refused (NOSPACE): {remedy}, and apply again", remedy = space_remedy(*.quota)
     )]
     Full {
         /// The member.
         name: String,
-        /// Of its data, in bytes.
+        /// The size of the database in bytes.
         size: u64,
-        /// The spec.
+        /// The configured quota in bytes.
         quota: u64,
     },
     /// A member with damaged data cannot be rebuilt safely.
@@ -286,10 +286,10 @@ pub enum Refusal {
         /// The decisive line of its log.
         line: String,
     },
-    /// A destroy cannot clean it.
+    /// These hosts are unreachable, so a destroy cannot clean them.
     #[error("{} cannot be reached to be cleaned: make it reachable, or add it to `lost_hosts`", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
-    /// To destroy was not meant.
+    /// `deletion_protection` forbids the destroy.
     #[error("deletion_protection is on: set it to false and apply before destroying")]
     Protected,
 }
@@ -299,13 +299,13 @@ fn at_addresses(all: &[(Name, IpAddr)]) -> String {
     all.iter().map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// What makes room where nothing is left to compact.
+/// Returns the advice for a database that is still full after compaction.
 fn space_remedy(quota: u64) -> &'static str {
     if quota < MOST_QUOTA { "raise it, or delete keys" } else { "delete keys" }
 }
 
 impl Refusal {
-    /// What it is about.
+    /// Returns the attribute that the refusal concerns.
     pub fn subject(&self) -> Subject {
         match self {
             Self::NoMembers

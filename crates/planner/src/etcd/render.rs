@@ -1,39 +1,39 @@
-//! The command line and the environment of a member. Flags are named after `server/embed/config.go` of each minor.
+//! Rendering of a member's command line and environment. Flag names follow `server/embed/config.go` of each minor version.
 
 use super::desired::{ClusterName, Desired, DirPath, Name, PeerUrl, Placement};
 use super::observed::Token;
 use super::version::Version;
 use crate::host::Metrics;
 
-/// Where a host keeps what etcd reads. The directory of a local host has its `root` in front.
+/// The directories that etcd uses on a host. For a local host, each path is prefixed with the host's `root`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Of the data.
+    /// The data directory.
     pub data_dir: DirPath,
-    /// Of the log, when it has one of its own.
+    /// The WAL directory, if it is separate.
     pub wal_dir: Option<DirPath>,
-    /// With `ca.crt`, and `server` and `peer`, each as `.crt` and `.key`.
+    /// The directory with `ca.crt`, `server.crt`, `server.key`, `peer.crt` and `peer.key`.
     pub certificates: DirPath,
 }
 
-/// What a member is started with.
+/// The arguments and environment that a member is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rendered {
-    /// After the binary's name. No secret is among them.
+    /// The arguments after the program name. They contain no secrets.
     pub arguments: Vec<String>,
-    /// Name and value. The first cluster is not in it: see [`initial_cluster`].
+    /// The environment variables as names and values, without those of [`initial_cluster`].
     pub environment: Vec<(String, String)>,
 }
 
-/// The common name in the certificates of members: a client's certificate does not open the port for members.
+/// The common name in peer certificates. The peer port requires it, so that client certificates are not accepted there.
 const PEER: &str = "etcd-peer";
 
-/// Authenticated encryption alone, for TLS 1.2; the suites of 1.3 are all of that kind.
+/// The TLS 1.2 cipher suites, limited to authenticated encryption. All TLS 1.3 suites already use it.
 const SUITES: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,\
 TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\
 TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256";
 
-/// What the member of this name is started with, in this version.
+/// Renders the arguments and environment of the named member for this version.
 pub fn render(
     desired: &Desired,
     name: &Name,
@@ -51,7 +51,7 @@ pub fn render(
             std::net::SocketAddr::new(it.address(placement), desired.ports.metrics)
         )
     };
-    // The provider asks on loopback, also while this setting changes.
+    // Always listen on loopback, which the provider queries even while this setting changes.
     let mut metrics = vec![listener(Metrics::Loopback), listener(desired.metrics)];
     metrics.dedup();
     let metrics = metrics.join(",");
@@ -86,12 +86,12 @@ pub fn render(
         None => lines.push("--auto-compaction-retention=0".to_owned()),
     }
     lines.extend(corruption_checks(version).iter().map(|it| (*it).to_owned()));
-    // What a user may choose is set only where none did: of two, the later would count, or both.
+    // Set these defaults only if the user has not: with a repeated flag, etcd uses either the later value or both.
     let chosen =
         [("tls-min-version", "TLS1.2"), ("cipher-suites", SUITES), ("log-outputs", "stderr")];
     let is_tls_13 = desired.arguments.as_slice().iter().any(|it| it == "--tls-min-version=TLS1.3");
     for (flag, value) in chosen {
-        // etcd does not start with suites for 1.2 when it is to speak 1.3 alone.
+        // etcd does not start if TLS 1.2 cipher suites are set while only TLS 1.3 is allowed.
         let is_moot = is_tls_13 && flag == "cipher-suites";
         if !desired.arguments.has(flag) && !is_moot {
             lines.push(format!("--{flag}={value}"));
@@ -103,7 +103,7 @@ pub fn render(
     Rendered { arguments: lines, environment: environment.collect() }
 }
 
-/// Both checks are feature gates from 3.6 on; the flags of 3.5 are gone in 3.7.
+/// Returns the flags that enable both corruption checks. They are feature gates since 3.6, and 3.7 removed the flags of 3.5.
 fn corruption_checks(version: Version) -> &'static [&'static str] {
     match version.minor {
         ..=5 => &[
@@ -114,8 +114,10 @@ fn corruption_checks(version: Version) -> &'static [&'static str] {
     }
 }
 
-/// The variables that a first start reads, for a file of their own: they change without a restart. `new` only until a
-/// quorum was seen, so that a member that has lost its data cannot start a second cluster.
+/// Returns the `ETCD_INITIAL_CLUSTER*` variables, which etcd reads at its first start. They go into a separate file, so that they can
+/// change without a restart.
+///
+/// `is_new` must be true only until the first quorum, so that a member that has lost its data cannot start a second cluster.
 pub fn initial_cluster<'a>(
     cluster: &ClusterName,
     token: &Token,

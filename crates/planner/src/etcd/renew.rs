@@ -1,4 +1,4 @@
-//! What no client notices: certificates before their time is up, and the records.
+//! The last phase, which clients do not notice: renewal of expiring certificates, and update of the host records.
 
 use super::bootstrap::names_of;
 use super::next::PhaseResult;
@@ -7,7 +7,7 @@ use super::steps::Step;
 use super::view::View;
 use crate::Next;
 
-/// Certificates are read again with each connection, so all are renewed at once.
+/// Renews certificates, then updates the records. etcd rereads certificates for each connection, so all hosts are renewed at once.
 pub(super) fn next(view: &View) -> PhaseResult {
     let hosts: Vec<_> =
         view.member_views.iter().filter_map(|it| Some((it.name, it.facts?))).collect();
@@ -15,7 +15,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !due.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: due }));
     }
-    // Last of all: a record that is complete reports that there is nothing to continue.
+    // Write the records last, because a complete record means that no work is left to resume.
     let stale = names_of(&hosts, |it| it.owner != Owner::Ours { is_current: true });
     (!stale.is_empty()).then_some(Next::Act(Step::Record { hosts: stale }))
 }

@@ -1,4 +1,5 @@
-//! Members that are down are started again; removed only what is proven to be gone or asked to go.
+//! Repair of unhealthy members. Stopped members are restarted. A member is removed only if it is proven lost or corrupt, or is no longer
+//! desired.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -26,22 +27,22 @@ pub(super) fn next(view: &View) -> PhaseResult {
         .or_else(|| damage::next(view))
 }
 
-/// A member that cannot open one of its files fails at its next start, even if it serves now.
+/// Returns a step that fixes file ownership. A member that cannot open one of its files fails at its next start, even if it serves now.
 fn correct_owner(holders: &[(&Name, &Facts)]) -> PhaseResult {
     let hosts = names_of(holders, |it| it.misowned.is_some());
     (!hosts.is_empty()).then_some(Next::Act(Step::CorrectOwner { hosts }))
 }
 
-/// A quorum was once seen, and now no list can be had: whatever holds data is started, and nothing else is touched.
+/// Plans for a cluster that once had a quorum but returns no member list. Starts the members that hold data, and touches nothing else.
 pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let wanted = observed.hosts.iter().filter(|(name, _)| desired.members.contains_key(*name));
-    // A name means the wanted host of that key, where there is one.
+    // If a key has both a desired and a former host, its name refers to the desired host.
     let former = others(observed).filter(|(name, _)| !desired.members.contains_key(*name));
     let former = former.map(|(name, it)| (name, &it.host));
     let all = wanted.chain(former).filter_map(|(name, host)| Some((name, host.seen()?)));
     let has_vote = |it: &Facts| it.data.is_some_and(|it| observed.last_voters.contains(&it.member));
     let is_wanted = |it: &Name| desired.members.contains_key(it);
-    // The data of a former member that was removed is as intact as that of one that is still needed.
+    // A removed member's data looks as intact as a current member's, so a former host is used only if its member was a voter.
     let is_of_use = |name: &Name, it: &Facts| is_wanted(name) || has_vote(it);
     let is_intact = |it: &Facts| it.is_ours() && holds(it.data, observed.known);
     let intact: Vec<_> = all.filter(|(name, it)| is_intact(it) && is_of_use(name, it)).collect();
@@ -69,7 +70,7 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     if !down.is_empty() {
         return Next::Act(Step::Start { hosts: down });
     }
-    // A learner helps no member to find a leader.
+    // Restarting a learner does not help to elect a leader.
     let counts = |it: &Facts| has_vote(it) || observed.last_voters.is_empty();
     let is_stuck = |it: &Facts| it.unit == Unit::Stuck && counts(it);
     if let Some((name, _)) = intact.iter().find(|(_, it)| is_stuck(it)) {
@@ -90,8 +91,8 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     Next::Wait("the members to find a leader".to_owned())
 }
 
-/// Members whose hosts have other addresses now. Where they would be a quorum, all that is missing is that they find each other,
-/// and without a quorum no member can inform them where.
+/// Returns a refusal if so many hosts have lost their addresses that the remaining voters cannot form a quorum. Without a quorum, the
+/// members cannot be told each other's new addresses.
 fn unfindable(
     desired: &Desired,
     observed: &Observed,
@@ -108,7 +109,7 @@ fn unfindable(
     let needed = quorum(observed.last_voters.len());
     match gone.as_slice() {
         [] => None,
-        // It needs no member to find it.
+        // A single voter has no peers that need to find it, so it can move to a new address.
         [(name, address)] if needed == 1 => {
             let specified = desired.members.get(name).map(|it| it.address);
             let (name, address) = (name.clone(), *address);
@@ -118,7 +119,7 @@ fn unfindable(
     }
 }
 
-/// No host that answers remembers who had a vote.
+/// Returns the refusal for the case that no reachable host knows who the voters were.
 fn unknown_to_all(desired: &Desired, observed: &Observed) -> Refusal {
     let is_wanted = |it: &Name| desired.members.contains_key(it);
     let unreachable = |(name, host): (&Name, &Host)| host.seen().is_none().then(|| name.clone());
@@ -136,8 +137,8 @@ fn unknown_to_all(desired: &Desired, observed: &Observed) -> Refusal {
     }
 }
 
-/// A member must be where the others look for it, and without a list no member can inform them of another place. One that is alone
-/// goes where it is to be.
+/// Reconfigures a member, if necessary, to run at the address that its peers expect. Without a quorum they cannot be told a new address.
+/// A sole voter moves straight to its desired address.
 fn relocate(
     name: &Name,
     facts: &Facts,
@@ -154,7 +155,7 @@ fn relocate(
     if reported != specified && reported != is {
         return Some(Next::Refuse(Refusal::OtherAddressFirst { name: name.clone(), reported }));
     }
-    // What runs in its place may be about to find a leader.
+    // Leave a member alone that is running at the expected address: it may be about to find a leader.
     let is_lost = reported != is || facts.unit.is_down() || facts.unit == Unit::Stuck;
     if reported != specified || !is_lost {
         return None;
@@ -167,8 +168,10 @@ fn holds(data: Option<Data>, known: Option<ClusterId>) -> bool {
     data.is_some_and(|it| known.is_none_or(|known| known == it.cluster))
 }
 
-/// A member that does not serve gets the settings that are specified before it is started again: they may be the remedy.
-/// Of the versions only a later patch is; a minor comes with an upgrade.
+/// Returns the version with which to reconfigure an unhealthy member, or `None` if its settings are current.
+///
+/// The desired settings are applied before a restart because they may fix the problem. The version changes only to a later patch
+/// release. A new minor version requires a regular upgrade.
 fn needs_settings(facts: &Facts, wanted: Version) -> Option<Version> {
     let Some(on_disk) = facts.on_disk else {
         return Some(facts.installed.first().copied().unwrap_or(wanted));
@@ -179,7 +182,7 @@ fn needs_settings(facts: &Facts, wanted: Version) -> Option<Version> {
     (!on_disk.is_spec(version) || runs_other).then_some(version)
 }
 
-/// A member with wrong data makes the others refuse writes, and cannot be repaired.
+/// Removes a member with a CORRUPT alarm, and then clears the alarm. Such a member blocks all writes and cannot be repaired.
 fn corrupt(view: &View) -> PhaseResult {
     let alarms = view.cluster.alarms.iter().filter(|(_, it)| *it == Alarm::Corrupt);
     for (id, _) in alarms {
@@ -191,7 +194,7 @@ fn corrupt(view: &View) -> PhaseResult {
         let Some((member_view, member)) = member_view.and_then(|it| Some((it, it.member?))) else {
             continue;
         };
-        // It could not be added again.
+        // Do not remove the member while its host is unreachable, because it could not be added again.
         if member_view.facts.is_none() {
             return Some(Next::Refuse(Refusal::Unreachable(vec![member_view.name.clone()])));
         }
@@ -201,7 +204,7 @@ fn corrupt(view: &View) -> PhaseResult {
 }
 
 fn restart(view: &View) -> PhaseResult {
-    // A corrupt one may never become ready again, and is to be replaced anyway.
+    // Skip corrupt members: they may never become ready again, and will be replaced anyway.
     let is_sound = |it: &Member| !view.cluster.alarms.contains(&(it.id, Alarm::Corrupt));
     let is_degraded = |it: &&MemberView| {
         let is_down = it.member.is_some_and(|it| !it.is_healthy() && is_sound(it));
@@ -212,7 +215,7 @@ fn restart(view: &View) -> PhaseResult {
     if let Some(step) = remedy {
         return Some(Next::Act(step));
     }
-    // Where it is to be the same, no start can help.
+    // If the host has lost an address that the spec still uses, no restart can help.
     let gone = |it: &&&MemberView| {
         let is = it.facts.filter(|it| it.is_address_gone).and_then(|it| it.on_disk);
         is.is_some_and(|is| is.address == it.placement.address)
@@ -226,7 +229,7 @@ fn restart(view: &View) -> PhaseResult {
     start(view, &degraded)
 }
 
-/// Members that do not serve are started or waited for; nothing else is touched.
+/// Starts or waits for the unhealthy members that hold data, after renewing any rejected certificates. Touches nothing else.
 pub(super) fn await_those_that_hold_data(view: &View) -> PhaseResult {
     if let Some(step) = renew_refused(view) {
         return Some(Next::Act(step));
@@ -258,7 +261,8 @@ fn start(view: &View, degraded: &[(&Name, &Facts)]) -> PhaseResult {
     degraded.first().map(|(name, _)| Next::Wait(format!("{name} to serve")))
 }
 
-/// A single member serves on its old address, where no second one would find it.
+/// Returns true if the only voter has announced its new peer URL but still runs at the old address, where a new member would not find
+/// it.
 fn is_half_moved(view: &View, member_view: &MemberView) -> bool {
     let is_reported =
         member_view.member.is_some_and(|it| it.peer_urls.contains(&view.url(member_view)));
@@ -268,7 +272,7 @@ fn is_half_moved(view: &View, member_view: &MemberView) -> bool {
         && runs.is_some_and(|it| it.address != member_view.placement.address)
 }
 
-/// What a member needs in addition to a start: the others have to know its address, and it its settings.
+/// Returns the step that an unhealthy member needs besides a start: an update of its peer URL or of its settings.
 fn remedy(view: &View, member_view: &MemberView) -> Option<Step> {
     let (facts, member) = (member_view.facts?, member_view.member?);
     if facts.unit == Unit::Starting && !facts.is_address_gone {
@@ -291,12 +295,12 @@ pub(super) fn reconfigure(name: &Name, facts: &Facts, version: Version) -> Step 
     Step::InstallRelease { hosts: vec![name.clone()], version }
 }
 
-/// Whether the host of this key was edited since its member was made.
+/// Returns true if this key's host was changed after its member was created.
 pub(super) fn has_moved(view: &View, name: &Name) -> bool {
     view.observed.former.contains_key(name)
 }
 
-/// The machine behind the key answers, and does not hold what the member had.
+/// Removes a member whose host is reachable but no longer holds the member's data.
 fn gone(view: &View) -> PhaseResult {
     let gone = || {
         view.absent()
@@ -312,17 +316,17 @@ fn gone(view: &View) -> PhaseResult {
     Some(remove(view, member, Some(member_view.name)))
 }
 
-/// Its key has left the map and it does not serve: it goes before anybody comes, who would raise the quorum.
+/// Removes an unhealthy voter whose key is no longer in `members`. This precedes any addition, which would raise the quorum size.
 fn dead(view: &View) -> PhaseResult {
     let leaving =
         view.leaving.iter().find(|it| !it.member.is_learner && !it.member.is_healthy())?;
     Some(remove(view, leaving.member, leaving.key))
 }
 
-/// Takes the vote of a member, after the leadership.
+/// Returns the next step towards removing a voter. A leader transfers leadership first.
 pub(super) fn remove(view: &View, member: &Member, host: Option<&Name>) -> Next<Step, Refusal> {
     let cluster = view.cluster;
-    // The machine behind a key that has moved may be that of this member: then it is renamed, and not removed.
+    // The unreachable new host of a key may be this member's machine. The member would then have to be renamed, not removed.
     let unobserved =
         view.member_views.iter().filter(|it| it.facts.is_none() && has_moved(view, it.name));
     let unobserved: Vec<_> = unobserved.map(|it| it.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! Members whose keys have left the map or went to another machine, once all others are there.
+//! Removal of members whose keys were deleted or moved to another machine. It runs after all new members have joined.
 
 use super::next::PhaseResult;
 use super::rescue::remove;
@@ -6,12 +6,12 @@ use super::steps::Step;
 use super::view::View;
 use crate::Next;
 
-/// Cleans the host of the last one before the next one goes; the leader goes last.
+/// Removes members one at a time, with the leader last. Each removed member's host is cleaned before the next removal.
 pub(super) fn next(view: &View) -> PhaseResult {
     decommission(view).or_else(|| {
         let voters = view.leaving.iter().filter(|it| !it.member.is_learner);
         let leaving = voters.map(|it| (it.member, it.key));
-        // A key that went to another machine while its member serves is not urgent either.
+        // A member that still serves after its key moved to another machine is also removed here, since that is not urgent.
         let moved = view.absent().map(|(member_view, member)| (member, Some(member_view.name)));
         let (member, key) = leaving.chain(moved).min_by_key(|(it, _)| it.is_leader())?;
         if !view.observed.done.snapshot
@@ -23,7 +23,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     })
 }
 
-/// A former host that answers, holds our record, and whose member is not in the list any more.
+/// Returns a step that cleans a reachable former host that has our record and whose member is no longer listed.
 fn decommission(view: &View) -> PhaseResult {
     let is_over = |facts: &super::observed::Facts| {
         facts.is_ours() && facts.data.is_none_or(|it| !view.lists(it.member))

@@ -1,6 +1,6 @@
-//! Room for a cluster whose quota is used up: it refuses every write until its alarm is disarmed.
+//! Recovery from an exhausted quota. The cluster rejects all writes until its NOSPACE alarm is cleared.
 //!
-//! The order is that of etcd's guide to maintenance: compact, defragment each member, disarm.
+//! The steps follow etcd's maintenance guide: compact, defragment each member, clear the alarm.
 
 use super::change;
 use super::next::PhaseResult;
@@ -10,7 +10,8 @@ use super::steps::Step;
 use super::view::View;
 use crate::Next;
 
-/// Settings come first, for a larger quota may be among them. Nothing is compacted while data is corrupt: etcd refuses it.
+/// Returns the next step towards clearing a NOSPACE alarm. Settings are applied first, because they may raise the quota. Does nothing
+/// while a CORRUPT alarm is active, because etcd then rejects compaction.
 pub(super) fn next(view: &View) -> PhaseResult {
     let (cluster, done) = (view.cluster, &view.observed.done);
     if !cluster.has_alarm(Alarm::NoSpace) || cluster.has_alarm(Alarm::Corrupt) {
@@ -30,8 +31,8 @@ pub(super) fn next(view: &View) -> PhaseResult {
     }
     let statuses = || cluster.members.iter().filter_map(|it| it.status);
     if !done.compacted {
-        // While the alarm stands nothing is put, so watchers such as API servers have seen the revision that the slowest
-        // member has. They compact too, but cannot now: they would have to write down how far.
+        // No puts succeed during the alarm, so watchers such as API servers have already seen the slowest member's revision. API servers
+        // normally compact too, but cannot now, because they have to write the compacted revision to etcd.
         let revision = statuses().map(|it| it.revision).min()?;
         return Some(Next::Act(Step::Compact { revision }));
     }
@@ -48,7 +49,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
     Some(Next::Act(Step::AcceptWrites))
 }
 
-/// It answers no client meanwhile, so another one leads.
+/// Returns the step that defragments a member. A leader transfers leadership first, because it cannot serve while it is defragmented.
 fn defragment(view: &View, member: &Member) -> Step {
     if let Some((to, helper)) = view.next_leader(member.id)
         && member.is_leader()

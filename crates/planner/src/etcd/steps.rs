@@ -1,4 +1,4 @@
-//! One thing to do with an etcd cluster. What each must guarantee is in the documentation of [`super`].
+//! The steps that change an etcd cluster. The documentation of [`super`] lists the guarantees of each step.
 
 use std::fmt;
 
@@ -8,78 +8,78 @@ use super::version::Version;
 use crate::Kind;
 use crate::name::List;
 
-/// One thing to do. `host` and `hosts` are keys, `member` is an id of the list, a label is for people.
+/// One operation on a cluster. `host` and `hosts` are keys of `members`, `member` is an etcd member id, and `label` is a display name.
 #[expect(missing_docs, reason = "a field means the same in every step")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Write the record of an unfinished creation, with one token for all.
+    /// Write a record that marks the creation as unfinished, with the same token on all hosts.
     TakeOwnership { hosts: Vec<Name> },
-    /// Clean what an unfinished creation left that never had a quorum.
+    /// Remove the leftovers of a creation that never reached a quorum.
     CleanUp { hosts: Vec<Name> },
-    /// Make and renew keys and certificates.
+    /// Issue or renew keys and certificates.
     IssueCertificates { hosts: Vec<Name> },
-    /// Put the binaries of a version next to those that are there.
+    /// Install the binaries of a version next to those already installed.
     InstallRelease { hosts: Vec<Name>, version: Version },
-    /// Write files and unit, and start nothing.
+    /// Write the configuration files and the unit, without starting etcd.
     Prepare { hosts: Vec<Name>, version: Version },
     /// Start the first members together.
     Bootstrap { hosts: Vec<Name> },
-    /// Note that a quorum was seen.
+    /// Record that the cluster has reached a quorum.
     RecordFormed { hosts: Vec<Name> },
-    /// Start members whose data is there.
+    /// Start members that already have data.
     Start { hosts: Vec<Name> },
-    /// Give the files of members back to the user that they run as.
+    /// Restore the ownership of the data files to the user that etcd runs as.
     CorrectOwner { hosts: Vec<Name> },
     /// Restart a member that does not serve.
     Restart { host: Name },
-    /// Give a member its settings and binary, and restart it.
+    /// Apply the desired settings and binary to a member, and restart it.
     Reconfigure { host: Name, version: Version },
-    /// Add a member without a vote.
+    /// Add a non-voting member.
     AddLearner { host: Name, peer_url: PeerUrl },
     /// Start a member that was added and has no data yet.
     StartLearner { host: Name },
-    /// Give a learner its vote.
+    /// Promote a learner to a voting member.
     Promote { host: Name, member: MemberId },
-    /// Drop a learner that is of no use.
+    /// Remove a learner that is not needed or cannot be used.
     DropLearner { label: String, member: MemberId, host: Option<Name>, has_started: bool },
-    /// Drop a learner that does not serve with what it has read so far, and put that aside, so that it can begin again.
+    /// Remove a learner that fails to serve from the data it has received, and move that data aside so that it can join again.
     ResetLearner { host: Name, member: MemberId },
-    /// Let another member lead.
+    /// Transfer leadership to another member.
     MoveLeader { from: String, to: Name, member: MemberId },
-    /// Take the vote of a member, permanently.
+    /// Remove a voting member permanently.
     RemoveMember { label: String, member: MemberId, host: Option<Name> },
-    /// Put data aside that belongs to no member any more.
+    /// Move aside data that no longer belongs to any member.
     MoveAside { host: Name },
-    /// Stop what was a member, put its data aside, and wipe its copy of the CA.
+    /// Stop a removed member, move its data aside, and wipe its copy of the CA.
     Decommission { host: Name },
-    /// Announce to others where a member will be.
+    /// Announce a member's new peer URL to the cluster.
     UpdatePeerUrl { host: Name, member: MemberId, peer_url: PeerUrl },
-    /// Keep a snapshot on the host of the member, once it is verified.
+    /// Take a snapshot, verify it, and store it on the member's host.
     Snapshot { from: Name, cluster: ClusterName },
-    /// Let members put the log of 3.5 behind them, which 3.7 could not read.
+    /// Force a Raft snapshot, so that members no longer replay log entries from 3.5, which 3.7 cannot read.
     ForceRaftSnapshot { hosts: Vec<Name>, version: Version },
-    /// Write files that an administrator has edited.
+    /// Restore files that an administrator has edited.
     Rewrite { hosts: Vec<Name> },
-    /// Clear the alarm of a corrupt member that is not there any more.
+    /// Clear the CORRUPT alarm of a member that has been removed.
     Disarm { member: MemberId },
-    /// Drop all but the last value of each key, as of this revision.
+    /// Discard the history of all keys before this revision.
     Compact { revision: u64 },
-    /// Let a member give back the space that it does not need any more.
+    /// Release a member's unused database space.
     Defragment { label: String, member: MemberId, host: Option<Name> },
     /// Clear the alarm that makes the cluster refuse writes.
     AcceptWrites,
-    /// Write what was applied into the records.
+    /// Store the applied spec in the hosts' records.
     Record { hosts: Vec<Name> },
-    /// End the cluster on these hosts.
+    /// Destroy the cluster on these hosts.
     Destroy { hosts: Vec<Name>, is_purged: bool },
 }
 
-/// What is kept of a cluster on its hosts next to its data.
+/// Returns the directory on each host for the cluster's state other than etcd's own data.
 pub fn state_directory(cluster: &ClusterName) -> String {
     format!("/var/lib/ha/etcd-{cluster}")
 }
 
-/// Where snapshots are kept, on the host of the member that they are of.
+/// Returns the directory in which a host stores the snapshots of its member.
 pub fn snapshots(cluster: &ClusterName) -> String {
     format!("{}/snapshots", state_directory(cluster))
 }
@@ -106,7 +106,7 @@ impl crate::Step for Step {
             Self::Bootstrap { .. }
             | Self::AddLearner { .. }
             | Self::StartLearner { .. }
-            // It never had a vote, and nothing that only it holds.
+            // The learner never voted, and holds no data that the other members lack.
             | Self::ResetLearner { .. }
             | Self::Promote { .. } => Kind::Join,
             Self::Start { .. }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::desired::{Name, Port};
 
-/// What a refusal is about: an attribute of the resource, or the cluster as a whole.
+/// The subject of a refusal: an attribute of the resource, or the cluster as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// No attribute is at fault.
@@ -15,7 +15,7 @@ pub enum Subject {
     Members,
     /// One element of `members`.
     Member(Name),
-    /// Its address.
+    /// The address of one element of `members`.
     Address(Name),
     /// One of the three ports.
     Port(Port),
@@ -40,7 +40,7 @@ pub enum Subject {
 }
 
 impl fmt::Display for Subject {
-    /// As the configuration writes it.
+    /// Formats the attribute path as it is written in the configuration.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Cluster => f.write_str("the cluster"),

@@ -1,4 +1,4 @@
-//! What the planner decides: the cases below `cases/etcd`, and what only Rust can express.
+//! Tests of the planner's decisions: the cases in `cases/etcd`, and those that the case notation cannot express.
 
 use super::notation::{EtcdCase, observe, want};
 use super::*;

@@ -1,4 +1,4 @@
-//! How fast members notice that another is gone.
+//! The heartbeat interval and election timeout, which determine how fast members detect a failure.
 
 use std::time::Duration;
 
@@ -11,29 +11,29 @@ pub struct Timing {
     election: Duration,
 }
 
-/// Why two intervals do not fit each other.
+/// The reason why a heartbeat interval or election timeout is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimingError {
-    /// Not a whole number of milliseconds, or none at all.
+    /// The heartbeat interval is zero or not a whole number of milliseconds.
     #[error("a heartbeat interval is a whole number of milliseconds, and at least one")]
     Heartbeat,
-    /// The same.
+    /// The election timeout is zero or not a whole number of milliseconds.
     #[error("an election timeout is a whole number of milliseconds, and at least one")]
     Election,
-    /// A single lost heartbeat would start an election.
+    /// The election timeout is shorter than five heartbeat intervals, so a brief loss of heartbeats would start an election.
     #[error(
         "an election timeout of {election:?} is below five heartbeats of {heartbeat:?}: raise it, or lower heartbeat_interval"
     )]
     TooTight {
-        /// Between two heartbeats.
+        /// The heartbeat interval.
         heartbeat: Duration,
-        /// Without a heartbeat until an election.
+        /// The election timeout.
         election: Duration,
     },
-    /// etcd does not start with it.
+    /// The election timeout exceeds 50 s, so etcd would not start.
     #[error("an election timeout of {0:?} is above 50 s: lower it{meant}", meant = likely::milliseconds(*.0))]
     TooLong(Duration),
-    /// No election timeout is long enough for it.
+    /// The heartbeat interval exceeds 10 s, so no valid election timeout is long enough.
     #[error(
         "a heartbeat interval of {0:?} is above 10 s, a fifth of the longest election timeout: lower it{meant}", meant = likely::milliseconds(*.0)
     )]
@@ -41,10 +41,11 @@ pub enum TimingError {
 }
 
 impl Timing {
-    /// Both intervals.
+    /// Validates a heartbeat interval and an election timeout.
     ///
     /// # Errors
-    /// The limits are etcd's own (`server/embed/config.go`): at least five heartbeats, at most 50 s.
+    /// Fails unless both are positive, whole milliseconds and the election timeout is between five heartbeats and 50 s. These are etcd's
+    /// own limits (`server/embed/config.go`).
     pub fn new(heartbeat: Duration, election: Duration) -> Result<Self, TimingError> {
         let is_whole = |it: Duration| !it.is_zero() && it.subsec_nanos().is_multiple_of(1_000_000);
         if !is_whole(heartbeat) {
@@ -65,19 +66,19 @@ impl Timing {
         Ok(Self { heartbeat, election })
     }
 
-    /// Between two heartbeats of the leader.
+    /// Returns the interval between the leader's heartbeats.
     pub fn heartbeat(self) -> Duration {
         self.heartbeat
     }
 
-    /// Without a heartbeat until an election.
+    /// Returns the time without a heartbeat after which a member starts an election.
     pub fn election(self) -> Duration {
         self.election
     }
 }
 
 impl Default for Timing {
-    /// What etcd recommends within one data centre.
+    /// Returns the values that etcd recommends within one data centre.
     fn default() -> Self {
         Self { heartbeat: Duration::from_millis(100), election: Duration::from_secs(1) }
     }

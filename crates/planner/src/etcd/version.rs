@@ -1,4 +1,4 @@
-//! Versions of etcd, and which step from one to the other is safe.
+//! etcd versions and the safe upgrade paths between them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,61 +14,61 @@ pub struct Version {
     pub patch: u16,
 }
 
-/// Why a version is not what a user gets.
+/// The reason why a version or an upgrade is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// It does not read as one.
+    /// The text is not an etcd version.
     #[error("a version of etcd is written 3.6.16, without a v")]
     Malformed,
-    /// A minor that this provider does not know how to run.
+    /// The provider does not support this minor version.
     #[error("etcd {0} cannot be managed: this provider knows 3.5, 3.6 and 3.7")]
     Unknown(Version),
-    /// Below the patch level that is safe to bring to a host.
+    /// The patch release is too old to be installed safely.
     #[error("etcd {version} has known faults: use {lowest} or later")]
     TooOld {
-        /// The spec.
+        /// The configured version.
         version: Version,
-        /// What would be accepted.
+        /// The oldest accepted release of that minor version.
         lowest: Version,
     },
-    /// Data of a later etcd is not for an earlier one.
+    /// The change is a downgrade. An older etcd cannot use the data of a newer one.
     #[error(
         "etcd {from} runs, and going back to {to} is not supported: restore a snapshot instead"
     )]
     Lower {
-        /// What runs.
+        /// The running version.
         from: Version,
-        /// The spec.
+        /// The configured version.
         to: Version,
     },
-    /// Members more than one minor apart do not work together.
+    /// The upgrade skips a minor version. Members more than one minor version apart are incompatible.
     #[error("etcd {from} runs: go to 3.{} before {to}", from.minor + 1)]
     SkipsMinor {
-        /// What runs.
+        /// The running version.
         from: Version,
-        /// The spec.
+        /// The configured version.
         to: Version,
     },
-    /// Later minors expect repairs that only late patches of the earlier one make.
+    /// The upgrade needs a later patch release of the running minor version first, which makes repairs that the next one relies on.
     #[error("etcd {from} runs: go to {gate} or later before {to}")]
     Gate {
-        /// What runs.
+        /// The running version.
         from: Version,
-        /// What must run before.
+        /// The oldest release from which the upgrade is allowed.
         gate: Version,
-        /// The spec.
+        /// The configured version.
         to: Version,
     },
 }
 
 impl Version {
-    /// 3.`minor`.`patch`.
+    /// Returns version 3.`minor`.`patch`.
     pub const fn new(minor: u16, patch: u16) -> Self {
         Self { minor, patch }
     }
 
-    /// The lowest patch of this minor that is brought to a host. Below it a client can exhaust a server during the
-    /// handshake of TLS (GHSA-6vch-q96h-7gc3). None for a minor that is not known.
+    /// Returns the oldest patch release of this minor version that may be installed, or `None` for an unsupported minor version. In
+    /// older releases, a client can exhaust the server during the TLS handshake (GHSA-6vch-q96h-7gc3).
     pub fn lowest(self) -> Option<Self> {
         let patch = match self.minor {
             5 => 33,
@@ -79,10 +79,10 @@ impl Version {
         Some(Self { patch, ..self })
     }
 
-    /// Whether this release can be brought to a host.
+    /// Checks that this release may be installed.
     ///
     /// # Errors
-    /// The minor is unknown, or the patch level too low.
+    /// Fails if the minor version is unsupported or the patch release is too old.
     pub fn check_new(self) -> Result<(), VersionError> {
         match self.lowest() {
             None => Err(VersionError::Unknown(self)),
@@ -91,11 +91,11 @@ impl Version {
         }
     }
 
-    /// Whether a member that runs this one may be given the other.
+    /// Checks that a member running this version may be upgraded to `to`.
     ///
     /// # Errors
-    /// It is lower, too old, more than one minor away, or asks for a later patch of this minor first: 3.6 opens data
-    /// that 3.5.32 has repaired, 3.7 that of 3.6.11 (etcd's upgrade guides).
+    /// Fails if `to` is a downgrade, is too old, skips a minor version, or requires a later patch release first. According to etcd's
+    /// upgrade guides, 3.6 needs data that 3.5.32 has repaired, and 3.7 needs data from 3.6.11.
     pub fn check_upgrade(self, to: Self) -> Result<(), VersionError> {
         let from = self;
         if to < from {
@@ -119,8 +119,7 @@ impl Version {
         Ok(())
     }
 
-    /// Whether its data may be wrong: 3.5.0 to 3.5.2 could apply entries inconsistently after a crash (etcd's
-    /// post-mortem of 2022).
+    /// Returns true for 3.5.0 to 3.5.2, which could apply entries inconsistently after a crash (etcd's post-mortem of 2022).
     pub fn may_corrupt(self) -> bool {
         self.minor == 5 && self.patch <= 2
     }
@@ -171,7 +170,7 @@ mod tests {
         check("3.5.33", "3.6.16", "");
         check("3.5.32", "3.6.14", "");
         check("3.6.11", "3.7.1", "");
-        // What runs already is not judged: an imported cluster may be kept.
+        // The running version is not checked, so an imported cluster may keep it.
         check("3.5.1", "3.5.1", "");
         check("3.5.1", "3.5.32", "etcd 3.5.32 has known faults: use 3.5.33 or later");
         check("3.5.31", "3.6.16", "etcd 3.5.31 runs: go to 3.5.32 or later before 3.6.16");

@@ -1,4 +1,4 @@
-//! Which member of the list belongs to which key, and which host holds its data.
+//! The matching of etcd members to the keys of `members` and to the hosts that hold their data.
 
 use std::collections::BTreeSet;
 
@@ -6,37 +6,37 @@ use super::desired::{Desired, Name, PeerUrl, Placement};
 use super::observed::{Cluster, Facts, Former, Host, MachineId, Member, MemberId, Observed};
 use super::steps::Step;
 
-/// A spec, an observation, and how they belong together.
+/// The desired and observed state, with each etcd member matched to its key.
 pub(super) struct View<'a> {
     pub(super) desired: &'a Desired,
     pub(super) observed: &'a Observed,
     pub(super) cluster: &'a Cluster,
-    /// One for each key, in order.
+    /// One entry for each key of `members`, in key order.
     pub(super) member_views: Vec<MemberView<'a>>,
     /// Members that belong to no key.
     pub(super) leaving: Vec<Leaving<'a>>,
 }
 
-/// A key, with what there is of its member.
+/// A key of `members`, with its host's facts and its etcd member, if any.
 pub(super) struct MemberView<'a> {
     pub(super) name: &'a Name,
     pub(super) placement: Placement,
-    /// None: it did not answer.
+    /// The host's facts, or `None` if the host is unreachable.
     pub(super) facts: Option<&'a Facts>,
     pub(super) member: Option<&'a Member>,
-    /// Whether the data of that member was seen on its host.
+    /// True if the member's data was found on this host.
     pub(super) holds: bool,
 }
 
 /// A member that belongs to no key.
 pub(super) struct Leaving<'a> {
     pub(super) member: &'a Member,
-    /// The key that it had, if this resource has made it.
+    /// The member's former key, if this resource created the member.
     pub(super) key: Option<&'a Name>,
 }
 
 impl<'a> View<'a> {
-    /// Data decides before an address, an address before a name: a key may have been renamed, an address given on.
+    /// Matches members to keys by data first, then by address, then by name, because keys can be renamed and addresses reassigned.
     pub(super) fn new(desired: &'a Desired, observed: &'a Observed, cluster: &'a Cluster) -> Self {
         let mut free: Vec<&Member> = cluster.members.iter().collect();
         let mut member_views: Vec<MemberView> = desired
@@ -61,7 +61,7 @@ impl<'a> View<'a> {
             let is_it = |it: &&(&'a Name, &'a Former)| {
                 holds(it.1.host.seen(), member.id) || member.peer_urls.contains(&it.1.peer_url)
             };
-            // A key that has moved on leaves its name behind.
+            // If the key now points to another host, the old member still has the key as its name.
             let namesake = || observed.former.keys().find(|it| it.as_str() == member.name);
             let key = former.iter().find(is_it).map(|(name, _)| *name).or_else(namesake);
             Leaving { member, key }
@@ -70,28 +70,28 @@ impl<'a> View<'a> {
         Self { leaving, ..view }
     }
 
-    /// Former hosts that are not the machine of a wanted member.
+    /// Returns the former hosts that are not the machine of a desired member.
     pub(super) fn other_hosts(&self) -> impl Iterator<Item = (&'a Name, &'a Former)> + use<'a> {
         others(self.observed)
     }
 
-    /// Where the member of this key should be reached.
+    /// Returns the desired peer URL for this key.
     pub(super) fn url(&self, member_view: &MemberView) -> PeerUrl {
         self.desired.peer_url(member_view.placement)
     }
 
-    /// Whether the list has a member with this id.
+    /// Returns true if the member list contains this id.
     pub(super) fn lists(&self, id: MemberId) -> bool {
         self.cluster.members.iter().any(|it| it.id == id)
     }
 
-    /// Voters whose hosts answer and do not hold their data.
+    /// Returns the voters whose hosts are reachable but do not hold their data.
     pub(super) fn absent(&self) -> impl Iterator<Item = (&MemberView<'a>, &'a Member)> {
         let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.holds);
         member_views.filter_map(|it| Some((it, it.member.filter(|it| !it.is_learner)?)))
     }
 
-    /// Another member that still has the address that this one is to get.
+    /// Returns another member that still uses the peer URL desired for this key.
     pub(super) fn taken_by(&self, member_view: &MemberView) -> Option<&'a Member> {
         let (url, own) = (self.url(member_view), member_view.member.map(|it| it.id));
         let mut others = self.cluster.members.iter().filter(|it| Some(it.id) != own);
@@ -102,7 +102,8 @@ impl<'a> View<'a> {
         Step::Snapshot { from: from.clone(), cluster: self.desired.name.clone() }
     }
 
-    /// A healthy voter other than this one that may lead or be asked for a snapshot: a wanted one, the first by name.
+    /// Returns a healthy, desired voter other than `other_than`, to take over leadership or provide a snapshot. Prefers followers, in
+    /// key order.
     pub(super) fn helper(&self, other_than: MemberId) -> Option<(&'a Name, &'a Member)> {
         let fit = |member_view: &MemberView<'a>| {
             let member = member_view.member?;
@@ -112,14 +113,14 @@ impl<'a> View<'a> {
         self.member_views.iter().filter_map(fit).min_by_key(|(_, it)| it.is_leader())
     }
 
-    /// Which voter leads after this one: where no voter that stays is healthy, one that is to leave.
+    /// Returns the voter that should take over leadership from `after`. Falls back to a leaving voter if no remaining voter is healthy.
     pub(super) fn next_leader(&self, after: MemberId) -> Option<(&'a Name, &'a Member)> {
         let fit = |it: &&Leaving<'a>| !it.member.is_learner && it.member.is_healthy();
         let mut leaving = self.leaving.iter().filter(fit).filter(|it| it.member.id != after);
         self.helper(after).or_else(|| leaving.find_map(|it| Some((it.key?, it.member))))
     }
 
-    /// Keys whose voter does not serve.
+    /// Returns the keys whose voter is not serving.
     pub(super) fn unhealthy(&self) -> Vec<Name> {
         let is_degraded = |it: &Member| !it.is_learner && !it.is_healthy();
         let degraded = self.member_views.iter().filter(|it| it.member.is_some_and(is_degraded));
@@ -136,7 +137,7 @@ fn holds(facts: Option<&Facts>, id: MemberId) -> bool {
     facts.and_then(|it| it.data).is_some_and(|it| it.member == id)
 }
 
-/// Former hosts that are not the machine of a wanted member.
+/// Returns the former hosts that are not the machine of a desired member.
 pub(super) fn others(observed: &Observed) -> impl Iterator<Item = (&Name, &Former)> {
     let wanted: BTreeSet<&MachineId> =
         observed.hosts.values().filter_map(Host::seen).map(|it| &it.machine).collect();

@@ -1,4 +1,4 @@
-//! What a user should know before and after an apply, though nothing is refused.
+//! Warnings that are shown before and after an apply, and that do not block it.
 
 use std::fmt;
 
@@ -8,38 +8,38 @@ use super::refusal::Refusal;
 use super::version::Version;
 use super::view::{View, others};
 
-/// Something to know.
+/// A condition that the user should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// Its last known facts stay.
+    /// A host is unreachable. Its last known facts are kept.
     NoAnswer(Name),
-    /// Its member is down until that is there.
+    /// A host's data disk is missing, and its member is down until the disk is mounted.
     DiskMissing(Name, Disk),
     /// The host of a removed member does not answer.
     LeftBehind(Name),
-    /// No more losses are tolerated than with one member less.
+    /// The number of members is even, which tolerates no more failures than one member fewer.
     EvenSize(usize),
-    /// A single member tolerates no loss at all.
+    /// The cluster shrinks to a single member, which tolerates no failure.
     Shrinks {
-        /// Members before.
+        /// The current number of voters.
         from: usize,
     },
-    /// Every change of settings stops writes for a moment.
+    /// The cluster has only one or two members, so changing their settings briefly stops writes.
     Pauses(usize),
-    /// It runs, and should not for long.
+    /// A member runs a version that the provider would no longer install.
     OldVersion(Version),
     /// Data of one member differs from that of the others.
     Corrupt(MemberId),
 }
 
 impl Warning {
-    /// Whether it follows from the configuration, so that a plan reports it.
+    /// Returns true if the warning follows from the configuration, so that a plan can report it.
     pub fn is_planned(&self) -> bool {
         matches!(self, Self::EvenSize(_) | Self::Shrinks { .. } | Self::Pauses(_))
     }
 }
 
-/// Everything to know about this spec and this observation.
+/// Returns all warnings for this desired and observed state.
 pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     let is_unreachable = |it: &Host| it.seen().is_none();
     let unreachable = observed.hosts.iter().filter(|(_, it)| is_unreachable(it));
