@@ -1,4 +1,4 @@
-//! What the user specifies, in types that hold no invalid spec.
+//! The desired state of a load balancer, in types that cannot hold an invalid spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -15,180 +15,180 @@ use crate::artifacts::Digest;
 use crate::kubernetes::Cidr;
 use crate::name::{ClusterName, Name};
 
-/// Where a node is to be.
+/// The network settings of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// What it binds to without a virtual IP, and where the other nodes reach it.
+    /// The address at which the other nodes reach this node. Without a virtual IP, the proxy binds to it.
     pub address: IpAddr,
-    /// Whether its host is this machine itself.
+    /// True if the host is the machine that runs the provider.
     pub is_local: bool,
-    /// Where the virtual IP is to be. None: the interface of the address.
+    /// The interface for the virtual IP. `None` means [`VirtualIp::interface`] or, failing that, the interface that has `address`.
     pub interface: Option<Interface>,
-    /// The larger of two takes the virtual IP first. None: by the order of the keys.
+    /// The VRRP priority. The node with the highest takes the virtual IP first. `None` assigns a priority by key order.
     pub priority: Option<u8>,
 }
 
-/// Which backend the next connection goes to.
+/// The algorithm that chooses the backend for a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Balance {
-    /// The one with the fewest.
+    /// The backend with the fewest connections.
     Leastconn,
-    /// One at a time.
+    /// Each backend in turn.
     Roundrobin,
-    /// By the address of the client.
+    /// A backend chosen by a hash of the client's address.
     Source,
 }
 
-/// How it is found out whether a backend serves.
+/// The health check of the backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// What is asked.
+    /// The kind of request that the check sends.
     pub protocol: Protocol,
-    /// Between two checks.
+    /// The time between two checks.
     pub interval: Time,
-    /// Between two checks while the outcome is in doubt.
+    /// The time between two checks while a backend is changing between up and down.
     pub fast_interval: Time,
-    /// For the answer.
+    /// The time to wait for a response.
     pub timeout: Time,
-    /// So many failures in a row take it out.
+    /// The number of consecutive failures that marks a backend down.
     pub fall: NonZeroU8,
-    /// So many successes in a row take it in.
+    /// The number of consecutive successes that marks a backend up.
     pub rise: NonZeroU8,
 }
 
-/// What a check asks.
+/// The kind of request that a health check sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// For a page, over TLS.
+    /// An HTTP request over TLS.
     Https {
-        /// The CAs that it trusts.
+        /// The CAs that the check trusts.
         ca: CaBundle,
         /// The name in the certificate of every backend.
         server_name: ServerName,
-        /// Answers with 200.
+        /// The path to request, which must return status 200.
         path: UriPath,
     },
-    /// For a connection.
+    /// A plain TCP connection attempt.
     Tcp,
 }
 
-/// How long things may take.
+/// The timeouts of proxied connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timeouts {
-    /// To connect to a backend.
+    /// The time allowed for connecting to a backend.
     pub connect: Time,
-    /// Without a byte.
+    /// The time that a connection may be idle.
     pub idle: Time,
-    /// Without a byte, once both sides have spoken.
+    /// The time that a connection may be idle after both sides have sent data.
     pub tunnel: Time,
-    /// Until an old process ends after a reload, with the connections that it still has.
+    /// The time that an old process may keep its connections after a reload.
     pub drain: Time,
 }
 
-/// An address that one of the nodes has.
+/// An address that one node holds at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VirtualIp {
-    /// With its network.
+    /// The address with its prefix length.
     pub address: Network,
-    /// Unlike that of every other virtual router of the network.
+    /// The VRRP router id, which must be unique on the network.
     pub router_id: RouterId,
-    /// For all nodes that name none.
+    /// The interface for nodes that do not name their own.
     pub interface: Option<Interface>,
-    /// After three of them, and a little more, another node takes over.
+    /// The advertisement interval. Another node takes over after slightly more than three intervals of silence.
     pub advertisement: Advertisement,
-    /// Addresses that move with it, by name.
+    /// Further addresses that move with the virtual IP, by name.
     pub additional: BTreeMap<Name, AdditionalIp>,
-    /// What a node runs that has taken over.
+    /// The command that a node runs after it has taken over the address.
     pub on_change: Option<Command>,
 }
 
-/// An address that is always where the virtual IP is.
+/// An address that is always on the same node as the virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdditionalIp {
-    /// With its network, of any family.
+    /// The address with its prefix length. It may be IPv4 or IPv6, regardless of the virtual IP.
     pub address: Network,
-    /// None: that of the virtual IP.
+    /// The interface for this address. `None` means the interface of the virtual IP.
     pub interface: Option<Interface>,
 }
 
 impl VirtualIp {
-    /// All that a node has or has not, the virtual IP first.
+    /// Returns all addresses that move together, the virtual IP first.
     pub(super) fn networks(&self) -> impl Iterator<Item = Network> {
         [self.address].into_iter().chain(self.additional.values().map(|it| it.address))
     }
 }
 
-/// Where the binaries come from.
+/// The source of the proxy and keepalived binaries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Install {
-    /// From the distribution.
+    /// Install the distribution's packages.
     Package,
-    /// They are there.
+    /// Install nothing. The binaries must already be present.
     Never,
 }
 
-/// Everything that a user specifies for a load balancer, part by part.
+/// The user's configuration of a load balancer. [`Desired::new`] validates it as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// Of the load balancer.
+    /// The name of the load balancer.
     pub name: ClusterName,
-    /// On each node.
+    /// The proxy software that every node runs.
     pub engine: Engine,
-    /// By key.
+    /// The nodes, by key.
     pub nodes: BTreeMap<Name, Placement>,
-    /// For clients.
+    /// The port that clients connect to.
     pub port: u16,
-    /// Where clients connect, if that is neither the virtual IP nor the node's address.
+    /// The address to listen on, instead of the virtual IP or the node's address.
     pub bind_address: Option<IpAddr>,
-    /// By key.
+    /// The address and port of each backend, by key.
     pub backends: BTreeMap<Name, SocketAddr>,
-    /// Among them.
+    /// The algorithm that chooses a backend.
     pub balance: Balance,
-    /// Of them.
+    /// The health check of the backends.
     pub check: Check,
-    /// Of connections.
+    /// The timeouts of connections.
     pub timeouts: Timeouts,
-    /// At the same time.
+    /// The maximum number of concurrent connections.
     pub max_connections: u32,
-    /// None: clients connect to the nodes.
+    /// The virtual IP. Without one, clients connect to the nodes' own addresses.
     pub virtual_ip: Option<VirtualIp>,
-    /// Where a node reports how it is, on its address.
+    /// The port on which each node serves metrics, at its own address.
     pub metrics_port: Option<u16>,
-    /// Who may read them.
+    /// The restrictions on reading the metrics.
     pub metrics_access: MetricsAccess,
-    /// Of the binaries.
+    /// The source of the binaries.
     pub install: Install,
     /// Nodes whose machines are gone permanently.
     pub lost_hosts: BTreeSet<Name>,
 }
 
-/// What a client of the metrics must have.
+/// The conditions that a client must meet to read the metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetricsAccess {
-    /// An address in one of these. Empty: any.
+    /// The allowed source ranges. An empty list allows any address.
     pub cidrs: Vec<Cidr>,
-    /// The bearer token with this digest.
+    /// The digest of the required bearer token, if any.
     pub token: Option<Digest>,
 }
 
-/// A [`Spec`] whose parts fit each other.
+/// A validated [`Spec`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired(Spec);
 
-/// More needs no load balancer of this kind any more.
+/// The upper limit of `max_connections`. Larger loads are beyond this kind of load balancer.
 pub const MOST_CONNECTIONS: u32 = 1_000_000;
 
-/// By key order, from this one downwards.
+/// The highest automatic priority. Nodes get descending priorities in key order.
 const FIRST_PRIORITY: u8 = 200;
 
-/// A priority of 255 is that of the owner of an address, which this is not (RFC 5798).
+/// The highest allowed priority. RFC 5798 reserves 255 for the owner of the address, which no node is.
 const MOST_PRIORITY: u8 = 254;
 
 impl Desired {
-    /// A spec that can be followed.
+    /// Validates a spec.
     ///
     /// # Errors
-    /// Everything that does not fit, each with the attribute that is at fault.
+    /// Returns every problem found, each with the attribute that causes it.
     pub fn new(spec: Spec) -> Result<Self, Vec<Refusal>> {
         let desired = Self(spec);
         let mut errors = Vec::new();
@@ -199,7 +199,7 @@ impl Desired {
         if errors.is_empty() { Ok(desired) } else { Err(errors) }
     }
 
-    /// Where clients connect to on this node: one address at least.
+    /// Returns the addresses that the proxy on this node listens on. There is always at least one.
     pub fn binds(&self, placement: &Placement) -> Vec<SocketAddr> {
         let addresses: Vec<_> = match (self.bind_address, &self.virtual_ip) {
             (Some(it), _) => vec![it],
@@ -209,7 +209,7 @@ impl Desired {
         addresses.into_iter().map(|it| SocketAddr::new(it, self.port)).collect()
     }
 
-    /// Where clients find the load balancer: the virtual IP, otherwise every node, in the order of the keys.
+    /// Returns the addresses that clients use: the virtual IP if there is one, otherwise every node's address in key order.
     pub fn addresses(&self) -> Vec<IpAddr> {
         match &self.virtual_ip {
             Some(it) => vec![it.address.address()],
@@ -217,7 +217,7 @@ impl Desired {
         }
     }
 
-    /// What decides who holds the virtual IP first: what is written, otherwise what is free, the first key before the next.
+    /// Returns a node's VRRP priority. Nodes without a configured priority get the unused values, descending in key order.
     pub fn priority(&self, key: &Name) -> u8 {
         let taken: BTreeSet<u8> = self.nodes.values().filter_map(|it| it.priority).collect();
         let mut free = (1..=FIRST_PRIORITY).rev().filter(|it| !taken.contains(it));
@@ -231,12 +231,12 @@ impl Desired {
         found
     }
 
-    /// The files that so many connections need: one to the client and one to the backend, and a few for the binary.
+    /// Returns the open-file limit that the proxy needs: two per connection (client and backend), plus a reserve for the process.
     pub fn open_files(&self) -> u64 {
         2 * u64::from(self.max_connections) + 100
     }
 
-    /// The most connections that so many open files suffice for.
+    /// Returns the maximum number of connections that this open-file limit allows.
     pub(super) fn connections_for(&self, files: u64) -> u64 {
         files.saturating_sub(self.open_files() - 2 * u64::from(self.max_connections)) / 2
     }
@@ -253,7 +253,7 @@ impl Desired {
         let (mut addresses, mut priorities) = (BTreeMap::new(), BTreeMap::new());
         for (key, placement) in &self.nodes {
             let (name, at) = (|| key.clone(), placement.address);
-            // With a virtual IP, a local host is refused for that.
+            // With a virtual IP, a local host gets its own error, so do not report its loopback address as well.
             let is_loopback_legal = all_local || placement.is_local && self.virtual_ip.is_some();
             if is_no_host(at) || at.is_loopback() && !is_loopback_legal {
                 errors.push(Refusal::Address { name: name(), address: at });

@@ -1,18 +1,18 @@
-//! The binaries that can lead clients to API servers.
+//! The supported proxy programs.
 
 use std::fmt;
 
-/// One of them.
+/// The proxy program that forwards clients to the backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
-    /// It checks backends itself, and takes them in and out while it runs.
+    /// HAProxy, which checks the backends itself and can add and remove them at runtime.
     Haproxy,
-    /// With its stream module. The agent checks the backends for it.
+    /// Nginx with its stream module. The agent checks the backends for it.
     Nginx,
 }
 
 impl Engine {
-    /// What a load balancer may have run with before.
+    /// Returns the other engine, which a node may have run before.
     #[must_use]
     pub fn other(self) -> Self {
         match self {
@@ -21,7 +21,7 @@ impl Engine {
         }
     }
 
-    /// Its binary in `/usr/sbin`, and the beginning of its unit's name.
+    /// Returns the name of the binary in `/usr/sbin`, which is also the prefix of the unit name.
     pub fn program(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy",
@@ -29,7 +29,7 @@ impl Engine {
         }
     }
 
-    /// The name of its configuration.
+    /// Returns the name of the configuration file.
     pub(super) fn config(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy.cfg",

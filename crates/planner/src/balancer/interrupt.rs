@@ -1,5 +1,5 @@
-//! The changes that end a proxy which serves: the system gives a process its room when it starts, and another engine listens where
-//! the one before did. Meanwhile another node serves.
+//! Changes that stop a serving proxy, while another node serves in its place. A higher open-file limit needs a restart, and a new engine
+//! needs the old engine's port.
 
 use super::desired::Desired;
 use super::engine::Engine;
@@ -10,7 +10,7 @@ use super::steps::Step;
 use crate::Next;
 use crate::name::Name;
 
-/// What comes before such a step on a node, and the step itself in the end.
+/// Returns the next step that makes it safe to stop this node's proxy, or `step` itself once it is safe.
 pub(super) fn interrupt(
     desired: &Desired,
     observed: &Observed,
@@ -42,7 +42,7 @@ pub(super) fn interrupt(
     Next::Act(step)
 }
 
-/// With whatever is there, also of the other engine: it is to serve meanwhile.
+/// Brings up a proxy on another node to serve in the meantime, using whatever is installed there, even the previous engine.
 fn revive_another(engine: Engine, observed: &Observed, key: &Name) -> Next<Step, Refusal> {
     let mut others = observed.seen().filter(|(it, _)| *it != key && !observed.tried.contains(*it));
     let found = others.find_map(|(other, facts)| {
@@ -57,7 +57,7 @@ fn revive_another(engine: Engine, observed: &Observed, key: &Name) -> Next<Step,
             (_, Predecessor::Stopped) if facts.good == FileState::Nothing => {
                 Step::Start { host, engine: before }
             }
-            // Nothing is there yet.
+            // The node has no files yet.
             (Process::Absent, _) if facts.on_disk != FileState::Desired => Step::Write { host },
             (Process::Absent | Process::Stopped, _) => Step::Start { host, engine },
         }))
@@ -90,7 +90,7 @@ mod tests {
         check(&it, "lb1:hGk lb2", "wait for another node to hold the virtual IP");
         check(&it, "lb1:hGk lb2:^", "replace HAProxy with Nginx on lb1");
         check(&it, "lb1:k lb2:^", "start keepalived on lb1");
-        // Clients connect to the nodes, and one serves.
+        // Without a virtual IP, it is enough that another node serves.
         check(&nginx(spec()), "lb1:hG lb2:DhG", "replace HAProxy with Nginx on lb1");
     }
 
@@ -105,7 +105,7 @@ mod tests {
     fn keeps_last_node_with_other_engine() {
         let it = nginx(with_virtual_ip());
         check(&it, "lb1:DsHG lb2:hG^", "start HAProxy on lb1");
-        // A third one serves, and only these two know of each other.
+        // A third node serves, but only the first two run keepalived.
         check(&it, "lb1:DsHG lb2:hG^ lb3:k", "start HAProxy on lb1");
         check(&it, "lb1:? lb2:hG^", "refuse nodes[\"lb2\"]: lb2 is the only node that serves");
     }

@@ -1,32 +1,32 @@
-//! A load balancer of TCP connections: HAProxy or Nginx on each of its nodes, and an address that keepalived moves between them. What
-//! is specified, what was seen, the one next step, and the files that follow. Pure.
+//! The planner of a TCP load balancer: HAProxy or Nginx on each node, and a virtual IP that keepalived moves between the nodes. It
+//! defines the desired and observed state, chooses the next step and renders the files, all without I/O.
 //!
-//! [`next`] brings a load balancer where it is specified to be, [`leave`] ends it. [`predict`] shows what a step is expected to
-//! do, for the steps of a plan.
+//! [`next`] converges a load balancer on its spec, and [`leave`] destroys it. [`predict`] applies the expected effect of a step, so that
+//! a plan can list the steps that follow.
 //!
-//! # To those who observe
-//! - What a proxy runs is what its process reports: its `description` is the [`Digest`] of what it was started with, and its
-//!   backends are those that it has, with what was changed while it runs.
-//! - A host that did not answer completely is unobserved. A file that cannot be read is no absent file.
-//! - Whose addresses are ours: a host of this resource, whether it stays or leaves, also at an address that it had before.
-//! - `former` has every node that the state names and the spec does not.
+//! # Requirements for observations
+//! - A proxy's running configuration comes from the process itself. Its `description` is the [`Digest`] of the configuration that it
+//!   loaded, and its backends include any changes made at runtime.
+//! - A host that answered only in part counts as unobserved. An unreadable file must not be reported as absent.
+//! - An address counts as ours if it belongs, or previously belonged, to a host of this resource, including a host that is leaving.
+//! - `former` contains every node that the state names but the spec does not.
 //!
-//! # To those who perform
-//! | step | what it must guarantee |
+//! # Requirements for performing steps
+//! | step | required guarantee |
 //! |---|---|
-//! | `Listen` | long enough for two advertisements of the usual virtual router, once a second each. Nothing is changed |
-//! | `Confirm` | every host asks again who holds the virtual IP, but those that have it |
-//! | `TakeOwnership` | the record (unfinished, with the id) is on disk before anything else is |
-//! | `Write` | the binary itself has found no error in the new configuration; otherwise nothing is changed. Nothing reads the files yet |
-//! | `Start`, `Restart`, `Reload` | the first two note what room the process gets. Each waits a few seconds for the process to report that it runs with the file. That it does not is for the next observation |
-//! | `AddBackends`, `DropBackends` | by the socket of the process. Where that refuses, the process reads its file instead |
-//! | `DrainBackends` | checks end first: one that fails later would cut connections |
-//! | `Replace` | the other engine has ended before this one starts, and no boot restores it |
-//! | `CleanUp` | the configuration goes last: until then it shows whose the units are |
-//! | `Rollback` | the copy takes the place of file and CA, and the process reads it or is started; without one, the other engine is started again |
-//! | `SaveLastGood` | the copy is what the process runs |
-//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived` | enabled and started, reloaded, or stopped and disabled: not even a reboot restores the address to a node that is to have none |
-//! | `RemoveKeepalived`, `Decommission`, `Destroy` | keepalived ends before the proxy. The record goes last |
+//! | `Listen` | Listens long enough for two advertisements at the usual interval of one second. Changes nothing. |
+//! | `Confirm` | Asks again who holds the virtual IP, from every host that does not hold it. |
+//! | `TakeOwnership` | Persists the record, marked unfinished and with the id, before anything else. |
+//! | `Write` | Changes nothing unless the program's own check accepts the new configuration. No process reads the files yet. |
+//! | `Start`, `Restart`, `Reload` | The first two record the process's open-file limit. Each waits a few seconds for the process to report the new configuration. If it does not, the next observation detects that. |
+//! | `AddBackends`, `DropBackends` | Uses the proxy's admin socket. If the command is rejected, reloads the proxy instead. |
+//! | `DrainBackends` | Disables the health checks first, because a later check failure would close the connections. |
+//! | `Replace` | Stops the other engine before starting this one, and disables it so that a reboot does not start it. |
+//! | `CleanUp` | Removes the configuration last, because it proves that the units are ours. |
+//! | `Rollback` | Restores the last working configuration with its CA, then reloads or starts the proxy. If there is no such copy, starts the other engine again. |
+//! | `SaveLastGood` | Saves the configuration that the process is running. |
+//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived` | Enables and starts, reloads, or stops and disables keepalived. A node where it was stopped does not regain the address after a reboot. |
+//! | `RemoveKeepalived`, `Decommission`, `Destroy` | Stops keepalived before the proxy. Removes the record last. |
 
 mod desired;
 mod engine;

@@ -1,4 +1,4 @@
-//! Facts in, one step out.
+//! The planner's entry points, and the phases that choose the next step.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
 
-/// What a phase reports. None: nothing is left to do in it.
+/// The decision of a phase, or `None` if the phase has nothing left to do.
 type PhaseResult = Option<Next<Step, Refusal>>;
 
-/// The one next step towards what is desired.
+/// Returns the next step towards the desired state.
 ///
 /// # Guarantees
-/// - One node after the other: the next one is touched when the one before serves with the spec, and the one that
-///   holds the virtual IP comes last.
-/// - What does not become ready is put back, and no other node gets it.
-/// - No proxy that serves is stopped while no other wanted one does. The virtual IP is moved away before.
-/// - Nothing is started, removed or overwritten because a host did not answer; nothing of others is overwritten.
-/// - What is as desired stays untouched: then it is done.
+/// - Nodes change one at a time. The next node is touched only once the previous one serves with the spec, and the holder of the virtual
+///   IP comes last.
+/// - A configuration that does not become ready is rolled back, and no other node receives it.
+/// - A serving proxy is not stopped unless another desired node serves. The virtual IP is moved away first.
+/// - Nothing is started, removed or overwritten merely because a host is unreachable. Foreign files are never overwritten.
+/// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     refuse(observed)
         .or_else(|| failed(observed))
@@ -48,7 +48,7 @@ fn refuse(observed: &Observed) -> PhaseResult {
         }
     }
     let is_unreachable = |it: &Node| it.seen().is_none();
-    // Before anything is there, a host that does not answer may be one that does not exist.
+    // Before the first successful apply, an unreachable host may not exist at all.
     if !observed.is_known {
         let unobserved = observed.nodes.iter().filter(|(_, it)| is_unreachable(it));
         let unobserved: Vec<_> = unobserved.map(|(key, _)| key.clone()).collect();
@@ -64,14 +64,14 @@ fn foreign(key: &Name, facts: &Facts) -> Option<Refusal> {
     match &facts.owner {
         Owner::Foreign(owner) => Some(Refusal::Foreign { name, owner: owner.clone() }),
         Owner::Newer(format) => Some(Refusal::Newer { name, format: *format }),
-        // On a host of ours, a unit where the other engine is to get one.
+        // Our own host can have a foreign file too: a unit at the path that the new engine needs.
         Owner::Unowned | Owner::Unfinished | Owner::Ours { .. } => {
             facts.foreign.clone().map(|path| Refusal::ForeignFile { name, path })
         }
     }
 }
 
-/// What this run has put back is not tried once more, anywhere.
+/// Stops the run after a rollback, so that the failed configuration is not tried again on any node.
 fn failed(observed: &Observed) -> PhaseResult {
     let (key, printed) = observed.failed.first_key_value()?;
     let facts = observed.nodes.get(key).and_then(Node::seen);
@@ -119,7 +119,8 @@ fn outdated(desired: &Desired, observed: &Observed) -> PhaseResult {
     })
 }
 
-/// While keepalived runs as specified, what there is of others was there before.
+/// Checks that no foreign machine uses the virtual IP or the router id. Skipped if keepalived already runs with the spec on a node,
+/// because this run then introduces no new conflict.
 fn conflicts(desired: &Desired, observed: &Observed) -> PhaseResult {
     let current = Keepalived::Running { is_current: true };
     let is_settled = observed.seen().any(|(_, it)| it.keepalived == current);
@@ -139,7 +140,8 @@ fn conflicts(desired: &Desired, observed: &Observed) -> PhaseResult {
     }
 }
 
-/// The node that has been begun with comes first, then the node that serves least: there is nothing to lose.
+/// Updates the proxies one at a time. A partly updated node comes first and the holder of the virtual IP last. Otherwise, nodes that do
+/// not serve come first, since they have no clients to lose.
 fn proxies(desired: &Desired, observed: &Observed) -> PhaseResult {
     let mut nodes: Vec<_> = observed.seen().collect();
     let is_begun = |it: &Facts| {
@@ -197,7 +199,8 @@ fn roll_back(key: &Name, facts: &Facts) -> Next<Step, Refusal> {
     Next::Refuse(Refusal::DidNotComeUp { name: key.clone(), printed })
 }
 
-/// New members first. A backend that is to go and has connections is left to the process that goes, which keeps them.
+/// Returns the next change to a proxy's backends, additions first. A removed backend that still has connections is dropped by a reload,
+/// so that the old process keeps serving those connections.
 fn change_backends(
     desired: &Desired,
     key: &Name,
@@ -230,7 +233,7 @@ fn change_backends(
     has_others.then(|| Step::Reload { host: host(), engine: desired.engine })
 }
 
-/// Nodes leave one at a time, when others do what they did.
+/// Removes former nodes one at a time, once other nodes have taken over their work.
 fn former(desired: &Desired, observed: &Observed) -> PhaseResult {
     let ours = observed.leaving().filter_map(|(key, it)| Some((key, it.seen()?)));
     let (key, facts) = ours.filter(|(_, it)| it.is_ours()).min_by_key(|(_, it)| it.holds)?;
@@ -248,7 +251,8 @@ fn former(desired: &Desired, observed: &Observed) -> PhaseResult {
     Some(Next::Act(Step::Decommission { host: key.clone() }))
 }
 
-/// Those that take part learn of each other before a new member does: a node that knows of no other takes the address.
+/// Converges keepalived. Running instances learn the new peer list before a new instance starts, because a node that hears no peer takes
+/// the address.
 fn virtual_ip(desired: &Desired, observed: &Observed) -> PhaseResult {
     let find = |is_so: fn(&Facts) -> bool| {
         observed.seen().find(|(_, it)| is_so(it)).map(|(key, _)| key.clone())
@@ -272,7 +276,7 @@ fn virtual_ip(desired: &Desired, observed: &Observed) -> PhaseResult {
     (!is_held && !is_alone).then(|| await_holder(desired, observed, "a node"))
 }
 
-/// To wait longer would not help where no node can have it.
+/// Waits for a node to take the virtual IP, or refuses if keepalived reports a fault on every node where it runs.
 pub(super) fn await_holder(
     desired: &Desired,
     observed: &Observed,
@@ -325,8 +329,8 @@ fn finish(desired: &Desired, observed: &Observed) -> PhaseResult {
     (!hosts.is_empty()).then_some(Next::Act(Step::Record { hosts }))
 }
 
-/// The one next step towards no load balancer at all. A host that does not answer stops it before anything is done, unless it is
-/// known to be lost.
+/// Returns the next step towards destroying the load balancer. Refuses before changing anything if a host is unreachable and is not
+/// listed in `lost_hosts`.
 pub fn leave(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let hosts: Vec<_> = observed.nodes.iter().chain(observed.leaving()).collect();
     let is_awaited =

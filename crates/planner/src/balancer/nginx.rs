@@ -1,7 +1,7 @@
-//! The configuration of Nginx, and its services. All directives are known to 1.18 and newer (`docs/xml/nginx/changes.xml`).
+//! The Nginx configuration and services. Nginx 1.18 and newer support all directives used (`docs/xml/nginx/changes.xml`).
 //!
-//! Nginx has no health checks, and binds only to addresses that its host has at that time. So the agent starts it, with a
-//! socket for clients, and marks backends that fail in the copy of the configuration that Nginx reads.
+//! Nginx has no health checks, and can only bind to addresses that its host currently has. The agent therefore starts Nginx and passes
+//! it the listening socket, and marks failing backends in the copy of the configuration that Nginx reads.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,24 +16,25 @@ use super::text::Time;
 use super::units::{Files, PROXY_ENDS, SOON, proxy_unit};
 use crate::name::ClusterName;
 
-/// What Nginx reports itself has to fit into a word of its configuration, of 4096 bytes (`ngx_conf_read_token`).
+/// The maximum number of backends. The status response lists them all, and must fit into one configuration token of 4096 bytes
+/// (`ngx_conf_read_token`).
 pub(super) const MOST_BACKENDS: usize = 30;
 
-/// How the packages of Debian and Fedora load the stream module, where it is not a part of Nginx. As patterns, which may fit
-/// nothing.
+/// The includes that load the stream module on Debian and Fedora, unless it is built in. They are glob patterns, so a missing file is
+/// not an error.
 const MODULE: &str = "\
 include /usr/share/nginx/modules-available/mod-stream.con[f];
 include /usr/share/nginx/modules/mod-stream.con[f];
 ";
 
-/// What this node is to run. Nginx changes nothing while it runs, so the digest stands for the backends, too.
+/// Renders a node's Nginx configuration. Nginx cannot change backends at runtime, so the digest includes them.
 pub(super) fn nginx(desired: &Desired, placement: &Placement, files: &Files) -> Proxy {
     let digest = Digest::of(&text(desired, placement, files, ""));
     Proxy { text: text(desired, placement, files, &digest.to_string()), digest }
 }
 
-/// One process suffices for API servers. It counts connections for all, and leaves one behind at each reload, not one for each
-/// processor.
+/// Renders the file with a single worker, which is enough for API servers. One worker has an exact count of all connections, and each
+/// reload leaves one old process behind instead of one per processor.
 fn text(desired: &Desired, placement: &Placement, files: &Files, digest: &str) -> String {
     let (timeouts, listens) = (&desired.timeouts, desired.binds(placement));
     let balance = match desired.balance {
@@ -103,12 +104,12 @@ fn checks(desired: &Desired, files: &Files) -> Checks {
     Checks { page, interval, fast_interval, timeout, fall, rise }
 }
 
-/// `backend-checks-api`: what checks the backends of Nginx.
+/// Returns the name of the unit that checks Nginx's backends, such as `backend-checks-api`.
 pub fn checks_unit(name: &ClusterName) -> String {
     format!("backend-checks-{name}")
 }
 
-/// Nginx, and the checks of its backends. Neither ends with the other.
+/// Returns the services for Nginx and for its backend checks. Each keeps running if the other stops.
 pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
     let (config, run) = (files.proxy(Engine::Nginx), files.run());
     let (name, checks) = (proxy_unit(Engine::Nginx, files.name()), checks_unit(files.name()));
@@ -132,10 +133,11 @@ pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
         it.hardening =
             [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
                 .into();
-        // To bind low ports, to become another user, and to end who is one.
+        // Needed to bind low ports, switch user, and signal the unprivileged workers.
         let capabilities = ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
         it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
-        // It writes into a directory that each start of Nginx makes again, which only one that may write anywhere can follow.
+        // No `ProtectSystem`: each start of Nginx recreates the directory that the checker writes to, and the checker would lose write
+        // access.
         checker.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
         checker.capabilities = Some(Vec::new());
     }
@@ -235,7 +237,7 @@ stream {
         }
         let line = format!(r#"{start} "check-backends" {arguments}"#);
         assert!(checker.lines().any(|it| it == line), "{line} is not in {checker}");
-        // What ends one must not end the other, and its directory stays writable.
+        // Stopping one service must not stop the other, and the runtime directory must stay writable for the checker.
         assert!(!checker.contains("ProtectSystem") && !checker.contains("RuntimeDirectory"));
         let [(_, text), _] = units(local());
         assert!(text.contains(r#"ExecStart="/tmp/r/usr/local/lib/ha/probe/ha-agent" "nginx""#));

@@ -1,4 +1,4 @@
-//! What was seen in one observation.
+//! The observed state of a load balancer and its hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -7,164 +7,164 @@ use super::versions::Versions;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
 
-/// Everything that was seen.
+/// The result of observing all nodes once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// The host of each wanted node.
+    /// The host of each desired node, by key.
     pub nodes: BTreeMap<Name, Node>,
-    /// What the state names and the spec does not: keys that left the map, and the former host of a key whose
-    /// `host.address` was edited. It is ignored when it proves to be the machine of a wanted node.
+    /// Hosts that the state names but the spec does not: keys removed from `nodes`, and the previous host of a key whose `host.address`
+    /// was edited. An entry that turns out to be the machine of a desired node is ignored.
     pub former: BTreeMap<Name, Node>,
-    /// Whether there is a state: without one nothing was ever finished.
+    /// True if the resource has a Terraform state. Without one, no apply has ever finished.
     pub is_known: bool,
-    /// Nodes whose process this run has made to read the file that is there now.
+    /// Nodes whose proxy this run has started or reloaded with the current file.
     pub tried: BTreeSet<Name>,
-    /// Nodes where this run has put back what ran before, and what the binary printed.
+    /// Nodes that this run has rolled back, each with the log output of its proxy.
     pub failed: BTreeMap<Name, String>,
-    /// Whether it is too early to give up on backends that do not answer.
+    /// True until the grace period for backends to become healthy has ended.
     pub is_early: bool,
-    /// Who else was there, as this run has heard before keepalived was changed. None: it has not listened yet.
+    /// The conflicts found before this run changed keepalived. `None` until that check has run.
     pub before: Option<NetworkConflicts>,
-    /// Who else was there after that.
+    /// The conflicts found after the changes. `None` until that check has run.
     pub after: Option<NetworkConflicts>,
-    /// Why keepalived cannot hold the virtual IP, by its own log, on each node where that is so. Asked when no node has had it
-    /// for a while.
+    /// The reason, from keepalived's log, why each affected node cannot hold the virtual IP. Collected only after no node has held the
+    /// address for a while.
     pub faults: BTreeMap<Name, String>,
 }
 
-/// Who is on the network of the virtual IP, and none of ours.
+/// Foreign machines that use the virtual IP or its router id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkConflicts {
-    /// Link addresses of those who report that they hold the virtual IP. A host of ours that did not answer may be one: then
-    /// there are none.
+    /// Link-layer addresses of the machines that claim the virtual IP. Empty while one of our hosts is unreachable, because that host
+    /// could be the one claiming it.
     pub owners: BTreeSet<String>,
-    /// Addresses of those who advertise a virtual router of the same number.
+    /// Addresses of the machines that advertise a virtual router with the same id.
     pub routers: BTreeSet<IpAddr>,
 }
 
-/// A host, if it answered.
+/// The result of observing one node's host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
-    /// It did not answer. That is no absence of anything.
+    /// The host did not respond. This does not imply that anything on it is gone.
     Unreachable {
-        /// Whether it ran the present spec when it was last seen.
+        /// True if the host ran the current spec when it was last observed.
         is_current: bool,
     },
-    /// It answered.
+    /// The host responded with these facts.
     Seen(Box<Facts>),
 }
 
-/// What a host reports of itself.
+/// The facts that a host reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// Which machine it is.
+    /// The identity of the machine.
     pub machine: MachineId,
-    /// Whose it is, by its record.
+    /// The owner according to the host's record.
     pub owner: Owner,
-    /// A file of others in the place of one of ours.
+    /// The path of a foreign file that is in the way of one of ours.
     pub foreign: Option<String>,
-    /// Whether the binaries are there.
+    /// True if the required programs are installed.
     pub has_programs: bool,
-    /// Of the binaries.
+    /// The versions of the installed programs.
     pub versions: Versions,
-    /// The most open files that a service may have there.
+    /// The highest open-file limit that a service can have on this host.
     pub most_files: u64,
-    /// Whether an interface of it is there for the virtual IP, if one is specified.
+    /// True if the host has an interface for the virtual IP, or the spec has no virtual IP.
     pub has_network: bool,
-    /// What its files contain: all of them, those of the services too.
+    /// The combined state of all configuration and unit files.
     pub on_disk: FileState,
-    /// The copy of the configuration that was last seen to work.
+    /// The state of the saved copy of the last working configuration.
     pub good: FileState,
-    /// What runs.
+    /// The state of the desired engine's proxy.
     pub proxy: Process,
-    /// The proxy of the other engine, whose place it takes.
+    /// The state of the other engine's proxy, which is being replaced.
     pub predecessor: Predecessor,
-    /// What moves the virtual IP.
+    /// The state of keepalived.
     pub keepalived: Keepalived,
-    /// Whether it holds the virtual IP now, or still the one before.
+    /// True if the host holds the virtual IP, or still holds the previously configured one.
     pub holds: bool,
 }
 
-/// What is somewhere.
+/// The state of a file or set of files, compared with the spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileState {
-    /// Nothing.
+    /// The file does not exist.
     Nothing,
-    /// Something else than the spec.
+    /// The content differs from the spec.
     Other,
-    /// The spec.
+    /// The content matches the spec.
     Desired,
 }
 
-/// The proxy of a node.
+/// The state of a node's proxy process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Process {
-    /// There is no service.
+    /// The service does not exist.
     Absent,
-    /// It does not run, or has failed.
+    /// The service is stopped or has failed.
     Stopped,
-    /// It runs and does not answer yet.
+    /// The process runs but does not respond yet.
     Starting,
-    /// It runs and has not answered for long.
+    /// The process runs but has not responded for a long time.
     Stuck,
-    /// It answers.
+    /// The process responds.
     Running(Running),
 }
 
-/// What is left of the engine that a node had before.
+/// The state of the engine that a node used before the desired one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Predecessor {
-    /// Nothing.
+    /// Nothing of the previous engine is left.
     Absent,
-    /// Its files. It does not run.
+    /// Its files exist, but it is not running.
     Stopped,
-    /// It runs and does not answer.
+    /// The previous engine runs but does not respond.
     Stuck,
-    /// It serves clients.
+    /// The previous engine serves clients.
     Serving,
 }
 
-/// A proxy that answers.
+/// The state that a responding proxy reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
-    /// Whether it was started with the spec, but for its backends.
+    /// True if the loaded configuration matches the spec, not counting the backends.
     pub matches_spec: bool,
-    /// Whether it was started with room for fewer connections than are specified, or Nginx for another virtual IP: no reload
-    /// changes that.
+    /// True if the process needs a restart rather than a reload: its open-file limit is too low for the configured connections, or Nginx
+    /// was started for another virtual IP.
     pub is_cramped: bool,
-    /// Those that it has.
+    /// The backends that the process currently has.
     pub backends: BTreeMap<Name, Backend>,
 }
 
 /// A backend as a proxy sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backend {
-    /// Where it is.
+    /// The backend's address and port.
     pub endpoint: SocketAddr,
-    /// Whether its checks succeed.
+    /// True if its health checks pass.
     pub is_up: bool,
-    /// Whether it is given no new connections, at the spec of a client.
+    /// True if the backend was told to drain, so that it receives no new connections.
     pub is_drained: bool,
-    /// Connections that it has.
+    /// The number of open connections.
     pub sessions: u64,
 }
 
-/// The service that moves the virtual IP.
+/// The state of keepalived, which moves the virtual IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keepalived {
-    /// There is none.
+    /// The service does not exist.
     Absent,
-    /// It does not run.
+    /// The service is not running.
     Stopped,
-    /// It runs.
+    /// The service is running.
     Running {
-        /// Whether it has read the spec.
+        /// True if it has loaded the desired configuration.
         is_current: bool,
     },
 }
 
 impl Node {
-    /// What it reports, if it answered.
+    /// Returns the host's facts, or `None` if it was unreachable.
     pub fn seen(&self) -> Option<&Facts> {
         match self {
             Self::Seen(facts) => Some(facts),
@@ -174,24 +174,24 @@ impl Node {
 }
 
 impl Facts {
-    /// Whether a run of ours has put something there, and may change it.
+    /// Returns true if this resource has claimed the host and may change it.
     pub fn is_ours(&self) -> bool {
         self.owner.is_us()
     }
 
-    /// Whether its proxy serves clients, with whatever configuration.
+    /// Returns true if a proxy of either engine serves clients, with any configuration.
     pub fn serves(&self) -> bool {
         matches!(self.proxy, Process::Running(_)) || self.predecessor == Predecessor::Serving
     }
 
-    /// Whether it takes part in who holds the virtual IP.
+    /// Returns true if keepalived runs, so that the node takes part in the election for the virtual IP.
     pub fn takes_part(&self) -> bool {
         matches!(self.keepalived, Keepalived::Running { .. })
     }
 }
 
 impl Observed {
-    /// The hosts to leave that are no wanted ones under another key.
+    /// Returns the former hosts that are not the machine of a desired node.
     pub(super) fn leaving(&self) -> impl Iterator<Item = (&Name, &Node)> {
         let wanted: BTreeSet<_> =
             self.nodes.values().filter_map(Node::seen).map(|it| &it.machine).collect();
@@ -200,13 +200,13 @@ impl Observed {
         self.former.iter().filter(move |(_, it)| is_other(it))
     }
 
-    /// Whether a host that answered holds the virtual IP.
+    /// Returns true if a reachable host holds the virtual IP.
     pub(super) fn is_held(&self) -> bool {
         let mut all = self.nodes.values().chain(self.former.values());
         all.any(|it| it.seen().is_some_and(|it| it.holds))
     }
 
-    /// The wanted nodes that answered.
+    /// Returns the desired nodes that are reachable.
     pub(super) fn seen(&self) -> impl Iterator<Item = (&Name, &Facts)> {
         self.nodes.iter().filter_map(|(key, it)| Some((key, it.seen()?)))
     }

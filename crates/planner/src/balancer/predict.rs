@@ -1,4 +1,4 @@
-//! What a step is expected to do, for the steps of a plan. Apply never trusts it: it observes again.
+//! The expected effect of each step, used to list the steps of a plan. An apply never relies on it and observes again instead.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::steps::Step;
 use crate::host::Owner;
 use crate::name::Name;
 
-/// Changes an observation as if the step had done all that it is for.
+/// Updates `observed` as if the step had succeeded.
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     let mut on = |hosts: &[Name], edit: &dyn Fn(&mut Facts)| {
         for key in hosts {
@@ -85,7 +85,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         Step::Record { hosts } => on(hosts, &|it| it.owner = Owner::Ours { is_current: true }),
         Step::Listen { .. } => observed.before = Some(NetworkConflicts::default()),
         Step::Confirm { .. } => observed.after = Some(NetworkConflicts::default()),
-        // No plan foresees it.
+        // A plan never contains a rollback.
         Step::Rollback { .. } => {}
     }
 }
@@ -116,7 +116,7 @@ fn change(facts: &mut Facts, names: &[Name], to: &dyn Fn(&Name) -> Option<Backen
     }
 }
 
-/// A node that takes part holds the virtual IP.
+/// Gives the virtual IP to a node that runs keepalived, if no node holds it.
 fn hand_over(observed: &mut Observed) {
     let mut all: Vec<_> = observed.nodes.values_mut().chain(observed.former.values_mut()).collect();
     let is_held = all.iter().any(|it| it.seen().is_some_and(|it| it.holds));

@@ -1,5 +1,5 @@
-//! The configuration of HAProxy, after its `doc/configuration.txt`. It has parts with these names, whatever the load balancer
-//! is called: `front` for clients, `back` with the backends, `probe` for the client that asks whether it is alive.
+//! The HAProxy configuration, following its `doc/configuration.txt`. The section names are the same for every load balancer: `front` for
+//! clients, `back` for the backends, and `probe` for the liveness check.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -15,33 +15,33 @@ use super::units::Files;
 use super::versions::Versions;
 use crate::name::Name;
 
-/// The part with the backends.
+/// The name of the section that lists the backends.
 pub const BACK: &str = "back";
 
-/// The first line of every file of ours.
+/// The first line of every generated configuration file.
 pub(super) const HEADER: &str =
     "# Written by terraform-provider-ha. The next apply undoes changes.\n";
 
-/// How long one side that has ended its direction is waited for by the other.
+/// The timeout for a half-closed connection.
 const HALF_CLOSED: &str = "30s";
 
-/// Reloads that an old process survives. From 3.1 on the default is 50, which would cut watches of a busy day.
+/// The number of reloads that an old process survives. Since HAProxy 3.1 the default is 50, which would cut watches on a busy day.
 const RELOADS: u32 = 100_000;
 
-/// What a process was started with; of HAProxy without its backends, which change while it runs.
+/// A hash of the configuration that a proxy has loaded. For HAProxy it excludes the backends, which change at runtime.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(String);
 
-/// What a node is to run.
+/// The rendered proxy configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proxy {
-    /// The file.
+    /// The content of the configuration file.
     pub text: String,
-    /// Stands for it. The process reports it.
+    /// The digest that a process reports once it has loaded this configuration.
     pub digest: Digest,
 }
 
-/// What this node is to run.
+/// Renders the proxy configuration of a node for the desired engine.
 pub fn proxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
     match desired.engine {
         Engine::Haproxy => haproxy(desired, placement, versions, files),
@@ -62,7 +62,8 @@ fn haproxy(desired: &Desired, placement: &Placement, versions: Versions, files: 
     Proxy { text, digest }
 }
 
-/// One backend: the same words in the file and for the process that runs, which takes over no defaults.
+/// Renders the arguments of a `server` line. The file and the runtime API use the same text, because a server added at runtime inherits
+/// no defaults.
 pub fn server(desired: &Desired, key: &Name, endpoint: SocketAddr, files: &Files) -> String {
     format!("{key} {endpoint} {}", options(desired, files))
 }
@@ -74,7 +75,7 @@ fn ca(desired: &Desired) -> &str {
     }
 }
 
-/// All but the backends. Its last part is theirs.
+/// Renders everything except the `server` lines, which can be appended to the final section.
 fn frame(
     desired: &Desired,
     placement: &Placement,
@@ -82,7 +83,7 @@ fn frame(
     description: &str,
 ) -> String {
     let (timeouts, check) = (&desired.timeouts, &desired.check);
-    // Another node may have the address, and it is to be bound all the same.
+    // `transparent` lets HAProxy bind to the virtual IP while another node holds it.
     let foreign = if desired.virtual_ip.is_some() { " transparent" } else { "" };
     let bind = |it: SocketAddr| format!("    bind {it}{foreign}\n");
     let binds: String = desired.binds(placement).into_iter().map(bind).collect();
@@ -147,7 +148,7 @@ frontend metrics
     let balance = match desired.balance {
         Balance::Leastconn => "balance leastconn",
         Balance::Roundrobin => "balance roundrobin",
-        // The other kind of hash takes in no backend while it runs.
+        // The default hash type does not allow backends to be added at runtime.
         Balance::Source => "balance source\n    hash-type consistent",
     };
     let _ = write!(text, "\nbackend {BACK}\n    {balance}\n    option srvtcpka\n");
@@ -168,7 +169,8 @@ frontend metrics
     text
 }
 
-/// A line for each range, as one takes 64 words at most. The token follows the seven bytes of `Bearer `.
+/// Renders the access rules for metrics. Each range gets its own line, because a line is limited to 64 words. `bytes(7)` skips the
+/// prefix `Bearer `.
 fn metrics_rules(access: &MetricsAccess) -> String {
     let mut text = String::new();
     for range in &access.cidrs {
@@ -186,7 +188,7 @@ fn metrics_rules(access: &MetricsAccess) -> String {
     text
 }
 
-/// Where an API server reports whether it is ready.
+/// The readiness endpoint of the Kubernetes API server.
 const READY: &str = "/readyz";
 
 /// The same with one question to etcd, not two. While etcd stalls, an API server answers within two seconds, but only one
@@ -194,14 +196,16 @@ const READY: &str = "/readyz";
 /// would take the API server for one that hangs.
 const READY_SOON: &str = "/readyz?exclude=etcd";
 
-/// An API server that does not reach etcd keeps its connections and is given no new ones, unless none is ready: then clients
-/// come back to the one that they had. When etcd stalls, all are unready, and nothing is gained by cutting every watch.
+/// The rule that drains an API server that cannot reach etcd, instead of marking it down. The server keeps its connections and gets no
+/// new ones, unless no server is ready: then clients return to their previous server. When etcd stalls, all servers are unready, and
+/// cutting every watch would gain nothing.
 ///
-/// An API server that is not ready lists its checks, and those that failed begin with `[-]`. One that ends is down: it would
-/// refuse requests on connections that it keeps.
+/// An unready API server lists its checks and prefixes the failed ones with `[-]`. A server that is shutting down is marked down,
+/// because it would reject requests on the connections that it kept.
 const RETAINS: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
 
-/// To the client that is given no new connections, clients may be returned, other than to one that is down.
+/// The rules that return a client to its previous server when no server is ready. This works for a drained server, but not for one that
+/// is down.
 const RETURNING: &str = "    stick-table type ipv6 size 10k expire 1d
     stick match src if { nbsrv(back) eq 0 }
     stick store-request src
@@ -209,7 +213,8 @@ const RETURNING: &str = "    stick-table type ipv6 size 10k expire 1d
 
 const IDENTITY: &str = "    user haproxy\n    group haproxy\n    chroot /var/lib/haproxy\n";
 
-/// Of every backend. Who is found down loses its connections at once, for clients would wait for it.
+/// Renders the options of every `server` line. A backend that is marked down loses its connections at once, so that clients do not wait
+/// for it.
 fn options(desired: &Desired, files: &Files) -> String {
     let check = &desired.check;
     let mut text = format!(
@@ -217,7 +222,7 @@ fn options(desired: &Desired, files: &Files) -> String {
         check.interval, check.fast_interval, check.fall, check.rise
     );
     if let Protocol::Https { ca, server_name, .. } = &check.protocol {
-        // With a name for SNI, that is the name which is verified (`check-sni` and `verifyhost` in the manual).
+        // If an SNI name is set, HAProxy verifies the certificate against that name (`check-sni` and `verifyhost` in the manual).
         let _ = write!(
             text,
             " check-ssl verify required ca-file {} check-sni {server_name} check-alpn http/1.1",
@@ -238,7 +243,7 @@ impl Digest {
 impl FromStr for Digest {
     type Err = ();
 
-    /// As a process reports it. None that we have started reports anything else.
+    /// Parses the digest that a process reports. Every process that the provider starts reports 32 hexadecimal digits.
     fn from_str(text: &str) -> Result<Self, ()> {
         let is_one = text.len() == 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
         if is_one { Ok(Self(text.to_owned())) } else { Err(()) }
@@ -347,13 +352,13 @@ backend back
     stick store-request src
     server cp1 ";
         assert!(found.contains(lines), "{found}");
-        // What another page contains is not known.
+        // The response format of any other path is unknown, so the version makes no difference.
         let mut other = spec();
         if let Protocol::Https { path, .. } = &mut other.check.protocol {
             *path = "/health".parse().unwrap();
         }
         assert_eq!(text(other.clone(), "2.4.0"), text(other, "2.2.9"));
-        // Such a server is down.
+        // With an older HAProxy, an unready server is simply marked down.
         assert_eq!(text(spec(), "2.2.9"), first(spec()).text);
     }
 

@@ -1,4 +1,4 @@
-//! Why the planner does not continue, and which attribute can change that.
+//! The reasons why the planner refuses to continue, and the attribute that each concerns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,16 +11,16 @@ use super::text::Network;
 use super::versions::Version;
 use crate::name::{ClusterName, List, Name};
 
-/// What a refusal is about: an attribute of the resource.
+/// The attribute of the resource that a refusal concerns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// `nodes`.
     Nodes,
     /// One element of `nodes`.
     Node(Name),
-    /// Its address.
+    /// The `address` of one node.
     Address(Name),
-    /// Its priority.
+    /// The `priority` of one node.
     Priority(Name),
     /// `port`.
     Port,
@@ -36,11 +36,11 @@ pub enum Subject {
     MaxConnections,
     /// `virtual_ip`.
     VirtualIp,
-    /// Its address.
+    /// `virtual_ip.address`.
     VirtualAddress,
     /// The address of one element of `additional_virtual_ips`.
     AdditionalAddress(Name),
-    /// Its number.
+    /// `virtual_ip.router_id`.
     RouterId,
     /// `install`.
     Install,
@@ -48,91 +48,91 @@ pub enum Subject {
     LostHosts,
 }
 
-/// Why the planner does not continue. Each text ends with the way out where there is one.
+/// A reason why the planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The map is too short.
+    /// `nodes` has too few entries.
     #[error("a load balancer has at least {least} node{}", if *least == 1 { "" } else { "s with a virtual IP" })]
     TooFewNodes {
-        /// Nodes that it needs.
+        /// The minimum number of nodes.
         least: usize,
     },
-    /// The map is too long.
+    /// `nodes` has more entries than there are automatic priorities.
     #[error("{0} nodes are more than there are priorities")]
     TooManyNodes(usize),
-    /// No client could reach a node there.
+    /// A node's address cannot be reached by clients.
     #[error("{address} is not an address at which {name} can be reached")]
     Address {
         /// The node.
         name: Name,
-        /// The spec.
+        /// The configured address.
         address: IpAddr,
     },
-    /// Two nodes on one address.
+    /// Two nodes have the same address.
     #[error("{other} and {name} have the same address {address}")]
     SameAddress {
-        /// The later one.
+        /// The second node in key order.
         name: Name,
-        /// The earlier one.
+        /// The first node in key order.
         other: Name,
-        /// Of both.
+        /// The shared address.
         address: IpAddr,
     },
-    /// Out of range.
+    /// A node's priority is out of range.
     #[error("a priority is between 1 and 254")]
     Priority(Name),
-    /// Two nodes of one priority.
+    /// Two nodes have the same priority.
     #[error("{other} and {name} have the same priority {priority}")]
     SamePriority {
-        /// The later one.
+        /// The second node in key order.
         name: Name,
-        /// The earlier one.
+        /// The first node in key order.
         other: Name,
-        /// Of both.
+        /// The shared priority.
         priority: u8,
     },
-    /// Out of range.
+    /// `port` is 0.
     #[error("port 0 is not allowed")]
     Port,
-    /// Two ports alike.
+    /// `metrics_port` is 0 or equal to `port`.
     #[error("port and metrics_port differ, and none is 0")]
     MetricsPort,
-    /// It has none.
+    /// `metrics_port` is set, but Nginx provides no metrics.
     #[error("Nginx has no metrics: remove it, or set `engine` to \"haproxy\"")]
     NoMetrics,
-    /// Everywhere, or nowhere.
+    /// `bind_address` is an unspecified, multicast or broadcast address.
     #[error("it is the address of no single host")]
     BindAddress,
-    /// Out of range.
+    /// `max_connections` is out of range.
     #[error("{0} connections are not between 1 and {MOST_CONNECTIONS}")]
     Connections(u32),
-    /// The map is empty.
+    /// `backends` is empty.
     #[error("a load balancer has at least one backend")]
     NoBackends,
-    /// Nginx could not report all.
+    /// There are more backends than fit into Nginx's status response.
     #[error(
         "{0} backends are more than {MOST_BACKENDS}, which Nginx takes: remove some, or set `engine` to \"haproxy\""
     )]
     TooManyBackends(usize),
-    /// No server listens there.
+    /// A backend has port 0, or an unspecified, multicast or broadcast address.
     #[error("no client can connect to {endpoint}")]
     Backend {
         /// The backend.
         name: Name,
-        /// The spec.
+        /// The configured address and port.
         endpoint: SocketAddr,
     },
-    /// Two backends on one address.
+    /// Two backends have the same address and port.
     #[error("{other} and {name} have the same address {endpoint}")]
     SameBackend {
-        /// The later one.
+        /// The second backend in key order.
         name: Name,
-        /// The earlier one.
+        /// The first backend in key order.
         other: Name,
-        /// Of both.
+        /// The shared address and port.
         endpoint: SocketAddr,
     },
-    /// The load balancer in front of itself.
+    /// A backend points at the load balancer itself.
     #[error(
         "the load balancer on {node} listens on {endpoint} itself: choose another `port`, or give the node another address"
     )]
@@ -141,110 +141,110 @@ pub enum Refusal {
         name: Name,
         /// The node.
         node: Name,
-        /// Of both.
+        /// The address and port that the backend and the node share.
         endpoint: SocketAddr,
     },
-    /// No node could have it.
+    /// The virtual IP is not a usable host address.
     #[error("{0} is the address of no single host in its network")]
     VirtualIp(Network),
-    /// A node has it already.
+    /// The virtual IP is this node's own address.
     #[error("{0} has this address for itself")]
     VirtualIpOfNode(Name),
-    /// No node could have it, or something else has it.
+    /// An additional virtual IP is not a usable host address, or is already used in the spec.
     #[error("{address} is the address of no single host in its network, or has another place here")]
     AdditionalIp {
-        /// Of the address.
+        /// The key in `additional_virtual_ips`.
         name: Name,
-        /// The spec.
+        /// The configured address.
         address: Network,
     },
-    /// Nodes that cannot agree on it.
+    /// A node's address and the virtual IP are of different IP versions.
     #[error("{address} is of another family than the virtual IP")]
     OtherFamily {
         /// The node.
         name: Name,
-        /// Of the node.
+        /// The node's address.
         address: IpAddr,
     },
-    /// A machine that serves other ends.
+    /// A virtual IP is configured for a local host, whose network must not be changed.
     #[error("{0} is a local host, where nothing may change the network")]
     LocalWithVirtualIp(Name),
-    /// One machine behind two keys.
+    /// Two keys refer to the same machine.
     #[error(
         "{other} and {name} are the same machine: each node needs one of its own. If {name} was cloned, run `{}` there, and reboot it",
         crate::host::RENEW_IDENTITY
     )]
     SameMachine {
-        /// The later one.
+        /// The second node in key order.
         name: Name,
-        /// The earlier one.
+        /// The first node in key order.
         other: Name,
     },
-    /// They have to be checked before anything is done.
+    /// These hosts are unreachable, and must be checked before anything is changed.
     #[error("{} cannot be checked: make it reachable, or change `nodes`", List(.0))]
     StateUnknown(Vec<Name>),
-    /// They do not answer and must change.
+    /// These hosts need a change but are unreachable.
     #[error(
         "{} cannot be reached to be changed, and the others are: make it reachable, or remove it from `nodes`", List(.0)
     )]
     Unreachable(Vec<Name>),
-    /// They do not answer and must be cleaned.
+    /// These hosts must be cleaned but are unreachable.
     #[error(
         "{} cannot be reached to be cleaned, and may still serve: make it reachable, or add it to `lost_hosts`", List(.0)
     )]
     UnreachableLeaving(Vec<Name>),
-    /// Another load balancer's host.
+    /// A host belongs to another load balancer.
     #[error("{name} belongs to {owner}: import that load balancer, or clean the host")]
     Foreign {
         /// The host.
         name: Name,
-        /// What its record contains.
+        /// The owner named in the host's record.
         owner: String,
     },
-    /// A later provider has been there.
+    /// A host's record was written by a newer provider.
     #[error("the record on {name} has format {format}: use a later provider")]
     Newer {
         /// The host.
         name: Name,
-        /// Of its record.
+        /// The format version of the record.
         format: u32,
     },
-    /// Another party's configuration.
+    /// A file that the provider did not write is in the way.
     #[error(
         "{path} on {name} exists already, and this provider did not write it: move it away, or choose another name"
     )]
     ForeignFile {
         /// The host.
         name: Name,
-        /// On the host.
+        /// The path of the file on the host.
         path: String,
     },
-    /// The system would not let the binary open them.
+    /// A host's open-file limit is too low for `max_connections`.
     #[error(
         "a service on {name} may not have files for so many connections, but for {fits} of them: lower max_connections, or raise the limit of the host (fs.nr_open, and in a container that of its first process)"
     )]
     TooFewFiles {
         /// The host.
         name: Name,
-        /// Connections that there are files for.
+        /// The number of connections that the limit allows.
         fits: u64,
     },
-    /// Two would have it.
+    /// Other machines already hold the virtual IP.
     #[error(
         "{} reports that it has this address already: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
     )]
     AddressTaken(BTreeSet<String>),
-    /// Two have it.
+    /// Other machines hold the virtual IP as well as one of the nodes.
     #[error(
         "{} reports that it has this address, too, and clients reach one or the other: end that, or choose another address", List(&.0.iter().collect::<Vec<_>>())
     )]
     AddressShared(BTreeSet<String>),
-    /// The two would take each other for one.
+    /// Other machines use the same router id, so both groups would act as one virtual router.
     #[error(
         "{} advertises a virtual router of this number already: choose another one", List(&.0.iter().collect::<Vec<_>>())
     )]
     RouterIdTaken(BTreeSet<IpAddr>),
-    /// The virtual IP has no place there.
+    /// A node has no suitable interface for the virtual IP.
     #[error(
         "no interface of {0} has the address of the node and the network of the virtual IP, or the one that is named is not there: choose another address, or name the interface"
     )]
@@ -254,44 +254,44 @@ pub enum Refusal {
         "no node can hold the virtual IP; keepalived reports {}: fix that and apply again, or run `systemctl restart keepalived-{name}` there if it persists", reasons(.faults)
     )]
     NoHolder {
-        /// Of the load balancer.
+        /// The name of the load balancer.
         name: ClusterName,
-        /// What keepalived reports, by node.
+        /// The fault that keepalived reports, by node.
         faults: BTreeMap<Name, String>,
     },
-    /// Nothing may be installed.
+    /// Required programs are missing, and `install` forbids installing them.
     #[error(
         "{} is not there on {}, or keepalived where it is needed: install them, or let `install` be \"package\"", .engine.program(), List(.hosts)
     )]
     NoPrograms {
-        /// That is wanted.
+        /// The desired engine.
         engine: Engine,
-        /// Where it is not.
+        /// The hosts that lack a program.
         hosts: Vec<Name>,
     },
-    /// It would not understand its file.
+    /// The installed proxy is too old for the generated configuration.
     #[error(
         "{name} has {engine} {found}, and this load balancer needs {least} or newer: install a newer package there, or use a host with a newer distribution"
     )]
     OldProxy {
         /// The host.
         name: Name,
-        /// That is wanted.
+        /// The desired engine.
         engine: Engine,
-        /// That is installed.
+        /// The installed version.
         found: Version,
-        /// The first one that works.
+        /// The oldest version that works.
         least: Version,
     },
-    /// The binary refused what it had found no error in.
+    /// The proxy accepted the configuration in its check, but does not serve with it.
     #[error("{name} does not serve with this configuration, and no other node gets it: {printed}")]
     DidNotComeUp {
         /// The node.
         name: Name,
-        /// Why.
+        /// The proxy's log output, or a hint to read the log.
         printed: String,
     },
-    /// No node would serve.
+    /// The next step would stop the only node that serves.
     #[error("{0} is the only node that serves: repair a node that stays first")]
     WouldStopLast(Name),
 }
@@ -302,7 +302,7 @@ fn reasons(faults: &BTreeMap<Name, String>) -> String {
 }
 
 impl Refusal {
-    /// What it is about.
+    /// Returns the attribute that the refusal concerns.
     pub fn subject(&self) -> Subject {
         match self {
             Self::TooFewNodes { .. } | Self::TooManyNodes(_) => Subject::Nodes,
@@ -347,7 +347,7 @@ impl Refusal {
 }
 
 impl fmt::Display for Subject {
-    /// As the configuration writes it.
+    /// Formats the attribute path as it is written in the configuration.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nodes => f.write_str("nodes"),

@@ -23,7 +23,7 @@ pub(super) fn time(milliseconds: u64) -> Time {
     Time::new(Duration::from_millis(milliseconds)).unwrap()
 }
 
-/// Two nodes in front of three API servers, with the defaults of the resource.
+/// Returns a spec with two nodes in front of three API servers, and the resource's defaults.
 pub(super) fn spec() -> Spec {
     let node = |at: u8| {
         let placement = Placement {
@@ -72,7 +72,7 @@ pub(super) fn spec() -> Spec {
     }
 }
 
-/// The same with an address that moves.
+/// Returns the sample spec with a virtual IP.
 pub(super) fn with_virtual_ip() -> Spec {
     let virtual_ip = VirtualIp {
         address: "10.0.0.100/24".parse().unwrap(),
@@ -85,7 +85,7 @@ pub(super) fn with_virtual_ip() -> Spec {
     Spec { virtual_ip: Some(virtual_ip), ..spec() }
 }
 
-/// The same on this machine.
+/// Returns the sample spec with local hosts.
 pub(super) fn local() -> Spec {
     let mut spec = spec();
     for (placement, at) in spec.nodes.values_mut().zip(11..) {
@@ -94,7 +94,7 @@ pub(super) fn local() -> Spec {
     spec
 }
 
-/// Where the files of a node are.
+/// Returns the file paths of a node of this spec.
 pub(super) fn files(desired: &Desired) -> Files {
     let is_local = desired.nodes.values().all(|it| it.is_local);
     let root = if is_local { "/tmp/r" } else { "" };

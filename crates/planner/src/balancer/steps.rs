@@ -1,4 +1,4 @@
-//! One thing to do with a load balancer. What each must guarantee is in the documentation of [`super`].
+//! The steps that change a load balancer. The documentation of [`super`] lists the guarantees of each step.
 
 use std::fmt;
 
@@ -6,55 +6,55 @@ use super::engine::Engine;
 use crate::Kind;
 use crate::name::{List, Name};
 
-/// One thing to do.
+/// One operation on a load balancer.
 #[expect(missing_docs, reason = "a field means the same in every step")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Find out who else holds the virtual IP, or uses its number.
+    /// Check that no other machine holds the virtual IP or uses its router id.
     Listen { hosts: Vec<Name> },
-    /// Find out whether another party holds the virtual IP, too.
+    /// Check, after the changes, that no other machine also holds the virtual IP.
     Confirm { hosts: Vec<Name> },
-    /// Write the record of an unfinished creation.
+    /// Write a record that marks the creation as unfinished.
     TakeOwnership { hosts: Vec<Name> },
     /// Install the binaries.
     Install { hosts: Vec<Name> },
-    /// Write files and services, once the binary itself has found no error in them.
+    /// Validate the configuration with the program's own check, then write the files and units.
     Write { host: Name },
-    /// Start a proxy that does not run.
+    /// Start a stopped proxy.
     Start { host: Name, engine: Engine },
-    /// Restart a proxy that does not answer, or has too little room.
+    /// Restart a proxy that does not respond, or whose limits or listening sockets a reload cannot change.
     Restart { host: Name, engine: Engine },
-    /// Let a proxy read its file, without a connection lost.
+    /// Reload a proxy's configuration without dropping connections.
     Reload { host: Name, engine: Engine },
-    /// End the proxy of the other engine, and start this one.
+    /// Stop the other engine's proxy, and start this engine's.
     Replace { host: Name, engine: Engine },
     /// Remove the files of an engine that was replaced.
     CleanUp { host: Name, engine: Engine },
-    /// Take backends in while the proxy runs.
+    /// Add backends to the running proxy.
     AddBackends { host: Name, names: Vec<Name> },
-    /// Let backends have new connections again.
+    /// Let drained backends receive new connections again.
     ReadyBackends { host: Name, names: Vec<Name> },
-    /// Give backends no new connections.
+    /// Stop sending new connections to these backends.
     DrainBackends { host: Name, names: Vec<Name> },
-    /// Forget backends that have no connection.
+    /// Remove backends that have no connections from the running proxy.
     DropBackends { host: Name, names: Vec<Name> },
-    /// Go back to the configuration that worked last.
+    /// Restore the last working configuration.
     Rollback { host: Name },
-    /// Keep the configuration that works, to go back to.
+    /// Save the working configuration for a later rollback.
     SaveLastGood { host: Name },
-    /// Let a node take part in who holds the virtual IP.
+    /// Start keepalived, so that the node can hold the virtual IP.
     StartKeepalived { host: Name },
-    /// Let keepalived read its file.
+    /// Reload keepalived's configuration.
     ReloadKeepalived { host: Name },
-    /// Let a node take no part, so that another one holds the virtual IP.
+    /// Stop keepalived, so that another node takes the virtual IP.
     StopKeepalived { host: Name },
-    /// Remove keepalived, for no virtual IP is specified.
+    /// Remove keepalived, because the spec has no virtual IP.
     RemoveKeepalived { host: Name },
-    /// Remove everything of the load balancer from a node that leaves.
+    /// Remove the load balancer from a node that is leaving.
     Decommission { host: Name },
-    /// Write what was applied into the records.
+    /// Store the applied spec in the hosts' records.
     Record { hosts: Vec<Name> },
-    /// End the load balancer on these hosts.
+    /// Destroy the load balancer on these hosts.
     Destroy { hosts: Vec<Name> },
 }
 

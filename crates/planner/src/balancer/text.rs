@@ -1,4 +1,4 @@
-//! Texts that are printed into configuration files: each type admits letters and a few signs that mean nothing there.
+//! Validated values for configuration files. Each text type allows only characters that have no special meaning in those files.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -12,44 +12,44 @@ use crate::name::Name;
 use crate::pki::{Certificate, CertificateError};
 use crate::text::texts;
 
-/// Why a value has no place in a configuration file.
+/// The reason why a value cannot be written into a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// Of a certificate.
+    /// The server name is not a valid DNS name.
     #[error("it is a DNS name of letters, digits, `-` and `.`, and no IP address")]
     ServerName,
-    /// Of a check.
+    /// The health check path is invalid.
     #[error("a path begins with `/` and has letters, digits and `-._~/?=&` alone, 200 at most")]
     UriPath,
-    /// Of a network.
+    /// The interface name is invalid.
     #[error("an interface is named with 1 to 15 letters, digits, `-`, `_` and `.`")]
     Interface,
-    /// Of a network.
+    /// The text is not an address with a prefix length.
     #[error("it is an address with the length of its prefix, such as 10.0.0.100/24")]
     Network,
-    /// Of a backend.
+    /// The backend is not an IP address with a port.
     #[error("a backend is an IP address and a port, such as 10.0.0.1:6443 or [2001:db8::1]:6443")]
     Endpoint,
-    /// A time that no file can hold.
+    /// The duration is out of range or not a whole number of milliseconds.
     #[error("a time is of whole milliseconds, from 1ms to 24 days")]
     Time,
-    /// A command that no unit can hold.
+    /// The command cannot be written into a unit file.
     #[error("a command is the absolute path of a binary and its arguments, without line feeds")]
     Command,
-    /// An interval that no message can hold.
+    /// The interval cannot be encoded in a VRRP advertisement.
     #[error("virtual router advertisements come every 10ms to 40s, in steps of 10ms")]
     Advertisement,
 }
 
 texts! { TextError:
-    /// The name that the certificates of all backends have.
+    /// The DNS name that every backend's certificate must contain.
     ServerName else ServerName if |it| {
         let is_label = |it: &str| is_made_of(it, 63, b"-") && !it.starts_with('-') && !it.ends_with('-');
         it.len() <= 253 && it.split('.').all(is_label) && it.parse::<IpAddr>().is_err()
     };
-    /// What a check asks for.
+    /// The path that a health check requests.
     UriPath else UriPath if |it| it.starts_with('/') && is_made_of(it, 200, b"-._~/?=&");
-    /// A network interface.
+    /// The name of a network interface.
     Interface else Interface if |it| is_made_of(it, 15, b"-_.") && it != "." && it != "..";
 }
 
@@ -58,7 +58,7 @@ fn is_made_of(text: &str, most: usize, signs: &[u8]) -> bool {
         && text.bytes().all(|it| it.is_ascii_alphanumeric() || signs.contains(&it))
 }
 
-/// An address in its network.
+/// An IP address with a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network {
     address: IpAddr,
@@ -66,18 +66,18 @@ pub struct Network {
 }
 
 impl Network {
-    /// None: no network has such a prefix.
+    /// Returns `None` if the prefix length is 0 or too long for the address family.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
         let most = if address.is_ipv4() { 32 } else { 128 };
         (1..=most).contains(&prefix).then_some(Self { address, prefix })
     }
 
-    /// Without its prefix.
+    /// Returns the address without its prefix length.
     pub fn address(self) -> IpAddr {
         self.address
     }
 
-    /// Whether the address is of this network.
+    /// Returns true if `other` is inside this network.
     pub fn has(self, other: IpAddr) -> bool {
         match (self.address, other) {
             (IpAddr::V4(own), IpAddr::V4(other)) => {
@@ -92,7 +92,7 @@ impl Network {
         }
     }
 
-    /// Whether it names no single host: the first or the last address of a network that has more than two.
+    /// Returns true for the network address or, in IPv4, the broadcast address, of a network with more than two addresses.
     pub(super) fn is_of_all(self) -> bool {
         match self.address {
             IpAddr::V4(own) if self.prefix < 31 => {
@@ -126,13 +126,15 @@ impl fmt::Display for Network {
     }
 }
 
-/// A time as HAProxy reads it. Its timers hold 2^31 milliseconds (`doc/configuration.txt`, section 2.5).
+/// A duration for the proxy configuration. HAProxy's timers hold up to 2^31 milliseconds (`doc/configuration.txt`, section 2.5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(u64);
 
 impl Time {
+    /// Validates a duration.
+    ///
     /// # Errors
-    /// No timer can hold it.
+    /// Fails unless it is a whole number of milliseconds between 1 ms and 24 days.
     pub fn new(time: Duration) -> Result<Self, TextError> {
         let whole = u64::try_from(time.as_millis()).map_err(|_| TextError::Time)?;
         let is_whole = Duration::from_millis(whole) == time;
@@ -140,14 +142,14 @@ impl Time {
         if is_whole && whole != 0 && time <= most { Ok(Self(whole)) } else { Err(TextError::Time) }
     }
 
-    /// In milliseconds.
+    /// Returns the duration in milliseconds.
     pub fn milliseconds(self) -> u64 {
         self.0
     }
 }
 
 impl Default for Time {
-    /// Stands in for one that was refused.
+    /// Returns a placeholder for a value that failed validation.
     fn default() -> Self {
         Self(1000)
     }
@@ -159,13 +161,15 @@ impl fmt::Display for Time {
     }
 }
 
-/// Between two advertisements of a virtual router. A message has 12 bits for it, in hundredths of a second (RFC 5798).
+/// The interval between VRRP advertisements. A packet encodes it in 12 bits, as hundredths of a second (RFC 5798).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Advertisement(u16);
 
 impl Advertisement {
+    /// Validates an interval.
+    ///
     /// # Errors
-    /// No message can hold it.
+    /// Fails unless it is a multiple of 10 ms between 10 ms and 40 s.
     pub fn new(interval: Duration) -> Result<Self, TextError> {
         let hundredths = interval.as_millis() / 10;
         let whole = u16::try_from(hundredths).map_err(|_| TextError::Advertisement)?;
@@ -176,37 +180,39 @@ impl Advertisement {
 }
 
 impl Default for Advertisement {
-    /// Stands in for one that was refused.
+    /// Returns a placeholder for a value that failed validation.
     fn default() -> Self {
         Self(100)
     }
 }
 
 impl fmt::Display for Advertisement {
-    /// In seconds, as keepalived reads it.
+    /// Formats the interval in seconds, as keepalived expects.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{:02}", self.0 / 100, self.0 % 100)
     }
 }
 
-/// The number of a virtual router on its network.
+/// The id of a virtual router, unique on its network.
 pub type RouterId = NonZeroU8;
 
-/// What runs on a node that has taken over: the path of a binary, and arguments in which `{address}` and `{host}` stand for the
-/// virtual IP and for the name of the node.
+/// A command that a node runs after taking over the virtual IP: the path of a binary, and its arguments. `{address}` and `{host}` are
+/// replaced by the virtual IP and the node's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command(Vec<String>);
 
 impl Command {
+    /// Validates a command.
+    ///
     /// # Errors
-    /// It names no binary by its path, or has something in it that ends a line.
+    /// Fails if the first word is not an absolute path, or if any word contains a control character.
     pub fn new(words: &[String]) -> Result<Self, TextError> {
         let is_path = words.first().is_some_and(|it| it.len() > 1 && it.starts_with('/'));
         let is_line = !words.iter().any(|it| it.contains(char::is_control));
         if is_path && is_line { Ok(Self(words.to_vec())) } else { Err(TextError::Command) }
     }
 
-    /// As this node runs it.
+    /// Returns the command with its placeholders filled in for this node.
     pub(super) fn on(&self, address: IpAddr, node: &Name) -> Vec<String> {
         let (address, node) = (address.to_string(), node.as_str());
         let word = |it: &String| it.replace("{address}", &address).replace("{host}", node);
@@ -214,24 +220,26 @@ impl Command {
     }
 }
 
-/// The CAs that checks trust: certificates in PEM, with nothing around them.
+/// The CA certificates that health checks trust, as PEM with no surrounding text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaBundle(String);
 
 impl CaBundle {
+    /// Parses a PEM bundle.
+    ///
     /// # Errors
-    /// There is none in it, or something else too.
+    /// Fails if the text contains no certificate, or anything other than certificates.
     pub fn new(pem: &str) -> Result<Self, CertificateError> {
         let all = Certificate::parse_all(pem.as_bytes())?;
         Ok(Self(all.iter().map(Certificate::pem).collect()))
     }
 
-    /// As PEM.
+    /// Returns the certificates as PEM.
     pub fn pem(&self) -> &str {
         &self.0
     }
 
-    /// Distinguishes it from others, in a name of a file.
+    /// Returns a short hash of the bundle for use in a file name.
     pub(super) fn label(&self) -> String {
         hex(&Sha256::digest(&self.0)[..4])
     }

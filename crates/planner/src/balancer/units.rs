@@ -1,4 +1,4 @@
-//! The services of a node, and where their files are.
+//! The systemd services of a node and the paths of their files.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::text::{CaBundle, Interface};
 use crate::host::BINARIES;
 use crate::name::{ClusterName, DirPath, Name, TextError};
 
-/// Where a host keeps what the binaries read. The paths of a local host have its root in front.
+/// The paths of a load balancer's files on a host. For a local host, each path is prefixed with the host's root.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
     name: ClusterName,
@@ -25,16 +25,17 @@ pub struct Files {
 }
 
 impl Files {
-    /// Where the process takes orders. Relative to where it runs, so that a root may be longer than a socket's path.
+    /// The name of HAProxy's admin socket. It is relative to the working directory, so that the root may exceed the length limit of a
+    /// socket path.
     pub const ADMIN: &str = "admin.sock";
 
-    /// Where the process reports that it is alive.
+    /// The name of the socket that answers liveness checks.
     pub const ALIVE: &str = "alive.sock";
 
-    /// `root` is empty for a host that is none in a directory.
+    /// Builds the paths for the named load balancer. `root` is empty unless the host is a local directory.
     ///
     /// # Errors
-    /// The root is no path that can be written into a configuration file.
+    /// Fails if `root` is not a path that can safely be written into a configuration file.
     pub fn new(name: &ClusterName, root: &str, is_local: bool) -> Result<Self, TextError> {
         let directory = format!("{root}/etc/balancer-{name}").parse()?;
         let run = format!("{root}/run/haproxy-{name}").parse()?;
@@ -49,30 +50,30 @@ impl Files {
         })
     }
 
-    /// For a host that keeps binaries in this directory.
+    /// Sets the directory in which the host keeps installed binaries.
     #[must_use]
     pub fn installed_in(self, binaries: &str) -> Self {
         Self { binaries: binaries.to_owned(), ..self }
     }
 
-    /// For a host where SELinux is enforcing, or not.
+    /// Sets whether SELinux is enforcing on the host.
     #[must_use]
     pub fn with_selinux(self, enforces_selinux: bool) -> Self {
         Self { enforces_selinux, ..self }
     }
 
-    /// Of the load balancer.
+    /// Returns the name of the load balancer.
     pub(super) fn name(&self) -> &ClusterName {
         &self.name
     }
 
-    /// Whether the host is a directory of this machine.
+    /// Returns true if the host is a directory on this machine.
     pub(super) fn is_local(&self) -> bool {
         self.is_local
     }
 
-    /// The service, started so that it may connect where SELinux is enforcing. The domains of keepalived and of the agent as a
-    /// binary that stays may not.
+    /// Starts the service through `env` if SELinux is enforcing, so that it may open connections. The SELinux domains of keepalived and
+    /// of the installed agent forbid that.
     pub(super) fn connecting(&self, mut service: Service) -> Service {
         if self.enforces_selinux {
             let program = std::mem::replace(&mut service.program, ENV.to_owned());
@@ -84,18 +85,18 @@ impl Files {
         service
     }
 
-    /// The configuration of the proxy.
+    /// Returns the path of the proxy's configuration file.
     pub fn proxy(&self, engine: Engine) -> String {
         format!("{}/{}", self.directory, engine.config())
     }
 
-    /// Where all of them are, but for the services.
+    /// Returns the directory that holds all configuration files except the units.
     pub fn directory(&self) -> &str {
         self.directory.as_str()
     }
 
-    /// Whether what has this name in the directory is one of them, of whatever configuration. A check that was cut off leaves
-    /// one that ends with `.new`.
+    /// Returns true if the provider may have written a file of this name into the directory, under any spec. An interrupted
+    /// configuration check leaves a file that ends in `.new`.
     pub fn is_own(name: &str) -> bool {
         let name = name.strip_suffix(".new").unwrap_or(name);
         let label = name.strip_prefix("ca-").and_then(|it| it.strip_suffix(".crt"));
@@ -106,77 +107,79 @@ impl Files {
             || label.is_some_and(|it| it.len() == 8 && it.bytes().all(|it| it.is_ascii_hexdigit()))
     }
 
-    /// The CAs that checks trust. Each has a name of its own: a configuration that is put back finds the one it was made for.
+    /// Returns the path of the CA bundle for health checks. The name depends on the content, so that a rolled-back configuration still
+    /// finds its own bundle.
     pub fn ca(&self, ca: &CaBundle) -> String {
         format!("{}/ca-{}.crt", self.directory, ca.label())
     }
 
-    /// A copy of the configuration that worked last.
+    /// Returns the path of the copy of the last working configuration.
     pub fn good(&self, engine: Engine) -> String {
         format!("{}.good", self.proxy(engine))
     }
 
-    /// The configuration of keepalived.
+    /// Returns the path of keepalived's configuration file.
     pub fn vrrp(&self) -> String {
         format!("{}/keepalived.conf", self.directory)
     }
 
-    /// The agent as a binary that stays.
+    /// Returns the path of the permanently installed agent binary, which services run.
     pub fn probe(&self) -> String {
         format!("{}{}/probe/ha-agent", self.root, self.binaries)
     }
 
-    /// Where the process runs, whichever it is: what keepalived asks is the same for both, and so is kept when one takes
-    /// the place of the other.
+    /// Returns the proxy's runtime directory. Both engines use the same one, so that keepalived's liveness check stays valid when the
+    /// engine changes.
     pub(super) fn run(&self) -> &str {
         self.run.as_str()
     }
 
-    /// The same below `/run`.
+    /// Returns the name of the runtime directory, relative to `/run`.
     pub(super) fn runtime_directories(&self) -> Vec<String> {
         vec![format!("haproxy-{}", self.name)]
     }
 
-    /// The number of the main process.
+    /// Returns the path of the main process's PID file.
     pub(super) fn pid(&self) -> String {
         format!("{}/pid", self.run)
     }
 
-    /// Where the process takes orders, for the client that gives them.
+    /// Returns the absolute path of the admin socket.
     pub fn admin(&self) -> String {
         format!("{}/{}", self.run, Self::ADMIN)
     }
 
-    /// Where the process reports that it is alive, for others.
+    /// Returns the absolute path of the liveness socket.
     pub fn alive(&self) -> String {
         format!("{}/{}", self.run, Self::ALIVE)
     }
 }
 
-/// Starts another binary, and has no domain of SELinux of its own.
+/// A launcher for other binaries that has no SELinux domain of its own.
 const ENV: &str = "/usr/bin/env";
 
-/// No node serves clients until a proxy that ended is started again.
+/// The restart delay of a proxy. It is short, because clients are not served until the proxy runs again.
 pub(super) const SOON: Duration = Duration::from_millis(200);
 
-/// A proxy ends its processes at once when it is asked to.
+/// The stop timeout of a proxy, which normally stops its processes immediately.
 pub(super) const PROXY_ENDS: Duration = Duration::from_secs(10);
 
-/// keepalived signs off and ends. What hangs is killed then: until all of it has ended, the address stays.
+/// The stop timeout of keepalived, which normally resigns and exits. Hung processes are killed after it, because the address stays on
+/// the node until all of them have exited.
 const KEEPALIVED_ENDS: Duration = Duration::from_secs(2);
 
-/// `haproxy-api`: what runs the proxy of this load balancer, whatever else the host runs.
+/// Returns the name of the proxy's unit, such as `haproxy-api`. It is distinct from any other proxy unit on the host.
 pub fn proxy_unit(engine: Engine, name: &ClusterName) -> String {
     format!("{}-{name}", engine.program())
 }
 
-/// The units of an engine, the proxy first.
+/// Returns the names of an engine's units, the proxy first.
 pub fn proxy_units(engine: Engine, name: &ClusterName) -> Vec<String> {
     let checks = (engine == Engine::Nginx).then(|| checks_unit(name));
     [proxy_unit(engine, name)].into_iter().chain(checks).collect()
 }
 
-/// What these units are to contain.
+/// Returns the service definitions of the desired engine, in the order of [`proxy_units`].
 pub fn proxy_services(desired: &Desired, files: &Files) -> Vec<Service> {
     match desired.engine {
         Engine::Haproxy => vec![haproxy(desired, files)],
@@ -184,7 +187,7 @@ pub fn proxy_services(desired: &Desired, files: &Files) -> Vec<Service> {
     }
 }
 
-/// The main process ends others and starts them again: each gets the listening sockets of the one before.
+/// Returns the HAProxy service. Its master process replaces the workers, and each new worker inherits the listening sockets.
 fn haproxy(desired: &Desired, files: &Files) -> Service {
     let name = proxy_unit(Engine::Haproxy, &files.name);
     let mut it = Service::new(&name, &format!("HAProxy of {}", files.name), "/usr/sbin/haproxy");
@@ -203,10 +206,10 @@ fn haproxy(desired: &Desired, files: &Files) -> Service {
             [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
                 .into();
         if files.enforces_selinux {
-            // With it, HAProxy would not get into its domain, and could connect to no backend.
+            // With `NoNewPrivileges`, HAProxy could not enter its SELinux domain, and so could not connect to any backend.
             it.hardening.remove(&Hardening::Privileges);
         }
-        // To bind low ports, to become another user in an empty directory, and to end who is one.
+        // Needed to bind low ports, switch user, chroot into an empty directory, and signal the unprivileged workers.
         let capabilities =
             ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_SYS_CHROOT", "CAP_KILL"];
         it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
@@ -214,11 +217,11 @@ fn haproxy(desired: &Desired, files: &Files) -> Service {
     it
 }
 
-/// What moves the virtual IP. However it ends, the address goes with it: no other node would take it back. None: no
-/// virtual IP is specified.
+/// Returns the keepalived service, or `None` if the spec has no virtual IP. The service removes the address whenever keepalived exits,
+/// because no other node could remove it.
 ///
-/// It starts once the host has its `own` address, however late after boot that is: keepalived opens the socket on which it
-/// hears others once, and never again when the address was not there.
+/// The service waits until the host has its `own` address, however long after boot that takes. keepalived opens its receiving socket
+/// only once, and does not retry if the address was missing.
 pub fn keepalived(
     desired: &Desired,
     own: IpAddr,
@@ -232,7 +235,7 @@ pub fn keepalived(
         Service::new(&name, &format!("keepalived of {}", files.name), "/usr/sbin/keepalived");
     it.arguments = vec![
         "--dont-fork".to_owned(),
-        // A part of it that ends takes the rest along, and so the address.
+        // If a child process dies, keepalived exits entirely, which releases the address.
         "--dont-respawn".to_owned(),
         "--log-console".to_owned(),
         "--vrrp".to_owned(),
@@ -247,7 +250,7 @@ pub fn keepalived(
     it.after = ["network-online.target", &format!("{proxy}.service")].map(str::to_owned).to_vec();
     it.wants = vec!["network-online.target".to_owned()];
     it.hardening = Hardening::ALL.iter().copied().collect();
-    // To set and announce addresses, and to run and end the probe as another user.
+    // Needed to set and announce addresses, and to run and kill the probe as another user.
     let capabilities = ["CAP_NET_ADMIN", "CAP_NET_RAW", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
     it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
     let additional = virtual_ip.additional.values();
@@ -259,7 +262,7 @@ pub fn keepalived(
     Some(files.connecting(it))
 }
 
-/// Unlike `del`, `flush` is content when there is nothing.
+/// Returns the command that removes an address. Unlike `del`, `flush` succeeds if the address is absent.
 fn flush(at: IpAddr, interface: &Interface) -> Vec<String> {
     let (family, whole) = if at.is_ipv4() { ("-4", 32) } else { ("-6", 128) };
     let to = format!("{at}/{whole}");
@@ -268,13 +271,13 @@ fn flush(at: IpAddr, interface: &Interface) -> Vec<String> {
     words.map(str::to_owned).to_vec()
 }
 
-/// `address-change-api`: what announces to others where the virtual IP is.
+/// Returns the name of the unit that runs `on_change`, such as `address-change-api`.
 pub fn change_unit(name: &ClusterName) -> String {
     format!("address-change-{name}")
 }
 
-/// Runs the command of the user on the node that holds the virtual IP. keepalived does not know of it, so nothing that the command
-/// does holds the address up. None: none is specified.
+/// Returns the service that runs `on_change` on the holder of the virtual IP, or `None` if no command is configured. It is independent
+/// of keepalived, so the command cannot delay a failover.
 pub fn address_change(desired: &Desired, key: &Name, files: &Files) -> Option<Service> {
     let virtual_ip = desired.virtual_ip.as_ref()?;
     let (at, name) = (virtual_ip.address.address(), change_unit(&files.name));
@@ -387,7 +390,7 @@ mod tests {
             ] {
                 assert!(found.contains(&line), "{line} is not in {found}");
             }
-            // They connect to API servers, and to whatever the user's command does.
+            // These services connect to the API servers, or to whatever the user's command contacts.
             let mut nginx = Spec { engine: Engine::Nginx, ..with_virtual_ip() };
             nginx.virtual_ip.as_mut().unwrap().on_change =
                 Command::new(&["/bin/x".to_owned()]).ok();

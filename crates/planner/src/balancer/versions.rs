@@ -1,27 +1,28 @@
-//! What the installed binaries know. Their files are written for the version that is there.
+//! The versions of the installed programs and the features that they support. Configuration files are rendered for the installed
+//! version.
 
 use std::fmt;
 
 use super::desired::{Desired, Protocol};
 use super::engine::Engine;
 
-/// A release of a binary.
+/// The major, minor and patch version of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(u16, u16, u16);
 
-/// The versions on a host. None: not installed yet, or not by a package.
+/// The program versions on a host. A version is `None` if the program is not installed, or was not installed from a package.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// Of HAProxy.
+    /// The HAProxy version.
     pub haproxy: Option<Version>,
-    /// Of Nginx.
+    /// The Nginx version.
     pub nginx: Option<Version>,
-    /// Of keepalived.
+    /// The keepalived version.
     pub keepalived: Option<Version>,
 }
 
-/// Each is the first release whose source has what is named: `doc/configuration.txt` and `src/tcpcheck.c` of HAProxy,
-/// `vrrp/vrrp_parser.c` of keepalived, `docs/xml/nginx/changes.xml` of Nginx.
+/// The first release that supports each feature, according to HAProxy's `doc/configuration.txt` and `src/tcpcheck.c`, keepalived's
+/// `vrrp/vrrp_parser.c`, and Nginx's `docs/xml/nginx/changes.xml`.
 mod since {
     use super::Version;
 
@@ -38,7 +39,7 @@ mod since {
 }
 
 impl Version {
-    /// From that of a package: `1:2.2.7-1+b2` is 2.2.7.
+    /// Parses a package version. For example, `1:2.2.7-1+b2` gives 2.2.7.
     pub fn of_package(text: &str) -> Option<Self> {
         let text = text.split_once(':').map_or(text, |(_, it)| it);
         let mut numbers = text.split(['-', '+', '~']).next()?.split('.').map(|it| it.parse().ok());
@@ -58,17 +59,17 @@ impl fmt::Display for Version {
 }
 
 impl Versions {
-    /// Whether a backend can be given no new connections because of what its check reports.
+    /// Returns true if HAProxy can drain a backend based on the response to its health check.
     pub(super) fn keeps_unready(self) -> bool {
         self.haproxy.is_some_and(|it| since::ERROR_STATUS_OK <= it)
     }
 
-    /// Whether keepalived can refuse to work without other nodes. Older ones log that they do not know the word.
+    /// Returns true if keepalived supports `unicast_fault_no_peer`, or its version is unknown. Older versions log an unknown keyword.
     pub(super) fn knows_fault_without_peers(self) -> bool {
         self.keepalived.is_none_or(|it| since::FAULT_NO_PEER <= it)
     }
 
-    /// The version that is too old for this load balancer, and the first one that is not.
+    /// Returns the installed and the minimum version if the proxy is too old for this spec.
     pub(super) fn outdated(self, desired: &Desired) -> Option<(Version, Version)> {
         let (found, least) = match (desired.engine, &desired.check.protocol) {
             (Engine::Haproxy, Protocol::Https { .. }) => (self.haproxy, since::CHECK_SEND),
@@ -137,7 +138,7 @@ mod tests {
     fn refuses_old_haproxy() {
         let check = |spec: Spec, version: &str, expected: &str| {
             let it = Desired::new(spec).unwrap();
-            // It was installed a moment ago.
+            // The packages have just been installed.
             let mut seen = observed(&it, "lb1:uDaG lb2:uDaG");
             for node in seen.nodes.values_mut() {
                 let Node::Seen(facts) = node else { panic!() };

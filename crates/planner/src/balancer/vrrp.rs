@@ -1,4 +1,4 @@
-//! The configuration of keepalived, after keepalived.conf(5): the virtual IP, and who may have it.
+//! The keepalived configuration, following keepalived.conf(5): the virtual IP and the nodes that may hold it.
 
 use std::fmt::Write as _;
 
@@ -9,18 +9,20 @@ use super::units::Files;
 use super::versions::Versions;
 use crate::name::Name;
 
-/// A node that knows of no other one would advertise itself to the whole network otherwise.
+/// The directive that stops a node without peers from advertising to the whole network.
 const FAULT: &str = "    unicast_fault_no_peer\n";
 
-/// The holder announces the address every few seconds. Two that did not hear of each other both have it, and when
-/// they do again, the one that keeps it may never learn that there was another: without that, clients would continue asking
-/// the other one until their systems doubt its address, for up to a minute.
+/// Renders a node's keepalived configuration, or returns `None` if the spec has no virtual IP. `interface` is the interface on which the
+/// node holds the virtual IP.
 ///
-/// The node that has the address keeps it, so that a node that comes back moves nothing. Without a living proxy a node does
-/// not take part. None: no virtual IP is specified. `interface` is where the address of the node is.
+/// The holder announces the address every few seconds. Two nodes that lose contact both hold the address, and afterwards the winner may
+/// never learn that there was a second holder. Without the announcements, clients would keep using the other node until their neighbour
+/// caches expire, for up to a minute.
 ///
-/// A virtual IPv6 address is deprecated from the start, which keepalived 2.0.20 and newer can express: otherwise the host would
-/// connect from it, and etcd refuses members that come from an address that their certificate does not name.
+/// The holder is never preempted, so a returning node causes no failover. A node whose proxy is down cannot hold the address.
+///
+/// A virtual IPv6 address is marked deprecated from the start, which needs keepalived 2.0.20 or newer. Otherwise the host would use it
+/// as a source address, and etcd rejects peers that connect from an address that is not in their certificate.
 pub fn vrrp(
     desired: &Desired,
     key: &Name,
@@ -87,7 +89,7 @@ vrrp_instance {name} {{
         line(*address, interface)
     );
     if !additional.is_empty() {
-        // These may be of another family, and are in no advertisement.
+        // Excluded addresses are not advertised, so they may belong to another address family.
         let lines = additional.values();
         let lines = lines.map(|it| line(it.address, it.interface.as_ref().unwrap_or(interface)));
         let _ = write!(
@@ -100,12 +102,12 @@ vrrp_instance {name} {{
     Some(text)
 }
 
-/// Why keepalived cannot hold the virtual IP, by its log. None: it can, as far as its last state shows.
+/// Returns the reason why keepalived cannot hold the virtual IP, or `None` if the last state in its log is not FAULT.
 ///
-/// The line about the state has the reason when it starts so; later that is in the line before.
+/// If keepalived starts in the FAULT state, the line about the state includes the reason. Otherwise the reason is on the previous line.
 pub fn fault(log: &str) -> Option<String> {
     let printed = |it: &str| it.split_once("]: ").map_or(it, |it| it.1).trim().to_owned();
-    // Before it was started last, it had reasons of its own.
+    // Ignore faults from before the last start.
     let log = log.rsplit_once("Starting VRRP child process").map_or(log, |it| it.1);
     let lines: Vec<_> = log.lines().map(printed).collect();
     let at = lines.iter().rposition(|it| it.to_lowercase().contains("entering "))?;
