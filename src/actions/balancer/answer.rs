@@ -1,4 +1,4 @@
-//! What a running proxy reports itself, whichever it is.
+//! Status queries to a running proxy of either engine.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use tokio::time::timeout;
 
 use clients::haproxy::{Server, Status, status};
 
-/// A process that hangs takes the connection and sends nothing.
+/// The timeout for reading the status. A hung process accepts the connection but sends nothing.
 const LIMIT: Duration = Duration::from_secs(3);
-/// Nginx reports no more.
+/// The maximum size of Nginx's status response, in bytes.
 const MOST: u64 = 4096;
 
-/// How the process is, and where clients connect if it reports. None: it does not answer.
+/// Returns the proxy's status and, for Nginx, its listening addresses. Returns `None` if the proxy does not respond.
 pub(super) async fn answer(
     host: &Host,
     engine: Engine,
@@ -34,14 +34,14 @@ pub(super) async fn answer(
     }
 }
 
-/// It speaks first, and then it has nothing more to report.
+/// Reads Nginx's status. Nginx sends it without a request and then closes the connection.
 async fn read_status(stream: impl AsyncRead + Unpin) -> Option<String> {
     let (mut stream, mut text) = (stream.take(MOST), String::new());
     timeout(LIMIT, stream.read_to_string(&mut text)).await.ok()?.ok()?;
     Some(text)
 }
 
-/// In the words of HAProxy.
+/// Parses Nginx's status into the types used for HAProxy.
 fn read(text: &str) -> Option<(Status, Vec<SocketAddr>)> {
     let read_status = nginx::Status::parse(text)?;
     let server = |(name, (endpoint, is_up)): (String, (SocketAddr, bool))| {

@@ -27,7 +27,7 @@ struct Applied {
 
 #[derive(Deserialize)]
 struct VirtualIp {
-    /// With its prefix length.
+    /// The address with its prefix length.
     address: String,
 }
 
@@ -87,7 +87,7 @@ async fn check_node(
         Some("nginx") => Engine::Nginx,
         _ => Engine::Haproxy,
     };
-    // During a change of the engine, the record is written last.
+    // During a change of engine the record is written last, so it may still name the old engine.
     let runs = |it| services.state(&engine_units(it, name)[0]).activity == Activity::Running;
     let engine = if runs(recorded.other()) { recorded.other() } else { recorded };
     let mut units = engine_units(engine, name);

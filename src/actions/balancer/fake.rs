@@ -1,8 +1,8 @@
-//! HAProxy and keepalived in memory, on [hosts in memory](FakeHost): a process for each unit that is started, with the
-//! file that lay there then. All that the provider does to them goes through the agent and the socket of the process.
+//! In-memory HAProxy and keepalived on [fake hosts](FakeHost). Each started unit has a process with the file as it was at that time. The
+//! provider reaches these processes only through the agent and their sockets.
 //!
-//! It is no optimist: a backend with connections is not dropped, an address that no node may have is on no node, and [what
-//! must never happen](Machines::violations) is noted.
+//! The fake is strict: a backend with connections cannot be deleted, the virtual IP is absent if no node is eligible, and [broken
+//! invariants](Machines::violations) are recorded.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -23,7 +23,7 @@ const VRRP_FILE: &str = "/etc/balancer-api/keepalived.conf";
 const SOCKET: &str = "/run/haproxy-api/admin.sock";
 const PIPE: usize = 64 << 10;
 
-/// Hosts, and a load balancer on them.
+/// A set of fake hosts and the load balancer processes on them.
 pub(crate) struct Machines {
     hosts: BTreeMap<String, FakeHost>,
     state: Mutex<State>,
@@ -32,20 +32,20 @@ pub(crate) struct Machines {
 
 #[derive(Clone, Default)]
 struct State {
-    /// By the addresses of their hosts.
+    /// The running proxies, by host address.
     proxies: BTreeMap<String, Proxy>,
-    /// What keepalived has read, by the addresses of their hosts.
+    /// The configuration that each running keepalived has loaded, by host address.
     guards: BTreeMap<String, Read>,
-    /// Who holds the virtual IP.
+    /// The address of the host that holds the virtual IP.
     holder: Option<String>,
     changes: Vec<String>,
     failure: Option<(usize, Failure)>,
-    /// The provider is killed before the change of that number.
+    /// The index of the change before which the provider is killed, and the token that signals the kill.
     kill: Option<(usize, CancellationToken)>,
     violations: Vec<String>,
 }
 
-/// A file, as it was when a process with this number and this many reloads has read it.
+/// A file's content as a process loaded it, with that process's id and reload count.
 #[derive(Clone, Default)]
 struct Read {
     process: (u32, u32),
@@ -66,14 +66,14 @@ struct Server {
 }
 
 impl Server {
-    /// Some clients stay.
+    /// Returns the number of open connections. The backend at `.23` always has one.
     fn sessions(&self) -> u32 {
         u32::from(self.endpoint.contains(".23:"))
     }
 }
 
 impl Machines {
-    /// With these addresses, and nothing on them.
+    /// Creates empty hosts with these addresses.
     pub(crate) fn new(addresses: &[&str]) -> Arc<Self> {
         let host = |it: &&str| ((*it).to_owned(), FakeHost::new(it));
         Self::with(addresses.iter().map(host).collect(), State::default())
@@ -90,7 +90,7 @@ impl Machines {
         machines
     }
 
-    /// Everything as it is, to go its own way. No test is connected to it.
+    /// Returns an independent copy of the hosts and processes, without the change log and the injected failures.
     pub(crate) fn fork(&self) -> Arc<Self> {
         let hosts = self.hosts.iter().map(|(at, it)| (at.clone(), it.fork())).collect();
         let state = self.settled().clone();
@@ -101,44 +101,44 @@ impl Machines {
         &self.hosts[address]
     }
 
-    /// For a pool of connections.
+    /// Returns the hosts by address, for a connection pool.
     pub(crate) fn fakes(&self) -> HashMap<String, FakeHost> {
         self.hosts.iter().map(|(at, it)| (at.clone(), it.clone())).collect()
     }
 
-    /// The change of that number fails, on whatever host.
+    /// Makes the change with this index fail, on whichever host it happens.
     pub(crate) fn fails_at(&self, change: usize, failure: Failure) {
         self.state().failure = Some((change, failure));
     }
 
-    /// Before the change of that number the provider is gone, which is reported by this.
+    /// Simulates killing the provider before the change with this index. The returned token is cancelled at that point.
     pub(crate) fn kills_at(&self, change: usize) -> CancellationToken {
         let token = CancellationToken::new();
         self.state().kill = Some((change, token.clone()));
         token
     }
 
-    /// Another provider comes.
+    /// Clears the simulated kill, so that a new provider can run.
     pub(crate) fn forget_the_kill(&self) {
         self.state().kill = None;
     }
 
-    /// What was asked to change, of hosts and processes alike, in order.
+    /// Returns all requested changes to hosts and processes, in order.
     pub(crate) fn changes(&self) -> Vec<String> {
         self.state().changes.clone()
     }
 
-    /// What must never happen and did.
+    /// Returns the invariant violations recorded so far.
     pub(crate) fn violations(&self) -> Vec<String> {
         self.settled().violations.clone()
     }
 
-    /// After something that a test did to hosts: what was broken by it is no violation.
+    /// Clears the recorded violations, for use after a test has broken hosts on purpose.
     pub(crate) fn forgive(&self) {
         self.settled().violations.clear();
     }
 
-    /// What runs, in words: backends of each process, and who holds the virtual IP is left out, for chance decides it.
+    /// Describes the running processes and their backends. Omits which node holds the virtual IP, because that is arbitrary.
     pub(crate) fn running(&self) -> Vec<String> {
         let state = self.settled();
         let proxy = |(at, it): (&String, &Proxy)| {
@@ -164,7 +164,7 @@ impl Machines {
         state
     }
 
-    /// A change is asked for. How it fails, if it does.
+    /// Logs a requested change and returns the failure injected for it, if any.
     fn change(&self, what: String) -> Option<Failure> {
         let mut state = self.settled();
         let at = state.changes.len();
@@ -182,7 +182,7 @@ impl Machines {
         self.hosts.iter().find(|(_, it)| it.is(host)).map(|(at, _)| at.clone())
     }
 
-    /// What the process on a host answers to commands.
+    /// Returns the response of a host's HAProxy to these commands, or `None` if the connection is lost.
     fn answer(&self, at: &str, orders: &str) -> Option<String> {
         let is_change = !orders.starts_with("show ");
         if is_change {
@@ -202,7 +202,7 @@ impl Machines {
 }
 
 impl State {
-    /// Processes read their files when they start and when they are asked to, and the virtual IP goes where it may be.
+    /// Lets started or reloaded processes read their files, and moves the virtual IP to an eligible node.
     fn advance(&mut self, hosts: &BTreeMap<String, FakeHost>) {
         let served = self.serving(hosts);
         for (at, host) in hosts {
@@ -254,7 +254,7 @@ impl State {
     }
 }
 
-/// On the one network that there is.
+/// Returns this address on the only simulated network.
 fn address(text: &str) -> Address {
     Address { interface: "eth0".to_owned(), address: text.to_owned(), prefix: 24 }
 }
@@ -276,7 +276,7 @@ fn server(endpoint: String) -> Server {
 }
 
 impl Proxy {
-    /// After `doc/management.txt` of HAProxy, section 9.3, as far as it is used.
+    /// Executes the commands that the provider uses, following section 9.3 of HAProxy's `doc/management.txt`.
     fn obey(&mut self, orders: &str) -> String {
         orders.trim().split(';').map(|it| self.obey_one(it)).collect()
     }
@@ -378,14 +378,14 @@ impl Around for Machines {
             }
             let answer = machines.upgrade().and_then(|it| it.answer(&at, &orders));
             if let Some(answer) = answer {
-                // The client that has asked may be gone.
+                // The client may have disconnected.
                 let _ = far.get_mut().write_all(answer.as_bytes()).await;
             }
         });
         Some(near)
     }
 
-    /// As keepalived 2.2.8 and newer do: a script that is not there is an error.
+    /// Rejects a keepalived configuration that names a missing script, as keepalived 2.2.8 and newer do.
     fn check(&self, host: &FakeHost, program: Program, path: &str) -> Option<Rejection> {
         if program != Program::Keepalived {
             return None;

@@ -1,4 +1,4 @@
-//! What is asked of a host in one observation, and what follows from its answer by the names of files and units.
+//! The facts requested from a host in one observation, and their interpretation by file and unit name.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use super::answer::answer;
 use super::layout::HostLayout;
 use crate::actions::stamp_path;
 
-/// Where the binaries lie.
+/// The directory of the proxy binaries.
 const PROGRAMS: &str = "/usr/sbin";
 const KEEPALIVED: &str = "/usr/sbin/keepalived";
-/// One of them comes with the stream module of Nginx, on Debian and Fedora.
+/// The files that Nginx's stream module package installs, on Debian and on Fedora.
 const MODULES: [&str; 2] = [
     "/usr/share/nginx/modules-available/mod-stream.conf",
     "/usr/share/nginx/modules/mod-stream.conf",
 ];
 
-/// How a unit is.
+/// The state of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Absent,
@@ -27,15 +27,15 @@ pub(super) enum State {
     Alive,
 }
 
-/// What a host has reported.
+/// The facts that a host has reported, with its layout.
 pub(super) struct HostFacts<'a> {
     pub(super) layout: &'a HostLayout,
     pub(super) facts: &'a FactsReply,
-    /// By path.
+    /// The reported files, by path.
     pub(super) files: BTreeMap<String, &'a messages::File>,
 }
 
-/// Everything but the CA, whose path follows from the answer.
+/// Builds the request for all facts except the CA file, whose path is determined after the reply.
 pub(super) fn request(layout: &HostLayout) -> FactsRequest {
     let (files, engine) = (layout.files(), layout.engine());
     let mut paths = [configs(layout, engine), configs(layout, engine.other())].concat();
@@ -43,7 +43,7 @@ pub(super) fn request(layout: &HostLayout) -> FactsRequest {
     paths.extend([files.vrrp(), stamp_path(&layout.keepalived_unit()), program(engine)]);
     paths.push(files.probe());
     paths.extend([KEEPALIVED].iter().chain(&MODULES).map(ToString::to_string));
-    // A host in a directory has no packages.
+    // A local host has no packages.
     let packages: &[&str] =
         if layout.placement.is_local { &[] } else { &["haproxy", "nginx", "keepalived"] };
     let address = vec![layout.keepalived_unit(), layout.hook_unit()];
@@ -60,12 +60,12 @@ fn program(engine: Engine) -> String {
     format!("{PROGRAMS}/{}", engine.program())
 }
 
-/// The configuration of an engine, and the copy that worked.
+/// Returns the paths of an engine's configuration and of its last working copy.
 fn configs(layout: &HostLayout, engine: Engine) -> [String; 2] {
     [layout.files().proxy(engine), layout.files().good(engine)]
 }
 
-/// Those of the installed packages.
+/// Returns the versions of the installed packages.
 pub(super) fn versions(facts: &FactsReply) -> Versions {
     let version = |name: &str| {
         let package = facts.packages.iter().find(|it| it.name == name);
@@ -80,7 +80,7 @@ impl HostFacts<'_> {
         self.files.get(path).is_some_and(|it| it.kind() != file::Kind::Absent)
     }
 
-    /// By the word of the service manager.
+    /// Returns a unit's state according to the service manager.
     pub(super) fn unit(&self, name: &str) -> State {
         let unit = self.facts.units.iter().find(|it| it.name == name);
         match unit.map(|it| (it.load.as_str(), it.active.as_str())) {
@@ -90,18 +90,18 @@ impl HostFacts<'_> {
         }
     }
 
-    /// What Nginx has next to it and does not run.
+    /// Returns an auxiliary unit of the engine that is not running. Only Nginx has one, its backend checker.
     pub(super) fn idle(&self) -> Option<String> {
         let units = self.layout.units(self.layout.engine()).into_iter();
         units.skip(1).find(|it| self.unit(it) != State::Alive)
     }
 
-    /// Our configuration of it is there. A unit alone may be that of others.
+    /// Returns true if our configuration for this engine exists. A unit alone proves nothing, because it may be foreign.
     fn has_engine(&self, engine: Engine) -> bool {
         configs(self.layout, engine).iter().any(|it| self.has(it))
     }
 
-    /// What there is of the other engine.
+    /// Returns the state of the other engine on this host.
     pub(super) async fn predecessor(&self, host: &Host) -> Predecessor {
         let engine = self.layout.engine().other();
         if !self.has_engine(engine) {
@@ -117,23 +117,25 @@ impl HostFacts<'_> {
         }
     }
 
-    /// A file of others where one of ours is to be.
+    /// Returns the path of a foreign file that is in the way of one of ours.
     pub(super) fn foreign(&self, has_record: bool, predecessor: Predecessor) -> Option<String> {
         let engine = self.layout.engine();
         let units = self.layout.unit_paths().into_iter();
         if !has_record {
-            // Whatever is specified: a file would be taken for a leftover of ours.
+            // Check the paths of both engines and of keepalived regardless of the spec: a foreign file would later be mistaken for our
+            // leftover.
             let all = [configs(self.layout, engine), configs(self.layout, engine.other())];
             let all = all.into_iter().flatten().chain([self.layout.files().vrrp()]);
             return all.chain(units).find(|it| self.has(it));
         }
-        // Units are written after the configuration: these are not ours.
+        // We write units after the configuration, so a unit without a configuration is not ours.
         let is_new = predecessor != Predecessor::Absent && !self.has_engine(engine);
         let own = self.layout.units(engine).len();
         units.take(own).find(|it| is_new && self.has(it))
     }
 
-    /// Nginx of others may have the stream module in itself, which only its check of a configuration reports.
+    /// Returns true if the required programs are installed. An Nginx that the user installed may have the stream module built in, which
+    /// only its configuration check can reveal.
     pub(super) fn has_programs(&self, desired: &Desired) -> bool {
         let has_module = desired.engine == Engine::Haproxy
             || desired.install == Install::Never
@@ -144,7 +146,7 @@ impl HostFacts<'_> {
                 && (desired.virtual_ip.is_none() || self.has(KEEPALIVED))
     }
 
-    /// Debian calls the module otherwise than others do.
+    /// Returns the packages to install. Debian has its own name for the package of the stream module.
     pub(super) fn packages(&self, desired: &Desired) -> Vec<&'static str> {
         let os = self.facts.os.iter();
         let mut names = os.flat_map(|it| [&it.id].into_iter().chain(&it.like));
@@ -157,7 +159,7 @@ impl HostFacts<'_> {
         programs.iter().copied().chain(keepalived).collect()
     }
 
-    /// Whether Nginx is there, which its package would start with a site of its own.
+    /// Returns true if Nginx is already installed. A fresh installation would start it with the package's default site.
     pub(super) fn has_nginx(&self) -> bool {
         self.has(&program(Engine::Nginx))
     }

@@ -1,4 +1,4 @@
-//! Where things are on a node, and what they are to contain.
+//! The paths of a node's files and units, and their desired contents.
 
 use std::net::SocketAddr;
 
@@ -14,44 +14,44 @@ use host::{File, HostName};
 
 use crate::actions::stamp;
 
-/// A host of the load balancer.
+/// The paths and placement of one load balancer host.
 #[derive(Clone, Debug)]
 pub struct HostLayout {
-    /// The key of its node.
+    /// The key of the host's node.
     pub key: Name,
-    /// How errors call it.
+    /// The host's name in error messages.
     pub host: HostName,
-    /// Where its node is to be.
+    /// The network settings of the node.
     pub placement: Placement,
     engine: Engine,
     name: ClusterName,
-    /// As binaries find them.
+    /// The paths as the programs see them, including the root of a local host.
     reported: Files,
-    /// As the agent finds them.
+    /// The paths as the agent sees them, relative to its root.
     files: Files,
 }
 
-/// What a node is to have.
+/// The files and settings that a node should have.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub(super) proxy: Proxy,
-    /// Where a process has to listen from its start, for it gets the socket then. None: it binds itself.
+    /// The addresses whose sockets the proxy receives at its start. `None` if the proxy binds them itself.
     pub(super) listens: Option<Vec<SocketAddr>>,
-    /// The CAs that checks trust.
+    /// The CA bundle for health checks.
     pub(super) ca: Option<File>,
-    /// The file of the proxy.
+    /// The proxy's configuration file.
     pub(super) config: File,
-    /// That of keepalived.
+    /// The configuration file of keepalived.
     pub(super) vrrp: Option<File>,
-    /// The units.
+    /// The unit files of the engine and of keepalived.
     pub(super) units: Vec<File>,
-    /// That of the command for a node that has taken over.
+    /// The unit file that runs `on_change`.
     pub(super) hook: Option<File>,
-    /// Where the virtual IP is to be.
+    /// The interface for the virtual IP.
     pub(super) interface: Option<Interface>,
-    /// Whether keepalived or Nginx runs the agent as a binary that stays.
+    /// True if keepalived or Nginx needs the permanently installed agent binary.
     pub(super) needs_probe: bool,
-    /// Where it is.
+    /// The path of that agent binary.
     pub(super) probe: String,
 }
 
@@ -61,7 +61,7 @@ impl Wanted {
         some.chain(&self.units).chain(&self.hook)
     }
 
-    /// Stands for what moves the virtual IP, and what follows it.
+    /// Returns a digest of keepalived's configuration and the `on_change` unit.
     pub(super) fn stamp(&self) -> [u8; 32] {
         let files: Vec<_> = self.vrrp.iter().chain(&self.hook).cloned().collect();
         stamp(&files)
@@ -83,10 +83,10 @@ pub(super) fn hook_unit(name: &ClusterName) -> String {
 }
 
 impl HostLayout {
-    /// The host of the node `key`.
+    /// Builds the layout for the host of the node `key`.
     ///
     /// # Errors
-    /// A path below `root` is none that a file could hold.
+    /// Fails if a path below `root` cannot safely be written into a configuration file.
     pub fn new(
         desired: &Desired,
         key: Name,
@@ -100,7 +100,7 @@ impl HostLayout {
         Ok(Self { key, host, placement, engine, name, reported, files })
     }
 
-    /// On a host that keeps binaries in this directory.
+    /// Sets the directory in which the host keeps installed binaries.
     #[must_use]
     pub fn installed_in(self, binaries: &str) -> Self {
         let (files, reported) = (self.files, self.reported);
@@ -108,7 +108,7 @@ impl HostLayout {
         Self { reported, files, ..self }
     }
 
-    /// On a host where SELinux is enforcing, or not.
+    /// Returns a copy for a host on which SELinux is enforcing or not.
     pub(super) fn with_selinux(&self, is_enforcing: bool) -> Self {
         Self { reported: self.reported.clone().with_selinux(is_enforcing), ..self.clone() }
     }
@@ -121,7 +121,7 @@ impl HostLayout {
         &self.files
     }
 
-    /// What is specified to serve there.
+    /// Returns the desired engine.
     pub(super) fn engine(&self) -> Engine {
         self.engine
     }
@@ -130,7 +130,7 @@ impl HostLayout {
         format!("{}.service", proxy_unit(self.engine, &self.name))
     }
 
-    /// The units of an engine, the proxy first.
+    /// Returns the units of an engine, the proxy first.
     pub(super) fn units(&self, engine: Engine) -> Vec<String> {
         engine_units(engine, &self.name)
     }
@@ -139,20 +139,20 @@ impl HostLayout {
         keepalived_unit(&self.name)
     }
 
-    /// What runs the command for a node that has taken over.
+    /// Returns the unit that runs `on_change`.
     pub(super) fn hook_unit(&self) -> String {
         hook_unit(&self.name)
     }
 
-    /// Where the units lie that are specified, and those of the virtual IP.
+    /// Returns the paths of the unit files of the desired engine, keepalived and `on_change`.
     pub(super) fn unit_paths(&self) -> Vec<String> {
         let others = [self.keepalived_unit(), self.hook_unit()];
         let units = self.units(self.engine).into_iter().chain(others);
         units.map(|it| format!("/etc/systemd/system/{it}")).collect()
     }
 
-    /// Where the virtual IP is to be: as it is written, otherwise the interface that has the address of the node and
-    /// the network of the virtual IP. None: there is no such interface.
+    /// Returns the interface for the virtual IP: the configured one, or else the one that has the node's address in the virtual IP's
+    /// network. Returns `None` if there is no such interface, or if the interface of an additional address is missing.
     pub(super) fn interface(&self, desired: &Desired, addresses: &[Address]) -> Option<Interface> {
         let virtual_ip = desired.virtual_ip.as_ref()?;
         let is_there = |it: &Interface| addresses.iter().any(|own| own.interface == it.as_str());
@@ -172,8 +172,8 @@ impl HostLayout {
         addresses.iter().find(|it| fits(it).is_some())?.interface.parse().ok()
     }
 
-    /// By the addresses of the host and the versions of its binaries. Without an interface for the virtual IP there is nothing
-    /// that moves it. None: no unit can hold the spec.
+    /// Renders the node's files for the host's addresses and program versions. Omits keepalived if there is no interface for the virtual
+    /// IP. Returns `None` if the spec cannot be written into a unit file.
     pub(super) fn wanted(
         &self,
         desired: &Desired,
@@ -199,7 +199,7 @@ impl HostLayout {
         let services = proxy_services(desired, &self.reported).into_iter();
         let mut units = services.map(unit).collect::<Option<Vec<_>>>()?;
         let (mut moves, mut hook) = (None, None);
-        // A host that is to leave has none.
+        // A host that is leaving gets no keepalived configuration.
         let interface = self.interface(desired, addresses);
         if let Some(interface) = &interface
             && let Some(text) = vrrp(desired, &self.key, interface, versions, &self.reported)

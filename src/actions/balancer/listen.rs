@@ -1,5 +1,4 @@
-//! What is there already where a node is to be: who listens on its ports, and who else is on the network of the virtual
-//! IP.
+//! Checks for conflicts before a node is set up: processes on its ports, and other machines that use the virtual IP or its router id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,16 +15,16 @@ use crate::actions::{Recorded, record_name};
 use crate::engine::most_severe;
 use crate::engine::preflight::{Needs, NetworkNeeds, Port};
 
-/// A virtual router advertises itself once a second, unless an administrator has chosen another interval.
+/// The time to listen for other virtual routers, which advertise once a second by default.
 pub(super) const LISTENS: Duration = Duration::from_millis(2500);
 
-/// Who has an address reports it within milliseconds.
+/// The time to wait for a holder of the address to reply, which normally takes milliseconds.
 pub(super) const ASKS: Duration = Duration::from_millis(500);
 
-/// What a host that was none of ours is to offer.
+/// Returns the preflight requirements of a host. Ports must be free only if the host has no record of this load balancer yet.
 ///
 /// # Errors
-/// It cannot determine whose it is.
+/// Fails if the host's record cannot be read.
 pub async fn needs(
     host: &Locked,
     layout: &HostLayout,
@@ -43,7 +42,8 @@ pub async fn needs(
     Ok(Needs { root, ports, ..Needs::default() })
 }
 
-/// Nodes work without each other. That they reach each other shows that clients may come through, too.
+/// Returns the network requirements for preflight. Nodes do not depend on each other's port, but reaching it suggests that clients can
+/// too.
 pub fn network_needs(desired: &Desired) -> NetworkNeeds {
     let nodes = || desired.nodes.iter().filter(|(_, it)| !it.is_local);
     let common = desired.virtual_ip.as_ref().and_then(|it| it.interface.as_ref());
@@ -51,7 +51,7 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
         let named = it.interface.as_ref().or(common)?;
         Some((key.to_string(), named.to_string()))
     };
-    // What listens on another address is not for the other nodes.
+    // With a `bind_address`, the port is not meant to be reachable at the node's own address.
     let is_reached = desired.bind_address.is_none();
     let port = is_reached.then_some(Port { number: desired.port, is_vital: false });
     NetworkNeeds {
@@ -63,7 +63,8 @@ pub fn network_needs(desired: &Desired) -> NetworkNeeds {
 }
 
 impl Balancer<'_> {
-    /// Heard by these hosts; one that holds the virtual IP itself cannot ask for it.
+    /// Listens on these hosts for foreign users of the virtual IP or its router id. Skips the holder, which cannot probe for its own
+    /// address.
     pub(super) async fn conflicts(
         &mut self,
         hosts: &[Name],

@@ -1,7 +1,7 @@
-//! Balancers: what is seen of their nodes, and how each step of the planner is done.
+//! Observation of load balancer nodes, and execution of the planner's steps.
 //!
-//! [`Balancer`] is the world of one run. A node is checked by its agent, and its proxy by its own socket (`observation`): what
-//! runs is what the process reports, not what we remember to have started.
+//! [`Balancer`] is the [`World`] of one run. The agent reports on the node, and the proxy is queried through its own socket (see
+//! `observation`). The running configuration is always taken from the process, never from a memory of what was started.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
 mod answer;
@@ -39,46 +39,46 @@ pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, parted, seen};
 use crate::engine::{Fleet, World};
 
-/// What this resource is called in records.
+/// The kind of this resource in host records.
 pub const KIND: &str = "load_balancer";
 
-/// A process that has not answered for so long hangs.
+/// The time after which an unresponsive process counts as hung.
 const STUCK: Duration = Duration::from_secs(15);
 
-/// No node holds the virtual IP for so long at most while it moves, or while a link flaps once.
+/// The longest time that the virtual IP is expected to have no holder, during a failover or a single link flap.
 const MOVES: Duration = Duration::from_secs(15);
 
-/// Lines of keepalived's log that reach back to its last state.
+/// The number of keepalived log lines to read, enough to include its last state change.
 const LINES: u32 = 50;
 
-/// Backends have so long to show that they are healthy: an outage behind a load balancer must not block its own repair.
+/// The time to wait for backends to become healthy. It is limited so that a backend outage does not block the apply that repairs it.
 const EARLY: Duration = Duration::from_secs(30);
 
-/// The world of one run.
+/// The hosts of a load balancer and the progress made on them during one run.
 #[derive(Debug)]
 pub struct Balancer<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
-    /// By the keys of the fleet.
+    /// The layout of each host, by fleet key.
     layouts: BTreeMap<String, HostLayout>,
-    /// The end of it is wanted.
+    /// True if the load balancer is being destroyed.
     leaves: bool,
     observations: BTreeMap<String, HostObservation>,
-    /// Since when a process has not answered.
+    /// The time since which each unresponsive proxy has not responded.
     unreachable: BTreeMap<String, Instant>,
-    /// Since when all proxies have served.
+    /// The time since which all proxies have been serving.
     served: Option<Instant>,
     tried: BTreeSet<Name>,
     failed: BTreeMap<Name, String>,
     before: Option<NetworkConflicts>,
     after: Option<NetworkConflicts>,
-    /// Since when no node has had the virtual IP, and why.
+    /// The time since which no node has held the virtual IP.
     unheld: Option<Instant>,
     faults: BTreeMap<Name, String>,
 }
 
 impl<'a> Balancer<'a> {
-    /// Nothing is checked yet. `leaves`: no load balancer at all is wanted.
+    /// Creates the state of a run without contacting any host. `leaves` is true if the load balancer is to be destroyed.
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
@@ -102,17 +102,17 @@ impl<'a> Balancer<'a> {
         }
     }
 
-    /// What was seen last of each host that answered, by the keys of the fleet.
+    /// Returns the latest observation of each reachable host, by fleet key.
     pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
         &self.observations
     }
 
-    /// The id that the load balancer has, or gets: that of a creation that stopped partway is kept.
+    /// Returns the load balancer's id. A resumed creation keeps the id of the interrupted attempt.
     pub fn id(&self) -> &str {
         &self.run_config.own.id
     }
 
-    /// Nodes whose proxy serves and finds no backend healthy.
+    /// Returns the nodes whose proxy is running but has no healthy backend.
     pub fn without_backends(&self) -> Vec<&str> {
         let is_without = |it: &&String| match &self.observations[*it].facts.proxy {
             Process::Running(it) => !it.backends.values().any(|it| it.is_up),
@@ -131,7 +131,7 @@ impl<'a> Balancer<'a> {
         self.check_network().await;
     }
 
-    /// Asks keepalived why no node holds the virtual IP, where that stays so.
+    /// Reads the reasons from keepalived's logs if no node has held the virtual IP for longer than a failover takes.
     async fn check_network(&mut self) {
         self.faults.clear();
         let facts = || self.observations.values().map(|it| &it.facts);
@@ -162,7 +162,7 @@ impl<'a> Balancer<'a> {
         self.observations = seen(answers.await);
     }
 
-    /// A process may need a moment to start; one that never answers is no process that starts.
+    /// Marks a proxy as stuck if it has been starting for too long, and tracks since when all proxies have been serving.
     fn judge_silence(&mut self) {
         let now = Instant::now();
         for (key, observation) in &mut self.observations {
@@ -225,7 +225,7 @@ impl World for Balancer<'_> {
     }
 }
 
-/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
+/// Observes every host for a read, without locking. Returns the observations, and the reason for each host that did not respond.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,

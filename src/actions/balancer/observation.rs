@@ -1,4 +1,4 @@
-//! One node in one observation.
+//! Observation of a single node.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,28 +17,28 @@ use super::run_config::RunConfig;
 use super::status::applied_address;
 use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
 
-/// A node that answered completely.
+/// The observed state of a node that answered every request.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostObservation {
     pub(super) facts: Facts,
-    /// What its record states of an object of this kind and name.
+    /// The marker in the host's record for a resource of this kind and name.
     pub(super) marker: Option<Marker>,
     pub(super) wanted: Wanted,
-    /// What the binaries are installed from.
+    /// The packages that provide the required programs.
     pub(super) packages: Vec<&'static str>,
-    /// Whether Nginx was there before.
+    /// True if Nginx is already installed.
     pub(super) has_nginx: bool,
-    /// Whether there is a unit that follows the virtual IP.
+    /// True if the unit that runs `on_change` exists.
     pub(super) has_hook: bool,
-    /// As the process reports it.
+    /// The status that the proxy reports, if it responds.
     pub(super) status: Option<Status>,
-    /// Whether the host holds the virtual IP.
+    /// True if the host holds the virtual IP.
     holds: bool,
-    /// The link addresses of the host.
+    /// The link-layer addresses of the host.
     pub(super) links: Vec<String>,
     edited: Vec<String>,
-    /// The service that checks the backends of Nginx does not run.
+    /// True if the service that checks Nginx's backends is not running.
     has_idle_checks: bool,
     host_key: Option<String>,
 }
@@ -54,28 +54,28 @@ impl SeenHost for HostObservation {
 }
 
 impl HostObservation {
-    /// The key that the host has proven to have, for pinning. None for a local one.
+    /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
     }
 
-    /// Whether it runs the spec, with files that show it.
+    /// Returns true if both the running proxy and the files match the spec.
     pub fn is_current(&self) -> bool {
         let matches_spec = matches!(&self.facts.proxy, Process::Running(it) if it.matches_spec);
         matches_spec && self.facts.on_disk == FileState::Desired
     }
 
-    /// Whether it holds the virtual IP.
+    /// Returns true if the host holds the virtual IP.
     pub fn holds(&self) -> bool {
         self.holds
     }
 
-    /// The backends as its proxy sees them. None: it does not answer.
+    /// Returns the proxy's view of the backends, or `None` if the proxy does not respond.
     pub fn status(&self) -> Option<&Status> {
         self.status.as_ref()
     }
 
-    /// What an apply would repair here.
+    /// Describes each difference on this host that an apply would repair.
     pub fn drift(&self, layout: &HostLayout) -> Vec<String> {
         let (key, facts) = (&layout.key, &self.facts);
         if !facts.is_ours() {
@@ -110,10 +110,10 @@ impl HostObservation {
     }
 }
 
-/// Checks one host.
+/// Observes one host.
 ///
 /// # Errors
-/// It did not answer, or not completely: it is unobserved then.
+/// Fails if the host did not answer every request. The host then counts as unobserved.
 pub(super) async fn observe(
     host: &Host,
     layout: &HostLayout,
@@ -168,13 +168,13 @@ pub(super) async fn observe(
     let has = |own: IpAddr| facts.addresses.iter().any(|it| it.address == own.to_string());
     let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
     let keepalived = match keepalived(&host_facts, &wanted) {
-        // The run that took its unit away was killed before the rest.
+        // An earlier run removed the unit, but was killed before it removed the other files.
         Keepalived::Absent if host_facts.has(&files.vrrp()) || host_facts.has(&stamp) => {
             Keepalived::Stopped
         }
         found => found,
     };
-    // Until keepalived has read another address, it moves the one before.
+    // Until keepalived has loaded the new configuration, it still manages the previous address.
     let is_before =
         desired.virtual_ip.is_some() && keepalived == Keepalived::Running { is_current: false };
     Ok(HostObservation {
@@ -208,7 +208,7 @@ pub(super) async fn observe(
     })
 }
 
-/// What the process itself reports.
+/// Queries the running proxy for its state and status.
 pub(super) async fn ask(
     host: &Host,
     layout: &HostLayout,
@@ -228,7 +228,7 @@ pub(super) async fn ask(
     (Process::Running(running), Some(status))
 }
 
-/// The open files that the process may have, as it was noted when it was started.
+/// Returns the open-file limit that was recorded when the proxy was started, or 0 if there is no record.
 async fn recorded_open_files(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
     let note = host.read(&stamp_path(&layout.proxy_unit()), 64).await?;
     Ok(std::str::from_utf8(&note.content).ok().and_then(|it| it.parse().ok()).unwrap_or_default())
@@ -253,7 +253,7 @@ fn on_disk(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> FileStat
     if is_begun { FileState::Other } else { FileState::Nothing }
 }
 
-/// Any version of it will do: the files are written again only when there is none.
+/// Returns true if the installed agent is needed but missing. Any version is accepted, so only its absence causes a rewrite.
 fn lacks_probe(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> bool {
     wanted.needs_probe && all.get(&wanted.probe).is_none_or(|it| it.kind() == file::Kind::Absent)
 }
@@ -268,7 +268,7 @@ fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<Strin
     wanted.files().filter_map(sentence).chain(probe).collect()
 }
 
-/// With what follows the virtual IP.
+/// Returns the state of keepalived. It counts as current only if the `on_change` unit is also in its desired state.
 fn keepalived(host_facts: &HostFacts<'_>, wanted: &Wanted) -> Keepalived {
     let found =
         Service::of(host_facts.facts, &host_facts.layout.keepalived_unit(), &wanted.stamp());

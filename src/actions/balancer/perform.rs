@@ -1,4 +1,4 @@
-//! How each step is done. What it must guarantee is in the documentation of the planner.
+//! Execution of the planner's steps. The documentation of `planner::balancer` lists the guarantees of each step.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +22,10 @@ use crate::actions::{
 };
 use crate::engine::most_severe;
 
-/// Lines of the log that state why something did not become ready.
+/// The number of log lines to quote when a proxy does not become ready.
 const LINES: u32 = 8;
 
-/// `SIGTERM`: keepalived ends itself so after a test in a session of SSH, though the file is good.
+/// `SIGTERM`. In an SSH session, keepalived ends its configuration test with this signal even if the file is valid.
 const TERM: i32 = 15;
 
 impl Balancer<'_> {
@@ -113,7 +113,7 @@ impl Balancer<'_> {
             Step::Destroy { hosts } => {
                 let former = hosts.iter().map(former_key);
                 let all = hosts.iter().map(ToString::to_string).chain(former);
-                // What is there and not ours is kept.
+                // Leave hosts alone that this resource does not own.
                 let is_ours =
                     |it: &String| self.observations.get(it).is_some_and(|it| it.facts.is_ours());
                 let ours = all.filter(is_ours).collect();
@@ -122,7 +122,7 @@ impl Balancer<'_> {
         }
     }
 
-    /// Does something on the wanted host of a key; on the former one where there is no other.
+    /// Runs `work` on the desired host of a key, or on its former host if the key has no desired host.
     async fn on<A>(&mut self, key: &Name, work: impl Fn(At) -> A + Sync) -> Result<(), HostError>
     where
         A: Future<Output = Result<(), HostError>>,
@@ -143,8 +143,10 @@ impl Balancer<'_> {
         self.try_it(key, async |it| act(&it, engine, action).await).await
     }
 
-    /// Whether it helped is seen by the next observation. What the service refuses is for the planner too: it puts back. What was
-    /// lost partway was not tried: the note about it may be missing.
+    /// Runs `work` and marks the node as tried. The next observation shows whether it helped. If the service failed, the planner rolls
+    /// back.
+    ///
+    /// A call that was interrupted does not count as tried, because the open-file limit may not have been recorded.
     async fn try_it<A>(
         &mut self,
         key: &Name,
@@ -164,13 +166,13 @@ impl Balancer<'_> {
         let logs = async |_, host: Locked| host.logs(&unit, LINES).await;
         let printed = self.fleet.one(&own, logs).await.ok().flatten().unwrap_or_default();
         let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
-        // Noted first: whatever becomes of it, this configuration is not tried once more.
+        // Record the failure first, so that this configuration is not tried again even if the rollback fails.
         self.failed.insert(key.clone(), printed);
         let back = async |it: At| {
             let (engine, host) = (it.layout.engine(), &it.host);
             let copy = host.read(&it.layout.files().good(engine), 0).await?;
             if copy.file.is_none_or(|it| it.kind() != file::Kind::Regular) {
-                // What served before is another engine, or nothing.
+                // There is no saved copy, so either the other engine served before or nothing did.
                 if it.observation.facts.predecessor == Predecessor::Absent {
                     return Ok(());
                 }
@@ -194,7 +196,7 @@ impl Balancer<'_> {
         most_severe(self.fleet.some(&keys(hosts), written).await).map(drop)
     }
 
-    /// The record goes last: until then the next run knows whose this is.
+    /// Removes the load balancer from these hosts. The record goes last, so that an interrupted run can still identify the owner.
     async fn clean(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let (layouts, claim) = (&self.layouts, &self.run_config.own.claim);
         let observations = &self.observations;
@@ -202,7 +204,7 @@ impl Balancer<'_> {
             let layout = &layouts[&key];
             remove_service(&host, &layout.keepalived_unit()).await?;
             let found = observations.get(&key);
-            // On a host of ours, what is foreign are these.
+            // On our own host, a foreign file can only be one of the desired engine's units, so keep those.
             let is_foreign = found.is_some_and(|it| it.facts.foreign.is_some());
             let mut units = if is_foreign { Vec::new() } else { layout.units(layout.engine()) };
             if found.is_some_and(|it| it.facts.predecessor != Predecessor::Absent) {
@@ -219,7 +221,7 @@ impl Balancer<'_> {
     }
 }
 
-/// A node at work, as it was seen.
+/// A locked node, with its layout, its last observation and the spec.
 pub(super) struct At {
     pub(super) host: Locked,
     pub(super) layout: HostLayout,
@@ -240,7 +242,7 @@ pub(super) fn keys(hosts: &[Name]) -> BTreeSet<String> {
 async fn write(it: &At) -> Result<(), HostError> {
     let (host, wanted) = (&it.host, &it.observation.wanted);
     host.make_directory(it.layout.files().directory(), 0o755, ("", ""), true).await?;
-    // No configuration that is there names it, unless it is the same.
+    // Safe to write before the check: the name depends on the content, so no existing configuration is affected.
     if let Some(ca) = &wanted.ca {
         host.put(ca.clone()).await?;
     }
@@ -256,7 +258,7 @@ async fn write(it: &At) -> Result<(), HostError> {
         }
     }
     if wanted.needs_probe {
-        // keepalived 2.2.8 and newer refuse a file that names a script which is not there.
+        // keepalived 2.2.8 and newer reject a file that names a missing script.
         host.install_agent(&wanted.probe).await?;
     }
     if let Some(config) = &wanted.vrrp {
@@ -269,7 +271,7 @@ async fn write(it: &At) -> Result<(), HostError> {
     host.service(Action::ReadUnits, "").await.map(drop)
 }
 
-/// Lets the binary itself read a file, next to the one that is in use.
+/// Validates a configuration with the program's own check, using a temporary file next to the live one.
 async fn check(
     it: &At,
     wanted: &File,
@@ -323,7 +325,7 @@ async fn give_all(
     Ok(())
 }
 
-/// An order that is not obeyed, for the binary may be too old for it, is replaced by a reload of the file.
+/// Sends a runtime command for each backend. Falls back to a reload if HAProxy rejects one, as an older version may.
 async fn change(
     it: &At,
     names: &[Name],

@@ -1,4 +1,4 @@
-//! What the actions know beyond the planner.
+//! The inputs of one run, including those that the planner does not need.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +6,15 @@ use planner::balancer::Desired;
 
 use crate::actions::OwnedResource;
 
-/// The spec, and what stands around it.
+/// The spec and the context of one run.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
-    /// What the planner achieves.
+    /// The desired state.
     pub desired: Desired,
-    /// Whose hosts they are.
+    /// The identity of the resource that owns the hosts.
     pub own: OwnedResource,
-    /// Whether there is a state.
+    /// True if the resource has a Terraform state.
     pub is_known: bool,
-    /// Whether each node ran the present spec when it was last seen, by its key.
+    /// A flag for each node, by key, that is true if the node ran the current spec when it was last observed.
     pub last: BTreeMap<String, bool>,
 }

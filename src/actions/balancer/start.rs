@@ -1,4 +1,4 @@
-//! How the processes of an engine are installed, start, read their files, and give way to those of the other one.
+//! Installation, start, reload and replacement of an engine's processes.
 #![expect(clippy::disallowed_methods, reason = "waits for processes by the clock")]
 
 use std::time::Duration;
@@ -13,14 +13,15 @@ use super::observation::ask;
 use super::perform::At;
 use crate::actions::{remove_service, stamp_path};
 
-/// A process that becomes ready does so within a second; a check of a backend may hold the first observation up.
+/// The time to wait for a proxy to become ready. It normally takes under a second, but a backend check can delay the first response.
 const STARTUP: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The unit of the distribution.
+/// The distribution's own Nginx unit.
 const NGINX: &str = "nginx.service";
 
-/// Debian starts Nginx with a site of its own as soon as it is installed. Where we install it, that never runs.
+/// Installs the packages. Debian starts Nginx with a default site on installation, so a new Nginx is masked first and disabled
+/// afterwards.
 pub(super) async fn install(
     host: &Locked,
     packages: &[&str],
@@ -38,11 +39,11 @@ pub(super) async fn install(
     Ok(())
 }
 
-/// Lets the processes of an engine run with their files, and waits a moment for that.
+/// Starts, restarts or reloads an engine, and waits briefly for it to become ready. A timeout is not an error.
 pub(super) async fn act(it: &At, engine: Engine, action: Action) -> Result<(), HostError> {
     service(it, engine, action).await?;
     let is_specified = engine == it.layout.engine();
-    // What it gets is in the unit, which may be an old one still.
+    // The limit comes from the unit file, so record it only if that file is current.
     if is_specified
         && action != Action::Reload
         && it.observation.facts.on_disk == FileState::Desired
@@ -64,7 +65,7 @@ pub(super) async fn act(it: &At, engine: Engine, action: Action) -> Result<(), H
     Ok(())
 }
 
-/// The process that was there before may have been started with the same, but for its backends.
+/// Returns true if the proxy runs the spec. Also compares the backends, because the previous process may differ only in those.
 async fn is_new(it: &At) -> bool {
     let (process, _) = ask(&it.host, &it.layout, &it.observation.wanted).await;
     let is_specified = |running: &Running| {
@@ -74,7 +75,7 @@ async fn is_new(it: &At) -> bool {
     matches!(&process, Process::Running(it) if is_specified(it))
 }
 
-/// Last: a crash before it costs one more restart, never one too few.
+/// Records the proxy's open-file limit. Call this after the start, so that a crash causes an extra restart rather than a missed one.
 async fn record_open_files(it: &At) -> Result<(), HostError> {
     let path = stamp_path(&it.layout.proxy_unit());
     if let Some((directory, _)) = path.rsplit_once('/') {
@@ -84,10 +85,10 @@ async fn record_open_files(it: &At) -> Result<(), HostError> {
     it.host.put(File { path, content, mode: 0o600, ..File::default() }).await.map(drop)
 }
 
-/// Whether the processes run is seen on its own.
+/// Applies `action` to an engine's units, without checking that the processes then run.
 pub(super) async fn service(it: &At, engine: Engine, action: Action) -> Result<(), HostError> {
     let units = it.layout.units(engine);
-    // What checks the backends of Nginx reads the file when it starts, and lets Nginx read it.
+    // Nginx's backend checker reads the configuration when it starts, and then reloads Nginx.
     for unit in units.iter().skip(1) {
         begin(&it.host, unit, Action::Restart).await?;
     }
@@ -99,7 +100,7 @@ pub(super) async fn service(it: &At, engine: Engine, action: Action) -> Result<(
     }
 }
 
-/// What the service manager refuses is logged.
+/// Enables a unit and applies `action` to it. If the service manager reports that the action failed, this is only logged.
 pub(super) async fn begin(host: &Locked, unit: &str, action: Action) -> Result<(), HostError> {
     host.service(Action::Enable, unit).await?;
     if action != Action::Reload {
@@ -114,7 +115,7 @@ pub(super) async fn begin(host: &Locked, unit: &str, action: Action) -> Result<(
     }
 }
 
-/// Not even a reboot restores its processes.
+/// Stops and disables an engine's units, so that a reboot does not start them.
 pub(super) async fn stop(it: &At, engine: Engine) -> Result<(), HostError> {
     for unit in it.layout.units(engine).iter().rev() {
         it.host.service(Action::Stop, unit).await?;
@@ -123,13 +124,13 @@ pub(super) async fn stop(it: &At, engine: Engine) -> Result<(), HostError> {
     Ok(())
 }
 
-/// Both listen at the same place: one ends before the other starts.
+/// Stops the other engine and then starts this one, because both listen on the same address.
 pub(super) async fn replace(it: &At, engine: Engine) -> Result<(), HostError> {
     stop(it, engine.other()).await?;
     act(it, engine, Action::Start).await
 }
 
-/// The configuration goes last: until then the next run knows whose units these are.
+/// Removes an engine's units and files. The configuration goes last, because it proves to a later run that the units are ours.
 pub(super) async fn clean_up(it: &At, engine: Engine) -> Result<(), HostError> {
     for unit in it.layout.units(engine) {
         remove_service(&it.host, &unit).await?;

@@ -1,4 +1,4 @@
-//! How a load balancer is at this moment, as its nodes report. Nothing is changed, and no lock is taken.
+//! The live status of a load balancer, as its nodes report it. Reading it changes nothing and takes no lock.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,35 +17,35 @@ use crate::engine::record::Claim;
 use crate::engine::{Fleet, chain};
 use clients::haproxy::{Server, Status};
 
-/// How a load balancer is.
+/// The status of a load balancer.
 #[derive(Debug, Default)]
 pub struct Report {
     /// The node that holds the virtual IP.
     pub holder: Option<String>,
-    /// By key.
+    /// The status of each node, by key.
     pub nodes: BTreeMap<String, NodeReport>,
-    /// As a node that serves sees them, if there is a choice the one that holds the virtual IP.
+    /// The backends as one serving node sees them, preferably the holder of the virtual IP.
     pub backends: BTreeMap<String, Server>,
 }
 
-/// How a node is.
+/// The status of one node.
 #[derive(Debug, Default)]
 pub struct NodeReport {
-    /// Whether its host answers.
+    /// True if the host responds.
     pub is_reachable: bool,
-    /// Whether its proxy answers.
+    /// True if the proxy responds.
     pub serves: bool,
-    /// Why its host does not.
+    /// The reason why the host does not respond.
     pub trouble: Option<String>,
 }
 
-/// What one host reports.
+/// The response of one host.
 struct Reported {
     holds: bool,
     status: Option<Status>,
 }
 
-/// Asks all nodes; what has not answered by then does not answer.
+/// Queries all nodes. A node that does not respond within `limit` is reported as unreachable.
 pub async fn status(fleet: &Fleet, name: &ClusterName, id: &str, limit: Duration) -> Report {
     let claim = Claim {
         kind: KIND.to_owned(),
@@ -100,7 +100,7 @@ async fn read_status(
     let engine = if is_nginx { Engine::Nginx } else { Engine::Haproxy };
     let status = match Files::new(name, "", false) {
         Ok(files) => match answer(host, engine, &files).await {
-            // One replaces the other at this moment.
+            // A change of engine may be in progress.
             None => answer(host, engine.other(), &files).await,
             found => found,
         },
@@ -110,7 +110,7 @@ async fn read_status(
     Ok(Reported { holds, status })
 }
 
-/// The virtual IP of the last apply, by the record of a host.
+/// Returns the virtual IP of the last apply, according to a host's record.
 pub(super) fn applied_address(owner: &Recorded) -> Option<IpAddr> {
     let virtual_ip = owner.record()?.applied.get("virtual_ip")?;
     virtual_ip.get("address")?.as_str()?.split('/').next()?.parse().ok()
