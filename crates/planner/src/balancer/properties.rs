@@ -1,4 +1,4 @@
-//! Whatever is specified: the files state that, and nothing else. Read back by the rules of the binaries, not by ours.
+//! Property tests that the rendered files express exactly the spec. The files are parsed back by each program's own syntax rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,8 +13,8 @@ use super::samples::{CA, files, spec, time};
 use super::*;
 use crate::name::Name;
 
-/// The sections of a file of HAProxy: their heads, and their lines in words. A sign that quotes, escapes, expands or
-/// begins a comment would need more than this (`doc/configuration.txt`, section 2.2).
+/// Parses an HAProxy file into sections, by heading, with each line split into words. Asserts that no character quotes, escapes, expands
+/// or starts a comment, since that would need a full parser (`doc/configuration.txt`, section 2.2).
 fn sections(text: &str) -> BTreeMap<String, Vec<Vec<&str>>> {
     let (mut found, mut head) = (BTreeMap::<_, Vec<_>>::new(), String::new());
     for line in text.lines().skip(1) {
@@ -32,7 +32,7 @@ fn sections(text: &str) -> BTreeMap<String, Vec<Vec<&str>>> {
     found
 }
 
-/// The words after this key of a section.
+/// Returns the words that follow `key` in the only line of the section that begins with it.
 fn value<'a>(section: &'a [Vec<&str>], key: &str) -> &'a [&'a str] {
     let found: Vec<_> = section.iter().filter(|it| it.join(" ").starts_with(key)).collect();
     assert_eq!(found.len(), 1, "{key}");
@@ -44,12 +44,12 @@ fn milliseconds(words: &[&str]) -> Time {
     time(one.strip_suffix("ms").unwrap().parse().unwrap())
 }
 
-/// The word after this one.
+/// Returns the word that follows `key`.
 fn after<'a>(words: &[&'a str], key: &str) -> Option<&'a str> {
     words.iter().position(|it| *it == key).map(|at| words[at + 1])
 }
 
-/// What the file of a node reports of the spec, with what it cannot express as specified.
+/// Reconstructs the spec and the bind address from an HAProxy file. Fields that the file cannot express are copied from `specified`.
 fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
     let all = sections(text);
     let (global, defaults) = (&all["global"], &all["defaults"]);
@@ -107,8 +107,8 @@ fn read(text: &str, specified: &Spec) -> (Spec, SocketAddr) {
     (found, bound[0].parse().unwrap())
 }
 
-/// One directive, or one end of a block, is on each line of a file of Nginx. A sign that quotes, ends a directive or names a
-/// variable is nowhere but where it belongs (`ngx_conf_read_token`). What the process will report.
+/// Checks the syntax of an Nginx file, and returns the status that the process would report. Each line must hold one directive or one
+/// block delimiter. Quotes, terminators and variables may appear only where they are intended (`ngx_conf_read_token`).
 fn judge_nginx(text: &str) -> formats::nginx::Status {
     let mut status = None;
     for line in text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#')) {
@@ -126,7 +126,7 @@ fn judge_nginx(text: &str) -> formats::nginx::Status {
     formats::nginx::Status::parse(&status.unwrap()).unwrap()
 }
 
-/// The blocks of a file of keepalived, each by its head, with its own lines.
+/// Parses a keepalived file into blocks, by heading, each with the lines directly inside it.
 fn blocks(text: &str) -> BTreeMap<String, Vec<Vec<&str>>> {
     let (mut found, mut open) = (BTreeMap::<_, Vec<_>>::new(), Vec::<String>::new());
     for line in text.lines().skip(1) {
@@ -230,7 +230,7 @@ prop_compose! {
 proptest! {
     #[test]
     fn renders_haproxy_for_any_spec(specified in any_spec(), versions in any_versions()) {
-        // What does not fit is refused, and has no file.
+        // An invalid spec is rejected, so there is no file to check.
         let Ok(desired) = Desired::new(specified) else { return Ok(()) };
         for placement in desired.nodes.values() {
             let text = proxy(&desired, placement, versions, &files(&desired)).text;

@@ -191,9 +191,10 @@ fn metrics_rules(access: &MetricsAccess) -> String {
 /// The readiness endpoint of the Kubernetes API server.
 const READY: &str = "/readyz";
 
-/// The same with one question to etcd, not two. While etcd stalls, an API server answers within two seconds, but only one
-/// request a second waits for that (`newETCD3Check` in Kubernetes). So no two checks in a row run into their timeout, which
-/// would take the API server for one that hangs.
+/// The readiness endpoint with one etcd check instead of two.
+///
+/// While etcd stalls, an API server answers this within two seconds, and only one request per second waits that long (`newETCD3Check` in
+/// Kubernetes). Two consecutive checks therefore never time out, which would make the API server look hung.
 const READY_SOON: &str = "/readyz?exclude=etcd";
 
 /// The rule that drains an API server that cannot reach etcd, instead of marking it down. The server keeps its connections and gets no

@@ -1,6 +1,6 @@
-//! The promise of the planner, on pretend fleets. Hosts fall unreachable and die, files are edited, answers are lost, runs
-//! break off, configurations do not become ready, and the user edits the spec in between. Nothing recovers automatically but what
-//! systemd starts again.
+//! Tests of the planner's guarantees on simulated fleets. Hosts become unreachable or die, files are edited, responses are lost, runs
+//! are interrupted, configurations fail to start, and the user edits the spec between runs. Nothing recovers by itself, except processes
+//! that systemd restarts.
 
 mod bugs;
 mod edits;
@@ -14,15 +14,15 @@ use self::fleet::{Fault, Fleet, Outcome};
 use super::*;
 use crate::Next;
 
-/// Looks that a run has before its time is up.
+/// The maximum number of observations in one run.
 const OBSERVATIONS: usize = 120;
 
-/// Looks in a row after which waiting is given up.
+/// The number of consecutive waits after which a run gives up.
 const WAITS: usize = 6;
 
 type Planner = fn(&Desired, &Observed) -> Next<Step, Refusal>;
 
-/// What happens before an observation: a fault, or how the next step goes.
+/// An event before an observation: a fault, the outcome of the next step, or a crash.
 #[derive(Clone, Debug)]
 enum Event {
     Fault(Fault),
@@ -31,12 +31,12 @@ enum Event {
     Crash,
 }
 
-/// One run and what meets it.
+/// One apply and the events that affect it.
 #[derive(Clone, Debug)]
 struct Run {
-    /// What the user changes before it.
+    /// The user's change to the spec before the run.
     edit: Option<edits::Edit>,
-    /// By the number of the observation before which it comes.
+    /// The events, each with the index of the observation that it precedes.
     events: Vec<(usize, Event)>,
 }
 
@@ -54,7 +54,7 @@ fn any_case() -> impl Strategy<Value = (bool, Vec<Run>)> {
     (any::<bool>(), vec(any_run(), 1..4))
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Debug)]
 enum End {
     Done,
@@ -62,7 +62,7 @@ enum End {
     NotAll,
 }
 
-/// One apply: looks and acts, as the engine does.
+/// Simulates one apply, observing and acting as the engine does.
 fn apply(fleet: &mut Fleet, run: &Run, planner: Planner) -> Result<End, String> {
     fleet.begin();
     let (mut waits, mut last) = (0, None);
@@ -100,7 +100,7 @@ fn apply(fleet: &mut Fleet, run: &Run, planner: Planner) -> Result<End, String> 
     Err("it never ends".to_owned())
 }
 
-/// Runs with faults, then without: in the end all is as specified.
+/// Performs the runs with their faults, then runs without faults, and checks that the fleet converges on the spec.
 fn case(is_new: bool, runs: &[Run], planner: Planner) -> Result<(), String> {
     let calm = Run { edit: None, events: Vec::new() };
     let mut fleet = Fleet::new();

@@ -1,9 +1,17 @@
-//! What follows from what, one line each.
+//! Table tests of the planner, with one observation and its expected decision per line.
 //!
-//! A node is `key:marks`, and fine but for its marks: `n` no resource's, `u` of an unfinished creation, `o` with an old
-//! record, `f` foreign, `p` without binaries, `c` with few files, `N` without a network for the virtual IP; `d` other files, `D` no files; `a` no service, `s` stopped, `S` starting,
-//! `x` stuck, `w` serves otherwise, `r` with too little room, `h` the other engine serves in its place, `H` its files are left; `g` another copy, `G` no copy; `K` no keepalived, `k` stopped, `i` not informed;
-//! `^` holds the virtual IP; `t` tried, `e` put back; `?` unreachable, `!` unreachable and behind. `-` before it: it is to leave.
+//! A node is written `key:marks`. It is healthy and up to date except for its marks. A `-` before the key means that the node is
+//! leaving.
+//!
+//! - Record: `n` none, `u` unfinished creation, `o` outdated, `f` foreign.
+//! - Host: `p` no binaries, `c` low open-file limit, `N` no network for the virtual IP, `?` unreachable, `!` unreachable and outdated.
+//! - Files: `d` different, `D` missing.
+//! - Last working copy: `g` different, `G` missing.
+//! - Proxy: `a` no service, `s` stopped, `S` starting, `x` stuck, `w` runs another configuration, `r` needs a restart to raise its
+//!   limit.
+//! - Other engine: `h` serves instead, `H` has left its files.
+//! - keepalived: `K` absent, `k` stopped, `i` outdated configuration, `^` holds the virtual IP.
+//! - This run: `t` tried the configuration, `e` rolled it back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -157,7 +165,7 @@ fn starts_keepalived_last() {
     check(&it, "lb1:u^ lb2:uk", "start keepalived on lb2");
     check(&it, "lb1:u lb2:u", "wait for a node to hold the virtual IP");
     check(&it, "lb1:u^ lb2:u", "record on lb1, lb2");
-    // A new member would take the address from those who do not know it.
+    // A new node would take the address if the running nodes did not list it as a peer.
     check(&it, "lb1:i^ lb2:i lb3:uk", "reload keepalived on lb2");
     check(&it, "lb1:i^ lb2 lb3:uk", "reload keepalived on lb1");
     check(&it, "lb1:^ lb2 lb3:uk", "start keepalived on lb3");
@@ -176,7 +184,7 @@ fn explains_unheld_virtual_ip() {
          and \"Netlink reports eth0 down\" on lb2: fix that and apply again, or run \
          `systemctl restart keepalived-api` there if it persists"
     );
-    // The other one can, and takes a moment.
+    // One node has no fault, and only needs time to take the address.
     seen.faults.pop_first();
     assert!(reported(next(&it, &seen)).starts_with("wait for a node to hold the virtual IP"));
 }
@@ -221,7 +229,7 @@ fn listens_before_keepalived_changes() {
     let shared =
         "refuse virtual_ip.address: 02:00:00:00:00:07 reports that it has this address, too";
     check("lb1:o^ lb2", None, Some(&owner), shared);
-    // With no node left to ask there is no answer.
+    // No reachable node can run the check, so it is skipped.
     check("lb1:o^ lb2:?", None, None, "record on lb1");
 }
 
@@ -242,7 +250,7 @@ fn changes_vip_holder_last() {
     check(&it, "lb1:d^ lb2:w", "reload HAProxy on lb2");
     check(&it, "lb1:d^ lb2:tg", "keep the configuration of lb2");
     check(&it, "lb1:d^ lb2", "check and write the files of lb1");
-    // What serves no client has nothing to lose.
+    // A node that serves no clients has nothing to lose.
     check(&it, "lb1:d^ lb2:dx", "check and write the files of lb2");
     check(&it, "lb1:^ lb2:x", "restart HAProxy on lb2");
     check(&it, "lb1:^ lb2:s", "start HAProxy on lb2");
@@ -299,7 +307,7 @@ fn restarts_proxy_for_more_connections() {
     check(&it, "lb1:rk lb2", "wait for another node to hold the virtual IP");
     check(&it, "lb1:dx lb2:r^", "restart HAProxy on lb1");
     check(&it, "lb1:r^ lb2:?", "refuse nodes[\"lb1\"]: lb1 is the only node that serves");
-    // How much room it has was not noted by the run that has begun.
+    // The interrupted run did not record the proxy's open-file limit.
     check(&plain(), "lb1:ruG lb2:uDaG", "check and write the files of lb2");
     check(&plain(), "lb1:ruG lb2:uaG", "start HAProxy on lb2");
     check(&plain(), "lb1:r lb2:r", "restart HAProxy on lb1");
@@ -352,7 +360,7 @@ fn changes_backends_while_running() {
     );
     check(|it| unmanaged(it, false, 0), false, "drain old on lb1");
     check(|it| unmanaged(it, true, 0), false, "remove old from the backends on lb1");
-    // It keeps its connections, in the process that goes.
+    // After a reload, the old process keeps the backend's connections.
     check(|it| unmanaged(it, true, 7), false, "reload HAProxy on lb1");
     check(|it| unmanaged(it, true, 7), true, "roll back lb1");
     check(

@@ -1,6 +1,6 @@
-//! Tests of the test: a planner with a known bug must be caught.
+//! Tests of the simulation itself: it must catch a planner with a known bug.
 //!
-//! A bug is made by showing the planner something else than what was seen, or by changing its answer.
+//! Each bug is injected by falsifying the planner's observation or by changing its decision.
 
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
@@ -9,7 +9,7 @@ use super::super::*;
 use super::{any_case, case};
 use crate::Next;
 
-/// Cases until a bug must have shown.
+/// The number of cases within which a bug must be caught.
 const CASES: usize = 3_000;
 
 fn check(bug: super::Planner, fault: &str) {

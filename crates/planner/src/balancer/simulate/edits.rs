@@ -1,4 +1,4 @@
-//! What the user changes between two runs.
+//! Changes that the user makes to the spec between two runs.
 
 use std::net::SocketAddr;
 

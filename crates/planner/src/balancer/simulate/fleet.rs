@@ -1,4 +1,4 @@
-//! Pretend hosts, and what no step may do to them.
+//! Simulated load balancer hosts, their faults, and the check for convergence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,10 +11,10 @@ use super::*;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
 
-/// The file of each engine, by the name of its binary.
+/// The configuration file of each engine, by the name of its binary.
 pub(super) type ByEngine = BTreeMap<&'static str, Content>;
 
-/// What a file contains: settings by their number, backends, and the nodes that keepalived knows.
+/// The content of a configuration: the engine, a number that stands for the settings, the backends, and keepalived's peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Content {
     pub(super) engine: Engine,
@@ -25,32 +25,32 @@ pub(super) struct Content {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// It does not answer us, and serves on.
+    /// The host stops responding to the provider, but keeps serving.
     NoAnswer(usize),
-    /// It is off.
+    /// The host is powered off.
     Dead(usize),
-    /// It is as before.
+    /// The host is powered on and responds again.
     Back(usize),
-    /// The process ends, and is started again with what is there.
+    /// The proxy exits, and is restarted with the file on disk.
     ProxyDies(usize),
     /// The process hangs.
     ProxyHangs(usize),
     KeepalivedDies(usize),
     Edited(usize),
     Drained(usize),
-    /// No process becomes ready with the present settings.
+    /// No proxy can become ready with the current settings.
     Cursed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// All is done, and the answer arrives.
+    /// The step completes, and the response arrives.
     Whole,
-    /// The first host has done it.
+    /// The step completes on the first host only.
     Half,
-    /// Nothing was done.
+    /// The step has no effect.
     Nothing,
-    /// All is done, and the answer is lost.
+    /// The step completes, but the response is lost.
     Lost,
 }
 
@@ -85,12 +85,12 @@ pub(super) struct Machine {
     pub(super) recorded: Option<Content>,
     pub(super) running: Option<Content>,
     pub(super) hangs: bool,
-    /// Connections that the process was started for.
+    /// The connection limit that the proxy was started with.
     pub(super) connection_limit: u32,
     pub(super) drained: BTreeSet<Name>,
-    /// The peers that it knows. None: it does not run.
+    /// The peers that keepalived has loaded. `None` if it is not running.
     pub(super) keepalived: Option<BTreeSet<Name>>,
-    /// Those that its file names. None: there is none.
+    /// The peers in keepalived's configuration file. `None` if there is no file.
     pub(super) vrrp: Option<BTreeSet<Name>>,
 }
 
@@ -113,7 +113,7 @@ impl Machine {
         }
     }
 
-    /// The file of this engine.
+    /// Returns this engine's configuration on disk.
     pub(super) fn file_of(&self, engine: Engine) -> Option<Content> {
         self.on_disk.get(engine.program()).cloned()
     }
@@ -224,7 +224,7 @@ impl Fleet {
         self.elect();
     }
 
-    /// The node that has the address keeps it, as long as it may.
+    /// Chooses the holder of the virtual IP. The current holder keeps the address as long as it is eligible.
     pub(super) fn elect(&mut self) {
         let may = |it: &Name| self.machines.get(it).is_some_and(Machine::may_hold);
         if self.holder.as_ref().is_some_and(may) {

@@ -1,4 +1,4 @@
-//! What each step does to a pretend fleet, and what it may not do.
+//! The effect of each step on a simulated fleet, and the invariants that no step may break.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::host::Owner;
 use crate::name::Name;
 
 impl Fleet {
-    /// Does a step, unless it breaks what was promised.
+    /// Performs a step, and returns an error if it breaks one of the planner's guarantees.
     pub(super) fn perform(&mut self, step: &Step, outcome: Outcome) -> Result<(), String> {
         let hosts: Vec<Name> = step.hosts().into_iter().map(key).collect();
         if let Some(unreachable) = hosts.iter().find(|it| !self.machines[*it].answers) {
@@ -53,10 +53,10 @@ impl Fleet {
     fn judge(&self, step: &Step) -> Result<(), String> {
         let specified = self.specified();
         match step {
-            // Nothing is lost there, and the only node that serves needs another one.
+            // This node has no clients to lose, and the only serving node needs a second one to take over.
             Step::Write { host } if !self.machines[host].serves() && self.serving() == 1 => Ok(()),
             Step::Write { host } => {
-                // Another one has it on its disk, and has not shown that it works.
+                // Look for another node that has the new configuration on disk but has not yet run it.
                 let is_open = |(name, it): (&Name, &Machine)| {
                     let is_proven =
                         it.running.as_ref().is_some_and(|it| it.settings == specified.settings);
@@ -137,7 +137,7 @@ impl Fleet {
                 it.on_disk.insert(own, specified);
                 self.tried.remove(host);
             }
-            // The other engine listens where this one would.
+            // The start fails, because the other engine occupies the port.
             Step::Start { engine, .. }
                 if it.running.as_ref().is_some_and(|it| it.engine != *engine) => {}
             Step::Start { engine, .. }
