@@ -1,7 +1,7 @@
-//! Fleets in words, for tests: "a healthy leader, b stopped with other settings, c unreachable".
+//! A text notation for fleets in tests, such as "a healthy leader, b stopped with other settings, c unreachable".
 //!
-//! Each host has a letter. One that is not wanted is known to the state from before; "former a" is the host that the key
-//! `a` had before it was edited.
+//! Each host is named by a letter. A host that the spec does not name is a former host that the state still knows. "former a" is the
+//! host that the key `a` had before it was edited.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,7 +13,7 @@ use crate::host::Metrics;
 
 const ID: ClusterId = ClusterId(0xc1);
 
-/// A spec for these members, with defaults for the rest.
+/// Returns a spec for these members, with defaults for everything else.
 pub(super) fn spec(names: &str, version: &str) -> Spec {
     let members = names.split_whitespace();
     Spec {
@@ -56,7 +56,7 @@ pub(super) fn fresh(name: &str) -> Facts {
     Facts::new(MachineId(name.to_owned()))
 }
 
-/// A host, and the member that the list has of it.
+/// A host and its entry in the member list.
 struct Machine {
     desired: Desired,
     name: String,
@@ -97,7 +97,7 @@ impl Machine {
         [198, 51, 100, number(&self.name)].into()
     }
 
-    /// A member with this unit. Where nothing was specified before, it is a voter as specified.
+    /// Sets the state of the member's unit. A host without settings first becomes a voter that matches the spec.
     fn run(&mut self, unit: Unit) {
         let version = self.desired.version;
         if self.facts.on_disk.is_none() {
@@ -137,7 +137,7 @@ impl Machine {
         self.facts.on_disk.iter_mut().chain(&mut self.facts.running).for_each(edit);
     }
 
-    /// A first member before its first start.
+    /// Makes this host an initial member that is prepared but has never started.
     fn prepare(&mut self, token: &str) {
         self.run(Unit::Absent);
         let seeds = self.desired.members.iter();
@@ -200,7 +200,7 @@ const MACHINE: &Words<Machine> = &[
     ("learner", |it| it.member.is_learner = true),
     ("that lags", |it| it.status(|it| it.raft_index = 89)),
     ("that reported its name", |it| it.member.name.clone_from(&it.name)),
-    // Creations that broke off.
+    // Interrupted creations.
     ("claimed", |it| {
         (it.facts.owner, it.facts.certificates) = (Owner::Unfinished, Certificates::Good);
     }),
@@ -243,7 +243,7 @@ const MACHINE: &Words<Machine> = &[
         it.facts.data = Some(Data { cluster: ClusterId(9), member: MemberId(9) });
     }),
     ("the machine of a", |it| it.facts.machine = MachineId("a".to_owned())),
-    // Room.
+    // Alarms, database size and memory.
     ("corrupt", |it| it.alarm = Some(Alarm::Corrupt)),
     ("out of space", |it| it.alarm = Some(Alarm::NoSpace)),
     ("2 GiB of data", |it| it.status(|it| it.db_size = 2 << 30)),
@@ -265,7 +265,7 @@ const FLEET: &Words<Observed> = &[
     ("snapshot taken", |it| it.done.snapshot = true),
 ];
 
-/// What is seen of such a fleet. With no member at all there is no list.
+/// Parses the description of a fleet into an observation. A fleet without members has no member list.
 pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String> {
     let (mut members, mut alarms) = (Vec::new(), BTreeSet::new());
     let (mut hosts, mut former) = (BTreeMap::new(), BTreeMap::new());
@@ -325,7 +325,8 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     Ok(observed)
 }
 
-/// `want` is followed by the names of the members, `etcd` with a version, and what else is not as by default.
+/// A test case for the etcd planner. Its `want` line lists the member names, then `etcd` with a version and any other non-default
+/// options.
 pub(crate) struct EtcdCase {
     desired: Desired,
     observed: Observed,

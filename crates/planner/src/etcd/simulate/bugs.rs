@@ -1,6 +1,6 @@
-//! Tests of the test: a planner with a known bug must be caught.
+//! Tests of the simulation itself: it must catch a planner with a known bug.
 //!
-//! A bug is made by showing the planner something else than what was seen, or by changing its answer.
+//! Each bug is injected by falsifying the planner's observation or by changing its decision.
 
 use super::super::*;
 use super::case;
@@ -8,7 +8,7 @@ use crate::Next;
 
 type Answer = Next<Step, Refusal>;
 
-/// Cases until a bug must have shown.
+/// The number of cases within which a bug must be caught.
 const CASES: u64 = 5_000;
 
 fn check(bug: super::Planner, fault: &str) {

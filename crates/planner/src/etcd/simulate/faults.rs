@@ -1,4 +1,4 @@
-//! What befalls a fleet, what a user edits, and what is true in the end.
+//! Faults and user edits in the simulation, and the checks of its final state.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::super::*;
 use super::world::{World, key_name, url, wanted};
 
 impl World {
-    /// One of the things that happen to hosts.
+    /// Injects one random fault.
     pub(super) fn break_something(&mut self, rng: &mut Rng) {
         let at = rng.below(self.machines.len());
         let fresh_id = self.id();
@@ -30,7 +30,7 @@ impl World {
             7 if machine.facts.data.is_some() => {
                 (machine.facts.data, machine.running, machine.opened) = (None, None, None);
                 machine.facts.reported = None;
-                // Without its data it ends at every start, and may be started again and again.
+                // Without its data, the member exits at every start, and systemd may keep restarting it.
                 let is_started = !machine.facts.unit.is_down() && rng.one_in(2);
                 machine.facts.unit = if is_started { Unit::Stuck } else { Unit::Stopped };
             }
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// Clients write until the quota is used up.
+    /// Simulates clients that write until the quota is exhausted.
     fn fill(&mut self) {
         let Some(own) = self.living() else { return };
         let holders: Vec<_> =
@@ -73,7 +73,7 @@ impl World {
         (ring.full, ring.has_history) = (ring.leader, true);
     }
 
-    /// What a learner has read is of no use, and only another beginning helps.
+    /// Makes a learner's data unusable, so that only a reset of the learner helps.
     fn spoil(&mut self) {
         for own in 0..self.rings.len() {
             let learner = self.rings[own].peers.iter().find(|it| it.is_learner).map(|it| it.id);
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// One or two of the edits that a user makes.
+    /// Applies one or two random edits to the spec.
     pub(super) fn edit(&mut self, rng: &mut Rng) {
         for _ in 0..=rng.below(2) {
             let keys: Vec<u8> = self.locations.keys().copied().collect();
@@ -129,7 +129,7 @@ impl World {
         }
         self.past.extend(self.locations.iter().map(|(key, (at, address))| (*key, *at, *address)));
         self.desired = wanted(&self.locations, self.version);
-        // The spec gives new names to certificates that were made for other addresses.
+        // Certificates that were issued for the old address no longer have the right names.
         for (key, (at, _)) in self.locations.clone() {
             let machine = &mut self.machines[at];
             let is_other = machine.on_disk.is_some_and(|it| it.address != self.locations[&key].1);
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// The state keeps what was reached.
+    /// Updates the state after a completed apply.
     pub(super) fn finish(&mut self) {
         self.note_voters();
         self.applied_locations = self.locations.clone();
@@ -156,7 +156,7 @@ impl World {
             .collect();
     }
 
-    /// Members whose machines the state does not know.
+    /// Returns the keys whose machine or address differs from the last completed apply.
     pub(super) fn is_new(&self) -> Vec<String> {
         let applied_locations =
             |key: u8, placement: (usize, u8)| self.applied_locations.get(&key) == Some(&placement);
@@ -165,7 +165,7 @@ impl World {
         new.map(|(key, _)| key_name(*key).to_string()).collect()
     }
 
-    /// All hosts are back, and what was lost stays lost.
+    /// Makes all hosts reachable again. Lost data stays lost.
     pub(super) fn heal(&mut self) {
         for machine in &mut self.machines {
             (machine.answers, machine.has_power) = (true, true);
@@ -176,7 +176,7 @@ impl World {
         (0..self.machines.len()).any(|at| !self.is_visible(at))
     }
 
-    /// Whether the fleet is the spec, as far as hosts answer.
+    /// Checks that the reachable part of the fleet matches the spec.
     pub(super) fn check_converged(&self) -> Result<(), String> {
         let ensure = |is_fine: bool, fault: &str| {
             if is_fine { Ok(()) } else { Err(format!("done, but {fault}")) }
@@ -215,7 +215,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether what a refusal shows is true.
+    /// Returns true if the reason that the refusal gives holds in this fleet.
     pub(super) fn explains(&self, refusal: &Refusal) -> bool {
         let ring = self.living();
         let lacks = |names: &[Name]| names.iter().any(|it| !self.is_visible(self.at(it)));
@@ -255,17 +255,17 @@ impl World {
         }
     }
 
-    /// Whether enough voters exist, but on machines that the spec does not name.
+    /// Returns true if a member of this cluster has its data on a machine that the spec does not name.
     fn is_split(&self, ring: usize) -> bool {
         let wanted: BTreeSet<usize> = self.locations.values().map(|it| it.0).collect();
         let has_it = |at: &usize| self.ring_of(*at).is_some_and(|it| it.0 == ring);
         (0..self.machines.len()).filter(has_it).any(|it| !wanted.contains(&it))
     }
 
-    /// Whether only another spec, or a restore, can help.
+    /// Returns true if only a different spec or a restore can resolve the refusal.
     pub(super) fn is_final(&self, refusal: &Refusal) -> bool {
         match refusal {
-            // Of two, a corrupt one cannot be spared.
+            // In a cluster of two, a corrupt member cannot be removed.
             Refusal::WouldLoseQuorum { .. } => {
                 self.living().is_some_and(|it| !self.rings[it].corrupt.is_empty())
             }

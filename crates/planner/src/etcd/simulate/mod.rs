@@ -1,9 +1,9 @@
-//! The promise of the planner, on a hundred thousand pretend fleets.
+//! Tests of the planner's guarantees on a hundred thousand simulated fleets.
 //!
-//! Each case is a fleet, a spec, and a schedule: hosts fall unreachable, die, lose their data or are rebuilt, answers are
-//! lost, runs break off, and the user edits the map in between. Nothing heals automatically. At its worst moment no step
-//! may break what [`perform`] judges; and once the faults end, the fleet is as specified, or refused for a true reason.
-//! A failure prints its seed.
+//! Each case has a fleet, a spec and a schedule of faults: hosts become unreachable, die, lose their data or are rebuilt, responses are
+//! lost, runs are interrupted, and the user edits `members` between runs. Nothing recovers by itself. No step may break the invariants
+//! in [`perform`], even at the worst moment. Once the faults end, the fleet must match the spec, or the planner must refuse for a valid
+//! reason. A failure prints its seed.
 
 mod bugs;
 mod faults;
@@ -21,16 +21,16 @@ use self::world::World;
 use super::*;
 use crate::{Kind, Next, Step as _};
 
-/// In all, over the tests that share them; a fifth of them unless `SWEEP=every` is set.
+/// The total number of cases across all shards. Only a fifth of them run unless `SWEEP=every` is set.
 const CASES: u64 = 100_000;
 
-/// Looks that a run has before its time is up.
+/// The maximum number of observations in one run.
 const OBSERVATIONS: usize = 120;
 
-/// Looks in a row after which waiting is given up: all that comes automatically has come before.
+/// The number of consecutive waits after which a run gives up. Anything that resolves by itself does so sooner.
 const WAITS: usize = 12;
 
-/// Runs that a user tries once the faults have ended.
+/// The number of applies that the user attempts after the faults have ended.
 const CALM_RUNS: usize = 6;
 
 type Planner = fn(&Desired, &Observed, &mut Option<Observed>) -> Next<Step, Refusal>;
@@ -43,7 +43,7 @@ fn planner(
     next(desired, observed)
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Debug)]
 enum End {
     Done,
@@ -54,7 +54,7 @@ enum End {
     Crashed,
 }
 
-/// Tests that share the cases, so that they run side by side and none takes long.
+/// The number of tests that the cases are split across, so that they run in parallel and each is short.
 const SHARES: u64 = 8;
 
 macro_rules! shares {
@@ -85,11 +85,11 @@ fn share(at: u64) {
             Err(fault) => panic!("seed {seed}: {fault}"),
         }
     }
-    // A simulation in which nothing is ever reached would prove nothing.
+    // The simulation would prove nothing if hardly any case converged.
     assert!(all / SHARES / 2 < done, "only {done} are as specified");
 }
 
-/// Bare hosts, and the same with the cluster that they become when nothing goes wrong.
+/// The starting points: pairs of empty hosts and the cluster that they form without faults.
 static FORMED: LazyLock<Vec<(World, World)>> = LazyLock::new(|| {
     let starts = [1, 3, 3, 5].into_iter().flat_map(|size| [(size, 5, 35), (size, 6, 16)]);
     let worlds = starts.map(|(size, minor, patch)| {
@@ -102,7 +102,7 @@ static FORMED: LazyLock<Vec<(World, World)>> = LazyLock::new(|| {
     worlds.collect()
 });
 
-/// One fleet and its schedule. Reports how it ended, or what was broken.
+/// Runs the case for one seed. Returns how it ended, or the violated invariant as an error.
 fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     let mut rng = Rng((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let _ = (rng.below(2), rng.below(2), rng.below(2));
@@ -119,12 +119,12 @@ fn case(seed: u64, planner: Planner) -> Result<&'static str, String> {
     if let Ok(end) = calm(&mut world, &mut rng, planner)? {
         return Ok(end);
     }
-    // What was refused for want of hosts must work once they are back.
+    // An apply that was refused because hosts were unreachable must succeed once they are back.
     world.heal();
     calm(&mut world, &mut rng, planner)?.map_err(|refusal| format!("still refused: {refusal}"))
 }
 
-/// Runs without faults, until all is as specified or a refusal stays.
+/// Applies without faults until the fleet matches the spec or the planner refuses for a valid reason.
 fn calm(
     world: &mut World,
     rng: &mut Rng,
@@ -147,14 +147,14 @@ fn calm(
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
             End::Refused(refusal) => return Err(format!("refused without reason: {refusal}")),
-            // No planner can distinguish a member that was removed from one that is needed, without a list.
+            // Without a member list, no planner can tell a removed member from a current one.
             End::NoEffect(step)
                 if step.starts_with("start etcd on") && world.living().is_none() =>
             {
                 let refusal = Refusal::QuorumLost { healthy: 0, voters: 0, needed: 0 };
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
-            // Nor a vote that was noted from one that was given, when the one or the other was cut off.
+            // Nor can it tell whether a promotion in the journal took effect, if the run was interrupted.
             End::TimedOut if world.living().is_none() && world.has_noted_too_many_votes() => {
                 return Ok(Ok("timed out"));
             }
@@ -167,7 +167,7 @@ fn calm(
     Err(format!("does not converge: {ends:?}"))
 }
 
-/// One apply: plans, then looks and acts, as the engine does.
+/// Simulates one apply: plans, then observes and acts as the engine does.
 fn run(
     world: &mut World,
     rng: &mut Rng,
@@ -204,7 +204,7 @@ fn run(
         if last.as_ref() == Some(&step) {
             return Ok(End::NoEffect(step.to_string()));
         }
-        // Worked out when it matters, from what was seen when the plan was made.
+        // Compute the approved steps only when first needed, from the observation made at plan time.
         if step.kind().is_destructive()
             && let Some(seen) = at_plan.take()
         {
@@ -223,7 +223,7 @@ fn run(
         };
         world.perform(&step, outcome)?;
         waits = 0;
-        // After a lost answer only a new observation can determine.
+        // After a lost response the step may be repeated, because only the next observation shows its effect.
         last = (!is_unlucky).then_some(step);
         if is_unlucky && rng.one_in(3) {
             return Ok(End::Crashed);
@@ -232,8 +232,7 @@ fn run(
     Ok(End::TimedOut)
 }
 
-/// What a plan reports that apply may destroy: what the step plan shows, and the replacement of each member whose machine
-/// is new.
+/// Returns the destructive changes that a plan approves: its predicted steps, and the replacement of each member whose machine is new.
 fn announce(
     world: &World,
     mut observed: Observed,
@@ -290,7 +289,7 @@ fn predicts_same_steps_as_apply() {
     }
 }
 
-/// A step without the ids that are not known before.
+/// Describes a step without member ids, which a plan cannot know.
 fn described(step: &Step) -> String {
     step.to_string()
 }

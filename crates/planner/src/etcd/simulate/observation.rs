@@ -1,4 +1,4 @@
-//! What can be seen of a pretend fleet.
+//! Observation of a simulated fleet.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,26 +1,26 @@
-//! What steps do to the pretend fleet, and what they must never do.
+//! The effect of each step on the simulated fleet, and the invariants that no step may break.
 
 use std::collections::BTreeSet;
 
 use super::super::*;
 use super::world::{Peer, World, key_name};
 
-/// How a step ends.
+/// The extent to which a step takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// All of it happened.
+    /// The step completes.
     Whole,
-    /// It happened on the first host alone, or stopped a process and did not start it.
+    /// The step affects only the first host, or stops a process without starting it again.
     Half,
-    /// Nothing happened.
+    /// The step has no effect.
     Nothing,
 }
 
 impl World {
-    /// Does the step as far as the outcome shows.
+    /// Performs the step to the extent given by `outcome`.
     ///
     /// # Errors
-    /// What it would have broken.
+    /// Returns the invariant that the step would break.
     pub(super) fn perform(&mut self, step: &Step, outcome: Outcome) -> Result<(), String> {
         self.judge(step).map_err(|fault| format!("{fault}, by: {step}"))?;
         // The journal is written before the change.
@@ -116,7 +116,7 @@ impl World {
                 {
                     self.work_on_one(&Step::MoveAside { host: host.clone() }, true);
                 }
-                // A lost answer is not in the journal.
+                // The journal is not updated if the response was lost.
                 if is_whole {
                     self.note_voters();
                 }
@@ -198,7 +198,7 @@ impl World {
         }
     }
 
-    /// A change of the list, which needs a quorum.
+    /// Applies a change to the member list or the alarms. Does nothing without a quorum.
     fn change(&mut self, step: &Step) {
         let Some(at) = self.living() else { return };
         let id = MemberId(self.id());
@@ -214,7 +214,7 @@ impl World {
                     .iter_mut()
                     .filter(|it| it.id == *member)
                     .for_each(|it| it.is_learner = false);
-                // What was read whole is not in vain; a voter with bad data is another scenario.
+                // A learner that has caught up has usable data. A voter with bad data is a different scenario.
                 ring.spoilt.remove(member);
                 ring.unsettled = 2;
             }
@@ -239,7 +239,7 @@ impl World {
         }
     }
 
-    /// Whether the step is one that may be done now, at its worst moment.
+    /// Checks that the step is safe now, even if it fails at the worst moment.
     fn judge(&self, step: &Step) -> Result<(), String> {
         let ensure =
             |is_fine: bool, fault: &str| if is_fine { Ok(()) } else { Err(fault.to_owned()) };
@@ -274,7 +274,7 @@ impl World {
             }
             Step::Reconfigure { host, version } => {
                 let at = self.at(host);
-                // A host that has the new binary already was to be upgraded by a run that took one.
+                // If the host already has the new version on disk, an earlier run began the upgrade and took the snapshot.
                 let machine = &self.machines[at];
                 let is_new = machine.on_disk.is_none_or(|it| it.version.minor != version.minor);
                 let is_minor = is_new && machine.opened.is_some_and(|it| it.minor != version.minor);
@@ -306,7 +306,7 @@ impl World {
         }
     }
 
-    /// A process may be away for a moment only if the others are a quorum and none of them is away as well.
+    /// Checks that this member may stop briefly: the others must form a quorum, and none of them may be down.
     fn may_pause(&self, at: usize) -> Result<(), String> {
         let Some((ring, id)) = self.ring_of(at).filter(|(ring, id)| self.is_active(*ring, *id))
         else {

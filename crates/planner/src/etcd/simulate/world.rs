@@ -1,4 +1,4 @@
-//! A fleet that heals nothing automatically.
+//! A simulated etcd fleet in which no fault is repaired automatically.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use super::super::notation::{fresh, spec};
 use super::super::*;
 
-/// What a process is started with: whose, where, which binary and which arguments.
+/// The settings of a process: its version, key and address, and a number that stands for its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Conf {
     pub(super) version: Version,
@@ -21,15 +21,15 @@ pub(super) struct Machine {
     pub(super) facts: Facts,
     pub(super) on_disk: Option<Conf>,
     pub(super) running: Option<Conf>,
-    /// What ran when it was last checked.
+    /// The settings that were running at the last observation.
     pub(super) last: Option<Conf>,
-    /// What the data was last opened by.
+    /// The etcd version that last opened the data.
     pub(super) opened: Option<Version>,
     pub(super) answers: bool,
     pub(super) has_power: bool,
-    /// The cluster that its journal knows.
+    /// The cluster id in the machine's journal.
     pub(super) formed: Option<ClusterId>,
-    /// Its data takes all the space that the quota allows.
+    /// True if the machine's data fills the quota.
     pub(super) is_full: bool,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Peer {
     pub(super) name: String,
     pub(super) url: PeerUrl,
     pub(super) is_learner: bool,
-    /// Looks until it has caught up.
+    /// The number of observations until the member has caught up.
     pub(super) behind: u8,
 }
 
@@ -51,18 +51,18 @@ pub(super) struct Ring {
     seeds: BTreeMap<Name, PeerUrl>,
     pub(super) peers: Vec<Peer>,
     pub(super) leader: Option<MemberId>,
-    /// Looks until etcd allows the next change.
+    /// The number of observations until etcd allows the next membership change.
     pub(super) unsettled: u8,
     pub(super) corrupt: BTreeSet<MemberId>,
-    /// Whose data no start makes serve.
+    /// Members that cannot serve from their data, however often they are started.
     pub(super) spoilt: BTreeSet<MemberId>,
-    /// Who has raised the alarm for want of space.
+    /// The member that raised the NOSPACE alarm.
     pub(super) full: Option<MemberId>,
-    /// There is history to compact.
+    /// True if there is history to compact.
     pub(super) has_history: bool,
 }
 
-/// Key to machine and address.
+/// The machine index and address of each key.
 pub(super) type Locations = BTreeMap<u8, (usize, u8)>;
 
 #[derive(Clone)]
@@ -70,21 +70,21 @@ pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) rings: Vec<Ring>,
     pub(super) locations: Locations,
-    /// The spec that an apply last came to the end of.
+    /// The locations of the last completed apply.
     pub(super) applied_locations: Locations,
     pub(super) version: Version,
     pub(super) flavour: u8,
     pub(super) desired: Desired,
-    /// What the state and the records name: key, machine, address.
+    /// The keys, machines and addresses that the state and the records name.
     pub(super) past: BTreeSet<(u8, usize, u8)>,
-    /// The state has it.
+    /// The cluster id in the state.
     pub(super) known: Option<ClusterId>,
     pub(super) done: Done,
     pub(super) last_voters: BTreeSet<MemberId>,
     ids: u64,
 }
 
-/// Made once: a hundred thousand cases ask for them all the time.
+/// The key names, cached because every case uses them constantly.
 static NAMES: LazyLock<Vec<Name>> =
     LazyLock::new(|| (b'a'..=b'z').map(|it| char::from(it).to_string().parse().unwrap()).collect());
 static URLS: LazyLock<Vec<PeerUrl>> =
@@ -160,12 +160,12 @@ impl World {
         self.machines[at].answers && self.machines[at].has_power
     }
 
-    /// The machine of a key: the wanted one, where there is one.
+    /// Returns the desired machine of a key, or its former machine if the key was removed.
     pub(super) fn at(&self, name: &Name) -> usize {
         self.locations.get(&key_of(name)).map_or_else(|| self.former_at(name), |it| it.0)
     }
 
-    /// The former machine of a key.
+    /// Returns the former machine of a key.
     pub(super) fn former_at(&self, name: &Name) -> usize {
         let has_it = |it: &&(u8, usize, u8)| it.0 == key_of(name) && self.is_former(**it);
         let is_wanted = |at: usize| self.locations.values().any(|it| it.0 == at);
@@ -177,12 +177,12 @@ impl World {
         self.locations.get(&key).map(|it| it.0) != Some(at)
     }
 
-    /// Whether this machine holds the data of a present member.
+    /// Returns true if this machine holds the data of a current member.
     pub(super) fn is_listed(&self, at: usize) -> bool {
         self.ring_of(at).is_some()
     }
 
-    /// Whether this machine holds the data of a member of a cluster that ever had a quorum, as far as anybody noted.
+    /// Returns true if this machine holds the data of a member whose cluster has a quorum or is recorded as having had one.
     pub(super) fn is_in_use(&self, at: usize) -> bool {
         let Some((ring, _)) = self.ring_of(at) else { return false };
         let id = Some(self.rings[ring].id);
@@ -191,7 +191,7 @@ impl World {
             || self.machines.iter().any(|it| it.formed == id)
     }
 
-    /// The ring whose present member has its data here.
+    /// Returns the cluster and id of the current member whose data is on this machine.
     pub(super) fn ring_of(&self, at: usize) -> Option<(usize, MemberId)> {
         let data = self.machines[at].facts.data?;
         let ring = self.rings.iter().position(|it| it.id == data.cluster)?;
@@ -199,13 +199,13 @@ impl World {
         is_in.then_some((ring, data.member))
     }
 
-    /// The machine with the data of this member.
+    /// Returns the machine that holds this member's data.
     pub(super) fn holder(&self, ring: usize, id: MemberId) -> Option<usize> {
         let data = Some(Data { cluster: self.rings[ring].id, member: id });
         self.machines.iter().position(|it| it.facts.data == data)
     }
 
-    /// Whether its process runs, where the others look for it, with certificates that they accept.
+    /// Returns true if the member runs at the address that its peers expect, with certificates that they accept.
     pub(super) fn is_active(&self, ring: usize, id: MemberId) -> bool {
         let Some(at) = self.holder(ring, id) else { return false };
         let machine = &self.machines[at];
@@ -223,20 +223,20 @@ impl World {
         self.rings[ring].peers.iter().filter(|it| !it.is_learner).count()
     }
 
-    /// Voters whose processes run.
+    /// Returns the number of active voters.
     pub(super) fn active(&self, ring: usize) -> usize {
         let voters = self.rings[ring].peers.iter().filter(|it| !it.is_learner);
         voters.filter(|it| self.is_active(ring, it.id)).count()
     }
 
-    /// What the journal keeps of a list.
+    /// Records the current voters in the journal.
     pub(super) fn note_voters(&mut self) {
         let Some(ring) = self.living() else { return };
         let voters = self.rings[ring].peers.iter().filter(|it| !it.is_learner);
         self.last_voters = voters.map(|it| it.id).collect();
     }
 
-    /// Whether the journal takes a learner for a voter, for its promotion was noted and then cut off.
+    /// Returns true if the journal lists a learner as a voter, because its promotion was recorded and then interrupted.
     pub(super) fn has_noted_too_many_votes(&self) -> bool {
         let learners = self.rings.iter().flat_map(|it| &it.peers).filter(|it| it.is_learner);
         learners.into_iter().any(|it| self.last_voters.contains(&it.id))
@@ -246,7 +246,7 @@ impl World {
         quorum(self.voters(ring)) <= self.active(ring)
     }
 
-    /// The one ring that has a quorum.
+    /// Returns the cluster that has a quorum. Panics if there are several.
     pub(super) fn living(&self) -> Option<usize> {
         let mut living = (0..self.rings.len()).filter(|it| self.has_quorum(*it));
         let ring = living.next();
@@ -254,7 +254,7 @@ impl World {
         ring
     }
 
-    /// Starts the process of this machine as its files specify.
+    /// Starts this machine's process with the settings on disk.
     pub(super) fn start(&mut self, at: usize) {
         if self.machines[at].facts.data.is_none() {
             let data = self.first_data(at);
@@ -275,7 +275,8 @@ impl World {
         }
     }
 
-    /// What an empty data directory becomes: a seed of its cluster, or the learner that waits for it.
+    /// Returns the identity that an empty data directory gets at the first start: an initial member, or the learner added for this
+    /// address.
     fn first_data(&mut self, at: usize) -> Option<Data> {
         let key = self.machines[at].on_disk?.key;
         if let Some(seeds) = self.machines[at].facts.seeds.clone() {
@@ -319,7 +320,7 @@ impl World {
         self.rings.len() - 1
     }
 
-    /// What time alone does: processes that can join have joined, evicted ones end.
+    /// Advances time: processes that can join become ready, and those of removed members exit.
     pub(super) fn tick(&mut self) {
         let living = self.living();
         for at in 0..self.machines.len() {
