@@ -5,8 +5,7 @@
 //!
 //! - Record: `n` none, `u` unfinished creation, `o` outdated, `f` foreign.
 //! - Host: `p` no binaries, `c` low open-file limit, `N` no network for the virtual IP, `?` unreachable, `!` unreachable and outdated.
-//! - Files: `d` different, `D` missing.
-//! - Last working copy: `g` different, `G` missing.
+//! - Files: `d` different, `D` missing. Last working copy: `g` different, `G` missing.
 //! - Proxy: `a` no service, `s` stopped, `S` starting, `x` stuck, `w` runs another configuration, `r` needs a restart to raise its
 //!   limit.
 //! - Other engine: `h` serves instead, `H` has left its files.
