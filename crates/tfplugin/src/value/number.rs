@@ -151,7 +151,7 @@ fn parse_exponent(text: &str) -> Result<i64, NumberError> {
         return Err(NumberError::Malformed);
     }
     let exponent: i64 = text.parse().map_err(|_| NumberError::TooLarge)?;
-    if exponent.abs() > MAX_EXPONENT {
+    if !(-MAX_EXPONENT..=MAX_EXPONENT).contains(&exponent) {
         return Err(NumberError::TooLarge);
     }
     Ok(exponent)
@@ -272,6 +272,7 @@ mod tests {
         check("0x10", "not a decimal number");
         check("--1", "not a decimal number");
         check("1e99999", "the exponent is beyond ±4096");
+        check("1e-9223372036854775808", "the exponent is beyond ±4096");
         check("1e99999999999999999999", "the exponent is beyond ±4096");
     }
 
