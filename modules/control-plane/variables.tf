@@ -347,7 +347,7 @@ variable "anonymous_paths" {
 }
 
 variable "authentication" {
-  description = "How people log in with accounts that they have elsewhere: `jwt` has the OIDC issuers whose tokens API servers accept, in the terms of Kubernetes' `AuthenticationConfiguration`."
+  description = "How people log in with accounts that they have elsewhere: `jwt` has the OIDC issuers whose tokens API servers accept, in the terms of Kubernetes' `AuthenticationConfiguration`. `refuse_admin_group` refuses tokens that claim the group `ha:cluster-admins`."
   type = object({
     jwt = optional(list(object({
       issuer = object({
@@ -370,6 +370,7 @@ variable "authentication" {
       })))
       user_validation_rules = optional(list(object({ expression = string, message = optional(string) })))
     })))
+    refuse_admin_group = optional(bool)
   })
   default = null
 }

@@ -40,6 +40,7 @@ fn issuer(at: SocketAddr) -> Jwt {
         extra: Vec::new(),
         claim_rules: Vec::new(),
         user_rules: Vec::new(),
+        refuses_admin_group: false,
     }
 }
 

@@ -196,6 +196,7 @@ run "passes_access_settings" {
         issuer         = { url = "https://login.example.test", audiences = ["kubernetes"] }
         claim_mappings = { username = { claim = "email", prefix = "" } }
       }]
+      refuse_admin_group = true
     }
   }
 
@@ -210,7 +211,7 @@ run "passes_access_settings" {
   }
 
   assert {
-    condition     = ha_control_plane.this.authentication.jwt[0].claim_mappings.username.claim == "email"
+    condition     = ha_control_plane.this.authentication.jwt[0].claim_mappings.username.claim == "email" && ha_control_plane.this.authentication.refuse_admin_group
     error_message = "`authentication` is not passed on."
   }
 }

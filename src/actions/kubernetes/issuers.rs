@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use host::HostError;
-use planner::kubernetes::{Component, Jwt, Keyring, issuer_section};
+use host::{File, HostError};
+use planner::kubernetes::{Component, Jwt, Keyring, issuer_section, without_component_rule};
 use tokio::time::timeout;
 
 use super::ControlPlane;
@@ -65,7 +65,14 @@ impl Raw<'_> {
         Ok(wanted.files.iter().all(|it| {
             let found = self.content(&it.path).unwrap_or_default();
             issuer_section(&it.path, found) == issuer_section(&it.path, &it.content)
+                || self.lacks_component_rule(it)
         }))
+    }
+
+    /// Returns true if the host has this file as an earlier provider version wrote it, which let tokens claim the names of components.
+    pub(super) fn lacks_component_rule(&self, wanted: &File) -> bool {
+        let earlier = without_component_rule(&wanted.path, &wanted.content);
+        earlier.is_some_and(|it| self.content(&wanted.path) == Some(&it[..]))
     }
 }
 

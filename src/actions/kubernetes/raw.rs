@@ -165,6 +165,7 @@ impl Raw<'_> {
             let has_secret = |found: &[u8]| has_version(&it.content, found);
             self.digest(&it.path) == Some(&Sha256::digest(&it.content)[..])
                 || is_secret_file(&it.path) && self.content(&it.path).is_some_and(has_secret)
+                || self.lacks_component_rule(it)
         };
         let matches = wanted.files.iter().filter(is_there);
         // They are as specified by their digests, so no host has to read them.
@@ -210,7 +211,8 @@ impl Raw<'_> {
             it.with_actual(actual(&self.facts.projects, &installed, component.program()))
         });
         let is_released = on_disk.is_some_and(|it| it.is_spec(desired.version))
-            && definition.is_some_and(|it| service::render(&it) != text);
+            && (definition.is_some_and(|it| service::render(&it) != text)
+                || wanted.files.iter().any(|it| self.lacks_component_rule(it)));
         // To write it again restarts nothing.
         let on_disk =
             on_disk.map(|it| Settings { is_current: it.is_current && !is_released, ..it });

@@ -1,6 +1,6 @@
 //! How people log in: the JWT part of Kubernetes' `AuthenticationConfiguration`, with its names in snake case.
 
-use planner::kubernetes::{ClaimRule, Issuer, Jwt, Mapping, Rule};
+use planner::kubernetes::{ADMINISTRATORS, ClaimRule, Issuer, Jwt, Mapping, Rule};
 use planner::pki::Certificate;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
@@ -20,8 +20,11 @@ model! {
     /// How people log in with accounts that they have elsewhere.
     pub(crate) struct AuthenticationModel {
         /// OpenID Connect (OIDC) issuers whose tokens API servers accept, in the terms of Kubernetes'
-        /// `AuthenticationConfiguration`. A token never gives a user or group name that begins with `system:`.
+        /// `AuthenticationConfiguration`. A token never gives a user or group name that begins with `system:`, nor the user name of a
+        /// component such as `kube-apiserver-kubelet-client`.
         jwt: Value<Vec<JwtModel>> = optional().check(length(0, 64)),
+        /// Refuses tokens that claim the group `ha:cluster-admins`, which has all rights. Certificates are not affected. Default: `false`.
+        refuse_admin_group: Value<bool> = optional(),
     }
 }
 
@@ -144,11 +147,12 @@ fn non_empty_texts() -> Check {
 /// What is written of issuers, all of which is known.
 pub(super) fn issuers(model: &Value<AuthenticationModel>, errors: &mut Diagnostics) -> Vec<Jwt> {
     let written = model.known().and_then(|it| it.jwt.known());
+    let refuses_admin_group = model.known().is_some_and(|it| it.refuse_admin_group.or_default());
     let mut found: Vec<Jwt> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
         let at = issuer_path(index);
         // Otherwise something is reported already.
-        let Some(jwt) = issuer(it, &at, errors) else { continue };
+        let Some(jwt) = issuer(it, refuses_admin_group, &at, errors) else { continue };
         if found.iter().any(|other| other.issuer == jwt.issuer) {
             let why = format!(
                 "{} is the issuer of an earlier element too: put what both have into one element.",
@@ -165,7 +169,12 @@ fn issuer_path(index: usize) -> Path {
     Path::root("authentication").attribute("jwt").index(index)
 }
 
-fn issuer(model: &JwtModel, at: &Path, errors: &mut Diagnostics) -> Option<Jwt> {
+fn issuer(
+    model: &JwtModel,
+    refuses_admin_group: bool,
+    at: &Path,
+    errors: &mut Diagnostics,
+) -> Option<Jwt> {
     let (issuer, mappings) = (model.issuer.known()?, model.claim_mappings.known()?);
     let maps = at.attribute("claim_mappings");
     let username = mapping(mappings.username.known()?, maps.attribute("username"), errors);
@@ -198,6 +207,7 @@ fn issuer(model: &JwtModel, at: &Path, errors: &mut Diagnostics) -> Option<Jwt> 
         extra: extra.map(|it| (it.key.or_default(), it.value_expression.or_default())).collect(),
         claim_rules: claim_rules.into_iter().collect::<Option<_>>()?,
         user_rules: user_rules.map(|it| rule(&it.expression, &it.message)).collect(),
+        refuses_admin_group,
     })
 }
 
@@ -253,6 +263,32 @@ fn claim_rule(model: &ClaimRuleModel, at: Path, errors: &mut Diagnostics) -> Opt
             None
         }
     }
+}
+
+/// Warns of each issuer whose tokens can claim the group of administrators, if the plan creates or changes `authentication`.
+pub(super) fn admin_group_warnings(
+    prior: Option<&Value<AuthenticationModel>>,
+    planned: &Value<AuthenticationModel>,
+) -> Diagnostics {
+    let is_open = |it: &&AuthenticationModel| {
+        matches!(it.refuse_admin_group, Value::Null | Value::Known(false))
+    };
+    let changed = planned.known().filter(|_| prior != Some(planned));
+    let issuers = changed.filter(is_open).and_then(|it| it.jwt.known());
+    let warning = |(index, jwt): (usize, &JwtModel)| {
+        let at = issuer_path(index).attribute("claim_mappings").attribute("groups");
+        let groups = jwt.claim_mappings.known()?.groups.known()?;
+        // Validation reports an incomplete mapping.
+        let groups = mapping(groups, at.clone(), &mut Diagnostics::new())?;
+        let summary = format!("OIDC tokens can claim the group {ADMINISTRATORS}");
+        let detail = format!(
+            "`{at}` has no `prefix` that excludes {ADMINISTRATORS}. Anyone who can create or join a group of that name at the issuer gets all rights in the cluster."
+        );
+        let hint = "Set `authentication.refuse_admin_group = true`, or map the groups with a `prefix` such as `oidc:`.";
+        let warning = Diagnostic::warning(summary, detail).at(at).hint(hint);
+        groups.may_produce(ADMINISTRATORS).then_some(warning)
+    };
+    issuers.into_iter().flatten().enumerate().filter_map(warning).collect()
 }
 
 /// Refuses the issuer at this place of the list, if there is one: its CAs have expired since then.

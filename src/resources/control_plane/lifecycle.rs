@@ -122,6 +122,8 @@ impl HostResource for ControlPlane {
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));
         found.extend(options::check(planned));
+        let login = prior.map(|it| &it.authentication);
+        found.extend(authentication::admin_group_warnings(login, &planned.authentication));
         let desired = match spec::desired(planned) {
             None => {
                 change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);

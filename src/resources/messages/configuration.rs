@@ -189,6 +189,7 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, json!({"admission": {"plugins": {"EventRateLimit": "a: ["}}})),
         (None, login(json!({"claim_mappings": {"username": {"claim": "email"}}}))),
         (None, login(json!({"claim_validation_rules": [{"message": "x"}]}))),
+        (None, control_plane::tests::login_with_groups(json!({"claim": "groups", "prefix": ""}))),
         (Some(json!({})), json!({"etcd": etcd})),
     ];
     let mut found = Diagnostics::new();

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use time::OffsetDateTime;
 
+use super::authorization::ADMINISTRATORS;
+use super::certificates::KUBELET_CLIENT;
 use super::desired::Desired;
 use super::secret_file::{self, is_secret_file};
 use super::text::Issuer;
@@ -34,6 +36,8 @@ pub struct Jwt {
     pub claim_rules: Vec<ClaimRule>,
     /// What has to be true of the user.
     pub user_rules: Vec<Rule>,
+    /// Refuses tokens that claim the group [`ADMINISTRATORS`].
+    pub refuses_admin_group: bool,
 }
 
 /// Where something is taken from.
@@ -81,6 +85,31 @@ const RESERVED: [(&str, &str); 2] = [
         "names of groups may not begin with system:",
     ),
 ];
+
+/// The user names in certificates of the provider, its agent and API servers. Those of the other components begin with `system:`.
+const COMPONENT_USERS: [&str; 6] = [
+    "front-proxy-client",
+    "ha-agent",
+    "kube-apiserver",
+    formats::renewal::ETCD_CLIENT,
+    KUBELET_CLIENT,
+    "terraform-provider-ha",
+];
+const COMPONENT_MESSAGE: &str = "this user name belongs to a component of the control plane";
+
+fn component_expression() -> String {
+    format!("!(user.username in ['{}'])", COMPONENT_USERS.join("', '"))
+}
+
+/// Returns an authentication configuration as earlier provider versions wrote it, without the rule for the names of components.
+/// Returns `None` for any other file, and for a configuration without that rule.
+pub fn without_component_rule(path: &str, content: &[u8]) -> Option<Vec<u8>> {
+    let text = std::str::from_utf8(content).ok().filter(|_| has_issuers(path))?;
+    let expression = component_expression();
+    let lines =
+        format!("      - expression: \"{expression}\"\n        message: \"{COMPONENT_MESSAGE}\"\n");
+    text.contains(&lines).then(|| text.replace(&lines, "").into_bytes())
+}
 
 /// Whether API servers get this file. Without it, nothing is open to anonymous requests.
 pub(super) fn is_needed(desired: &Desired) -> bool {
@@ -176,19 +205,47 @@ impl Jwt {
             ("extra", list(extra)),
         ]);
         // An API server refuses a rule that is there twice.
-        let is_new = |it: &(&str, &str)| self.user_rules.iter().all(|own| own.expression != it.0);
-        let reserved = RESERVED.into_iter().filter(is_new);
-        let reserved = reserved.map(|(expression, message)| rule(expression, Some(message)));
+        let is_new = |it: &Rule| self.user_rules.iter().all(|own| own.expression != it.expression);
+        let mut reserved = self.reserved_names();
+        reserved.retain(is_new);
+        let user_rules = self.user_rules.iter().chain(&reserved);
         map([
             ("issuer", Some(issuer)),
             ("claimMappings", Some(mappings)),
             ("claimValidationRules", list(self.claim_rules.iter().map(ClaimRule::node))),
-            ("userValidationRules", list(self.user_rules.iter().map(Rule::node).chain(reserved))),
+            ("userValidationRules", list(user_rules.map(Rule::node))),
         ])
+    }
+
+    /// Returns the rules that refuse users and groups which no token may claim.
+    fn reserved_names(&self) -> Vec<Rule> {
+        let rule = |expression: &str, message: &str| Rule {
+            expression: expression.to_owned(),
+            message: Some(message.to_owned()),
+        };
+        let mut rules = Vec::from(RESERVED.map(|(expression, message)| rule(expression, message)));
+        if COMPONENT_USERS.iter().any(|it| self.username.may_produce(it)) {
+            rules.push(rule(&component_expression(), COMPONENT_MESSAGE));
+        }
+        if self.refuses_admin_group {
+            rules.push(rule(
+                &format!("user.groups.all(group, group != '{ADMINISTRATORS}')"),
+                &format!("the group {ADMINISTRATORS} is reserved for certificates"),
+            ));
+        }
+        rules
     }
 }
 
 impl Mapping {
+    /// Returns true if a token could be mapped to this name. Expressions are not evaluated, so they may produce any name.
+    pub fn may_produce(&self, name: &str) -> bool {
+        match self {
+            Self::Claim { prefix: Some(prefix), .. } => name.starts_with(prefix),
+            Self::Claim { prefix: None, .. } | Self::Expression(_) => true,
+        }
+    }
+
     fn node(&self) -> Node {
         match self {
             Self::Claim { claim, prefix } => {
@@ -212,12 +269,9 @@ impl ClaimRule {
 
 impl Rule {
     fn node(&self) -> Node {
-        rule(&self.expression, self.message.as_deref())
+        let message = self.message.as_deref().map(text);
+        map([("expression", Some(text(&self.expression))), ("message", message)])
     }
-}
-
-fn rule(expression: &str, message: Option<&str>) -> Node {
-    map([("expression", Some(text(expression))), ("message", message.map(text))])
 }
 
 #[cfg(test)]
@@ -251,6 +305,7 @@ mod tests {
                 }),
             ],
             user_rules: vec![Rule { expression: RESERVED[0].0.to_owned(), message: None }],
+            refuses_admin_group: true,
             ..jwt("https://login.example.test")
         };
         let expected = r#"apiVersion: apiserver.config.k8s.io/v1
@@ -291,8 +346,33 @@ jwt:
       - expression: "!user.username.startsWith('system:')"
       - expression: "user.groups.all(group, !group.startsWith('system:'))"
         message: "names of groups may not begin with system:"
+      - expression: "!(user.username in ['front-proxy-client', 'ha-agent', 'kube-apiserver', 'kube-apiserver-etcd-client', 'kube-apiserver-kubelet-client', 'terraform-provider-ha'])"
+        message: "this user name belongs to a component of the control plane"
+      - expression: "user.groups.all(group, group != 'ha:cluster-admins')"
+        message: "the group ha:cluster-admins is reserved for certificates"
 "#;
         assert_eq!(rendered(vec![login], true), expected);
+    }
+
+    #[test]
+    fn refuses_component_names_unless_prefix_excludes_them() {
+        let claim = |prefix: &str| Mapping::Claim {
+            claim: "sub".to_owned(),
+            prefix: Some(prefix.to_owned()),
+        };
+        for (username, has_rule) in [
+            (claim(""), true),
+            (claim("kube-"), true),
+            (Mapping::Expression("claims.sub".to_owned()), true),
+            (claim("oidc:"), false),
+        ] {
+            let file = rendered(vec![Jwt { username, ..jwt("https://a.test") }], true);
+            assert_eq!(file.contains(KUBELET_CLIENT), has_rule, "{file}");
+            assert!(!file.contains(ADMINISTRATORS), "{file}");
+            let earlier = without_component_rule("/etc/authentication.yaml", file.as_bytes());
+            assert_eq!(earlier.is_some(), has_rule, "{file}");
+            assert!(earlier.is_none_or(|it| it.ends_with(b"may not begin with system:\"\n")));
+        }
     }
 
     #[test]

@@ -102,6 +102,7 @@ pub use self::arguments::{ArgumentError, Arguments, Component, Environment};
 pub use self::audit_policy::{PolicyError, check_audit_policy};
 pub use self::authentication::{
     ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
+    without_component_rule,
 };
 pub use self::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
 pub use self::certificates::{CaKind, KUBELET_CLIENT};

@@ -102,6 +102,7 @@ pub(super) fn jwt(issuer: &str) -> Jwt {
         extra: Vec::new(),
         claim_rules: Vec::new(),
         user_rules: Vec::new(),
+        refuses_admin_group: false,
     }
 }
 

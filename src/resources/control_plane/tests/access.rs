@@ -39,6 +39,28 @@ async fn refuses_unsafe_logins() {
 }
 
 #[tokio::test]
+async fn warns_when_tokens_can_claim_admin_group() {
+    for groups in [
+        json!({"claim": "groups", "prefix": ""}),
+        json!({"claim": "groups", "prefix": "ha:"}),
+        json!({"expression": "claims.groups"}),
+    ] {
+        let mut open = login_with_groups(groups);
+        for prior in [None, Some(&login(json!({})))] {
+            let found = plan_of(prior, &open).await;
+            let paths: Vec<_> = found.iter().map(|it| it.path().to_string()).collect();
+            assert_eq!(paths, ["authentication.jwt[0].claim_mappings.groups"]);
+            assert!(!found.has_errors());
+        }
+        passes(Some(open.clone()), edited(open.clone(), &json!({"audit_log": false}))).await;
+        open["authentication"]["refuse_admin_group"] = true.into();
+        assert!(spec::desired(&planned_model(&open)).unwrap().unwrap().jwt[0].refuses_admin_group);
+        passes(None, open).await;
+    }
+    passes(None, login_with_groups(json!({"claim": "groups", "prefix": "oidc:"}))).await;
+}
+
+#[tokio::test]
 async fn refuses_incomplete_logins() {
     let part = async |edit: Json, path: &str, words: &str| {
         check(login(edit), &format!("authentication.jwt[0].{path}"), words).await;

@@ -54,6 +54,12 @@ pub(in crate::resources) fn login(edit: Json) -> Json {
     json!({"authentication": {"jwt": [edited(usual, &edit)]}})
 }
 
+/// Returns one issuer of tokens with this mapping of groups.
+pub(in crate::resources) fn login_with_groups(groups: Json) -> Json {
+    let username = json!({"claim": "email", "prefix": ""});
+    login(json!({"claim_mappings": {"username": username, "groups": groups}}))
+}
+
 /// One webhook that decides what users may do, with these attributes instead.
 pub(in crate::resources) fn authorizer(edit: Json) -> Json {
     let usual = json!({
