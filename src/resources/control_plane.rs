@@ -16,6 +16,7 @@ mod refresh;
 mod removal;
 mod rotations;
 mod serving;
+mod shared_ca;
 mod spec;
 mod step_plan;
 #[cfg(test)]

@@ -88,7 +88,8 @@ fn replaces_cas_of_company() {
     let etcd = on.stored_of("ha_etcd_cluster", "this").unwrap();
     fs::write(on.path("second.csr"), etcd["attributes"]["ca_signing_request"].as_str().unwrap())
         .unwrap();
-    configure(&on, "", &format!("ca = {{ certificate = {first} }}"));
+    openssl(&on, "req -newkey rsa:2048 -nodes -keyout wrong.key -subj /CN=wrong -out wrong.csr");
+    configure(&on, "", &format!("ca = {{ certificate = {} }}", sign(&on, "wrong")));
     on.apply_fails().prints("was not issued for `ca_signing_request`");
     let (rotations, second) = (
         "rotations = { ca = 2, front_proxy_ca = 2 }",

@@ -26,6 +26,7 @@ mod restore;
 mod routes;
 mod run_config;
 mod running;
+mod shared_ca;
 mod snapshot;
 mod status;
 #[cfg(test)]

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use formats::service::{Definition, environment_path, render, render_environment, render_released};
 use planner::host::Placement;
 use planner::kubernetes::{
-    CaKind, Component, ConfigFile, Desired, Keyring, Layout, Version, files, is_secret_file,
-    read_at_start, service,
+    CaKind, Component, ConfigFile, Desired, Keyring, Layout, SIGNER_FILES, Version, files,
+    is_secret_file, read_at_start, service,
 };
 use planner::name::{ClusterName, DirPath, Name, TextError};
 use sha256::{Sha256, hex};
@@ -113,6 +113,11 @@ pub(super) fn user(component: Component) -> &'static str {
 /// Of the API servers of a control plane: `kube-apiserver-prod.service`
 pub(in crate::actions) fn api_server_unit(control_plane: &str) -> String {
     format!("{}-{control_plane}.service", Component::ApiServer.program())
+}
+
+/// Returns the files of a node with the CAs of the API. The second has their chains, and exists only for an own or rotated CA.
+pub(in crate::actions) fn ca_files(control_plane: &str) -> [String; 2] {
+    ["ca.crt", SIGNER_FILES[0]].map(|it| format!("/etc/kubernetes-{control_plane}/pki/{it}"))
 }
 
 /// The CA, certificate and key with which a node connects to etcd, relative to `pki`.

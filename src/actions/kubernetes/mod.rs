@@ -45,7 +45,7 @@ use self::health::Round;
 pub use self::health::{binding_drift, is_binding_drift};
 pub use self::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::layout::HostLayout;
-pub(super) use self::layout::api_server_unit;
+pub(super) use self::layout::{api_server_unit, ca_files};
 pub use self::observation::HostObservation;
 pub use self::recovery::{Recovery, RecoveryError};
 pub use self::run_config::RunConfig;

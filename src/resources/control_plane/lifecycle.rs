@@ -15,8 +15,8 @@ use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
 use super::refresh::refresh;
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, PrivateState, authentication, check_change, options, recovery, remember, spec,
-    webhooks,
+    ControlPlane, PrivateState, authentication, check_change, options, recovery, remember,
+    shared_ca, spec, webhooks,
 };
 use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::health::Layer;
@@ -122,6 +122,7 @@ impl HostResource for ControlPlane {
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));
         found.extend(options::check(planned));
+        found.extend(shared_ca::check(prior, planned, is_lost));
         let login = prior.map(|it| &it.authentication);
         found.extend(authentication::admin_group_warnings(login, &planned.authentication));
         let desired = match spec::desired(planned) {

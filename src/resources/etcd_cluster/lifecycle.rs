@@ -271,8 +271,14 @@ impl HostResource for EtcdCluster {
         let desired = run_config.desired.clone();
         let mut world = World::new(fleet, run_config, layouts, leaves);
         let mut unreadable = None;
+        let reach = |it: &Consumer| restore::reach(it, client);
+        if !leaves
+            && restores.is_none()
+            && let Some(shared) = world.find_shared_ca(&reach).await
+        {
+            return Err(Stopped::Refused(shared.into()));
+        }
         if let Some(request) = restores {
-            let reach = |it: &Consumer| restore::reach(it, client);
             let mut restore = Restore::new(&mut world, request, &reach);
             let stopped = converge(&mut restore, run).await.stopped;
             unreadable = as_one("Secrets of a snapshot cannot be decrypted", restore.unreadable());

@@ -198,6 +198,7 @@ pub(super) async fn of_control_planes() -> Vec<String> {
     }
     found.push(control_plane::tests::unrecoverable("x"));
     found.push(control_plane::tests::expired_issuer());
+    found.extend(control_plane::tests::shared_ca::messages());
     found.extend(protects::<ControlPlane>(&control_plane::tests::applied(&json!({})).0));
     listed(found)
 }

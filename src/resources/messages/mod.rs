@@ -51,6 +51,9 @@ fn lists_every_message() {
         chapter("Refusals: ha_load_balancer", async { refusals::of_load_balancers() }),
         chapter("Refusals: ha_etcd_backup", async { refusals::of_backups() }),
         chapter("Refusals: rotation of a CA", async { refusals::of_ca_rotations() }),
+        chapter("Refusals: a CA of etcd that a control plane uses", async {
+            vec![planner::kubernetes::SharedCa { control_plane: s("prod") }.to_string()]
+        }),
         chapter("Nodes and maintenance", nodes::all()),
         chapter("An apply or destroy that failed", hosts::runs()),
         chapter("Why it failed", async { hosts::stops() }),

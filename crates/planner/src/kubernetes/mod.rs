@@ -85,6 +85,7 @@ mod rotation;
 mod secret_file;
 mod serving;
 mod shape;
+mod shared_ca;
 mod shrink;
 #[cfg(test)]
 mod simulate;
@@ -128,6 +129,7 @@ pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
 pub use self::secret_file::{SecretFile, has_version, is_secret_file};
 pub use self::serving::ServingCertificate;
 pub use self::shape::DocumentError;
+pub use self::shared_ca::{SharedCa, is_new_ca, shares_ca};
 pub use self::steps::Step;
 pub use self::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,

@@ -5,6 +5,7 @@ mod access;
 mod predicted;
 mod refusals;
 mod rotations;
+pub(in crate::resources) mod shared_ca;
 
 use planner::kubernetes::Refusal;
 use serde_json::{Value as Json, json};
