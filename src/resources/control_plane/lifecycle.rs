@@ -158,6 +158,7 @@ impl HostResource for ControlPlane {
         }
         change.private.approved = step_plan.approved;
         change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
+        change.steps.extend(step_plan::retired_cas(prior, planned));
         found
     }
 
@@ -271,7 +272,10 @@ impl HostResource for ControlPlane {
             network = check_network(fleet, &needs, of, awaited).await?;
         }
         let mut world = World::new(fleet, &mut etcd, run_config, layouts, leaves);
-        let converged = converge_with_rotation(&mut world, run).await;
+        let mut converged = converge_with_rotation(&mut world, run).await;
+        if converged.stopped.is_none() && !leaves {
+            converged.stopped = world.remove_retired_cas(run).await;
+        }
         let reported = converged.observed.iter().filter(|_| !leaves);
         let reported = reported.flat_map(|it| warnings(&desired, it));
         // The plan has reported the others.

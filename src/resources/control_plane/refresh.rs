@@ -5,7 +5,7 @@ use tfplugin::value::Value;
 use super::model::ControlPlaneModel;
 use super::{ControlPlane, PrivateState, authentication, imported, recovery, remember};
 use crate::actions::is_former;
-use crate::actions::kubernetes::{Access, binding_drift, drift, observe_all};
+use crate::actions::kubernetes::{Access, binding_drift, drift, observe_all, retired_ca_drift};
 use crate::engine::Fleet;
 use crate::resources::fleet::Ready;
 use crate::resources::health::Refreshed;
@@ -32,13 +32,14 @@ pub(super) async fn refresh(
         binding_drift(fleet, &access),
         authentication::warnings(fleet, &run_config)
     );
+    let retired = retired_ca_drift(fleet, &run_config, &layouts, &observations).await;
     let left = private.begun.drift(&mut observations);
     layouts.retain(|key, _| !is_former(key));
     unchecked.retain(|key, _| !is_former(key));
     private.unreachable.extend(unchecked.keys().cloned());
     remember(private, &observations, &locations);
     let found = left.into_iter().chain(drift(&run_config, &layouts, &observations));
-    state.drift = Value::Known(found.chain(binding).collect());
+    state.drift = Value::Known(found.chain(binding).chain(retired).collect());
     recovery::read_bundle(state, &observations, unchecked.is_empty());
     imported::learn(state, &observations);
     Refreshed { warnings, unchecked, ..Refreshed::default() }

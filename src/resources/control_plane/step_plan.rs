@@ -15,7 +15,7 @@ use tfplugin::value::Value;
 use super::ControlPlane;
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
-use crate::actions::kubernetes::is_binding_drift;
+use crate::actions::kubernetes::{RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::resources::host_resource::{PlannedSteps, may_be_others};
 
@@ -39,6 +39,21 @@ pub(super) fn step_plan(
         approved.add(Kind::Remove, [key.as_str()]);
     }
     PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
+}
+
+/// Returns the step that removes retired CAs if the refresh found one, a rotation ends, or a restore may bring one back.
+pub(super) fn retired_cas(
+    prior: Option<&ControlPlaneModel>,
+    planned: &ControlPlaneModel,
+) -> Option<String> {
+    let prior = prior?;
+    let cas = prior.cas();
+    let has_rotated = cas.is_managed() || cas.generations.iter().any(|it| it.1 != Value::Known(1));
+    let drops_previous = |it: &ControlPlaneModel| it.trust_previous_ca == Value::Known(false);
+    let ends = drops_previous(planned) && !drops_previous(prior);
+    let is_restored = prior.etcd.or_default().generation != planned.etcd.or_default().generation;
+    let was_found = prior.drift.or_default().iter().any(|it| it == RETIRED_CA_DRIFT);
+    (was_found || has_rotated && (ends || is_restored)).then(|| RemoveRetiredCas.to_string())
 }
 
 /// Hosts on which an apply that was stopped has begun a node, unless they are wanted again.

@@ -48,3 +48,20 @@ async fn refuses_loss_of_keys() {
     let at_once = json!({"rotations": {"service_account_key": 2}, trust: false});
     check_change(json!({}), at_once, trust, "the tokens of all pods").await;
 }
+
+#[tokio::test]
+async fn lists_removal_of_retired_cas() {
+    let open = json!({"rotations": {"front_proxy_ca": 2}});
+    let ended = edited(open.clone(), &json!({"trust_previous_ca": false}));
+    let restored = edited(ended.clone(), &json!({"etcd": etcd(json!({"generation": 1}))}));
+    for (prior, edit, is_listed) in [
+        (&json!({}), &open, false),
+        (&open, &ended, true),
+        (&ended, &ended, false),
+        (&ended, &restored, true),
+    ] {
+        let steps = reported(Some(prior), edit).await.steps;
+        let is_last = steps.last().is_some_and(|it| it.starts_with("remove retired CAs"));
+        assert_eq!(is_last, is_listed, "{prior} to {edit}");
+    }
+}
