@@ -33,6 +33,8 @@ model! {
         hosts: Value<BTreeMap<String, ControlPlaneAccessHostModel>> = required().check(not_empty()),
         /// Port of the API servers.
         port: Value<u16> = optional(),
+        /// The `generation` of the last restore of etcd, so that node pools follow a restore. Null before the first one.
+        etcd_generation: Value<i64> = optional(),
     }
 }
 

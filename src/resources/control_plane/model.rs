@@ -241,6 +241,14 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
         ca_certificate: model.ca_certificate.clone(),
         hosts: Value::Known(hosts),
         port: model.port.clone(),
+        etcd_generation: match &model.etcd {
+            Value::Unknown => Value::Unknown,
+            // Null rather than 0, as in the states of earlier provider versions.
+            etcd => match etcd.or_default().generation {
+                Value::Known(0) => Value::Null,
+                generation => generation,
+            },
+        },
     });
 }
 

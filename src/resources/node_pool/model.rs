@@ -33,7 +33,7 @@ model! {
         /// Unique in the cluster. Nodes have it in the label `node-restriction.kubernetes.io/ha-pool`.
         name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, none at the ends", |it| it.parse::<ClusterName>().is_ok())),
         /// The control plane: `access` of an `ha_control_plane`.
-        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("for another endpoint or CA, nodes are drained and restarted"),
+        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("for another endpoint or CA, nodes are drained and restarted; after a restore, Node objects and add-ons are repaired"),
         /// Version of the kubelets: of the minor of the control plane, or of one of the three before.
         version: Value<String> = required().changes(ROLLS).check(text("a version such as `1.34.4`, of a minor that `ha_control_plane` knows", |it| it.parse::<Version>().is_ok_and(|it| it.check_known().is_ok()))),
         /// Nodes by their names in Kubernetes.

@@ -22,14 +22,19 @@ pub(super) fn step_plan(
     let (nothing, mut observed) = (NodePoolModel::default(), Observed::default());
     let prior = prior.unwrap_or(&nothing);
     let [was, is] = [prior, planned].map(|it| it.control_plane.or_default());
+    // A restore brings back the objects of its snapshot.
+    let is_restored = was.etcd_generation != is.etcd_generation;
     let has_same_cluster = (was.endpoint, was.ca_certificate, &prior.registry)
         == (is.endpoint, is.ca_certificate, &planned.registry);
     let has_same_binaries =
         prior.version == planned.version && prior.container_runtime == planned.container_runtime;
     let has_same_addons = (&prior.network_addons, &prior.kube_proxy, &prior.version)
         == (&planned.network_addons, &planned.kube_proxy, &planned.version);
-    let objects =
-        if has_same_cluster && has_same_addons { Progress::Done } else { Progress::Pending };
+    let objects = if has_same_cluster && has_same_addons && !is_restored {
+        Progress::Done
+    } else {
+        Progress::Pending
+    };
     let mut cluster = Cluster {
         version: desired.version,
         free_ranges: usize::MAX,

@@ -65,3 +65,12 @@ async fn lists_removal_of_retired_cas() {
         assert_eq!(is_last, is_listed, "{prior} to {edit}");
     }
 }
+
+#[tokio::test]
+async fn publishes_restore_in_access() {
+    for (generation, expected) in [(0, Value::Null), (1, Value::Known(1))] {
+        let edit = json!({"etcd": etcd(json!({"generation": generation}))});
+        let access = reported(Some(&json!({})), &edit).await.planned.access;
+        assert_eq!(access.or_default().etcd_generation, expected);
+    }
+}
