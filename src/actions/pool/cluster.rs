@@ -132,7 +132,10 @@ pub(super) async fn changes(
     Ok(wanted
         .into_iter()
         .zip(found)
-        .filter_map(|(it, found)| it.change(found.as_ref(), leaves).map(|change| (it, change)))
+        .filter_map(|(it, found)| {
+            let change = it.change(found.as_ref(), leaves)?;
+            Some((it.keeping_edits(&found.unwrap_or_default()), change))
+        })
         .collect())
 }
 

@@ -49,8 +49,7 @@ impl Object {
     ) -> Self {
         (body["apiVersion"], body["kind"], body["metadata"]["name"]) =
             (version.into(), kind.into(), name.into());
-        body["metadata"]["annotations"][DIGEST] =
-            hex(&Sha256::digest(body.to_string())[..16]).into();
+        body["metadata"]["annotations"][DIGEST] = digest(&body.to_string()).into();
         let root = if version == "v1" { "api" } else { "apis" };
         let scope =
             if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
@@ -86,6 +85,39 @@ impl Object {
         ((is_owner || is_free) && [DIGEST, OWNER].iter().any(|it| found[it] != own[it]))
             .then_some(Change::Apply)
     }
+
+    /// Keeps the edits in `found` if this is the ConfigMap of kube-proxy and only the CA in its kubeconfig has to change.
+    #[must_use]
+    pub fn keeping_edits(mut self, found: &Value) -> Self {
+        let (Some(old), Some(new)) = (embedded_ca(found), embedded_ca(&self.body)) else {
+            return self;
+        };
+        let (new, mut plain) = (new.to_owned(), self.body.clone());
+        if let Some(metadata) = plain["metadata"].as_object_mut() {
+            metadata.remove("annotations");
+        }
+        if found["metadata"]["annotations"][DIGEST] == digest(&plain.to_string().replace(&new, old))
+        {
+            for (key, value) in self.body["data"].as_object_mut().into_iter().flatten() {
+                if let Some(edited) = found["data"][key].as_str() {
+                    *value = edited.replace(old, &new).into();
+                }
+            }
+        }
+        self
+    }
+}
+
+fn digest(body: &str) -> String {
+    hex(&Sha256::digest(body)[..16])
+}
+
+/// Returns the CA in the kubeconfig of kube-proxy, in base64. An edit may have turned the kubeconfig into YAML.
+fn embedded_ca(config_map: &Value) -> Option<&str> {
+    let kubeconfig = config_map["data"]["kubeconfig.conf"].as_str()?;
+    let (_, rest) = kubeconfig.split_once("certificate-authority-data")?;
+    rest.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it))
+        .find(|it| !it.is_empty())
 }
 
 /// The merge patch that leaves an object to the next pool that wants it.
@@ -224,6 +256,37 @@ pub fn token(id: &str, secret: &str, expiration: &str) -> Object {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keeps_edits_of_kube_proxy_when_only_ca_changes() {
+        let of = |ca: &str, pods: &str| {
+            let cluster = ClusterSettings {
+                name: "prod".to_owned(),
+                version: "1.34.4".parse().unwrap(),
+                endpoint: "api.example.test:6443".to_owned(),
+                ca: ca.to_owned(),
+                service_cidrs: vec!["10.96.0.0/12".parse().unwrap()],
+                pod_cidrs: vec![pods.parse().unwrap()],
+                domain: "cluster.local".to_owned(),
+                controller_arguments: Vec::new(),
+            };
+            let mut all = crate::pool::addons(&cluster, "a", "registry.k8s.io", true, true);
+            all.retain(|it| it.title() == "ConfigMap kube-proxy");
+            all.remove(0)
+        };
+        let edited = |object: Object| {
+            let mut body = object.body;
+            body["data"]["config.conf"] = "mode: nftables".into();
+            let kubeconfig = text(&body["data"]["kubeconfig.conf"]).replace("api.", "other.");
+            body["data"]["kubeconfig.conf"] = kubeconfig.into();
+            body
+        };
+        let (found, rotated) =
+            (edited(of("first", "10.244.0.0/16")), of("second", "10.244.0.0/16"));
+        assert_eq!(rotated.clone().keeping_edits(&found).body, edited(rotated));
+        let moved = of("second", "10.245.0.0/16");
+        assert_eq!(moved.clone().keeping_edits(&found).body, moved.body);
+    }
 
     #[test]
     fn changes_only_own_objects() {
