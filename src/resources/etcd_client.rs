@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use formats::renewal::ETCD_CLIENT;
 use tfplugin::api::{Context, Ephemeral, Opened};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
@@ -26,7 +27,7 @@ model! {
         /// The cluster: `access` of an `ha_etcd_cluster`.
         cluster: Value<EtcdAccessModel> = required().from_resource(),
         /// Common name of the certificate: the user whom etcd knows, once its authentication is switched on.
-        user: Value<String> = optional().default("root").check(crate::resources::client_certificate::user()),
+        user: Value<String> = optional().default("root").check(crate::resources::client_certificate::user()).check(text("a name other than `kube-apiserver-etcd-client`, which is reserved for API servers", |it| it != ETCD_CLIENT)),
         /// How long the certificate is valid, from `10m` to `24h`.
         ttl: Value<Duration> = optional().default("1h").check(crate::resources::client_certificate::ttl()),
         /// URLs of the members.
@@ -73,5 +74,25 @@ impl Ephemeral for EtcdClient {
         model.client_certificate = Value::Known(certificate);
         model.client_key = Value::Known(Secret::new(key));
         Ok(Opened { value: model, lease: (), renew_at: None, diags: Diagnostics::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tfplugin::model::Model as _;
+    use tfplugin::plan::check;
+    use tfplugin::wire::notation::datum;
+
+    use super::*;
+
+    /// The hosts of etcd would renew such a certificate on request, again and again.
+    #[test]
+    fn refuses_user_of_api_servers() {
+        let schema = EtcdClientModel::schema(0);
+        for (user, is_refused) in [("root", false), (ETCD_CLIENT, true)] {
+            let config = datum(&json!({"cluster": "?", "user": user}), schema.ty());
+            assert_eq!(check(&schema.attributes, &config).has_errors(), is_refused, "{user}");
+        }
     }
 }
