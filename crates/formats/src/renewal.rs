@@ -36,6 +36,9 @@ pub struct Approver {
     pub pki: String,
     /// As whom it asks.
     pub group: String,
+    /// The DNS names of `serving_certificates`, which may begin with `*.`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub serving_names: Vec<String>,
 }
 
 /// Where the newest CA is, which during a rotation is not yet the one in this directory.

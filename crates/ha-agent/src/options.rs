@@ -43,7 +43,7 @@ pub(super) enum Subcommand {
     CheckBackends(Nginx),
     Backup(BackupDaemon),
     /// Renew certificates, below this root.
-    Renew(formats::renewal::Settings, Option<PathBuf>),
+    Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
     Version,
 }
 
@@ -136,7 +136,7 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
             let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
             let root = arguments.next().map(PathBuf::from);
             let is_valid = is_root(root.as_ref()) && arguments.next().is_none();
-            return is_valid.then_some(Subcommand::Renew(settings, root));
+            return is_valid.then_some(Subcommand::Renew(Box::new(settings), root));
         }
         "launch" => {
             let mut number = || arguments.next()?.into_string().ok();

@@ -72,6 +72,7 @@ impl RunConfig {
             own => layout.ca(own),
         };
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
+        let serving = self.desired.serving_certificates.iter();
         let settings = lifetime.map(|lifetime| renewal::Settings {
             lock: record_name(&self.own.claim),
             lifetime,
@@ -85,6 +86,7 @@ impl RunConfig {
                 server: self.desired.socket(layout.placement),
                 pki: self.cas().directory,
                 group: super::ADMINISTRATORS.to_owned(),
+                serving_names: serving.flat_map(|it| it.names.clone()).collect(),
             }),
         });
         let of = format!("kubernetes-{}", self.desired.name);

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
-use super::serving_request::{check, items, names_in};
+use super::serving_request::{Reserved, check, items, names_in};
 use crate::daemon::log;
 use crate::error::chain;
 use crate::path_handle::{HostPath, Root};
@@ -55,7 +55,7 @@ pub(super) async fn run(root: &Root, settings: &Approver) {
 
 impl State<'_> {
     async fn session(&mut self) -> Result<(), Box<dyn Error>> {
-        let Approver { server, pki, group } = self.settings;
+        let Approver { server, pki, group, .. } = self.settings;
         let (stream, _) = forward::connect(&server.to_string()).await?;
         let ca = super::find(self.root, &HostPath::parse(format!("{pki}/ca").as_bytes())?)?;
         let trusted = read_pem(self.root, format!("{pki}/ca.crt").as_bytes())?;
@@ -113,8 +113,7 @@ impl State<'_> {
         }
         let nodes = api.list("/api/v1/nodes", "").await?;
         let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
-        let mut reserved =
-            names_in(&own).ok_or("the certificate of the API server cannot be read")?;
+        let api_names = names_in(&own).ok_or("the certificate of the API server cannot be read")?;
         let servers = api
             .request(
                 Request::Get,
@@ -123,7 +122,12 @@ impl State<'_> {
             .await?
             .unwrap_or_default();
         let servers = items(&servers["endpoints"]).flat_map(|it| items(&it["addresses"]));
-        reserved.extend(servers.filter_map(Value::as_str).map(str::to_owned));
+        let servers = servers.filter_map(|it| it.as_str()?.parse().ok());
+        let reserved = Reserved {
+            api_names,
+            serving_names: self.settings.serving_names.clone(),
+            servers: servers.chain([self.settings.server.ip()]).collect(),
+        };
 
         let logged = std::mem::take(&mut self.pending);
         for request in requests {

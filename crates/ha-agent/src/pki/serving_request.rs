@@ -13,6 +13,31 @@ use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
 
 const USAGES: [&str; 3] = ["server auth", "digital signature", "key encipherment"];
+/// The DNS names under which Prometheus verifies the metrics of these components.
+const COMPONENTS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+
+/// The names and addresses by which clients identify the control plane.
+pub(super) struct Reserved {
+    /// The names and addresses in the certificate of the API server.
+    pub(super) api_names: Vec<String>,
+    /// The names of `serving_certificates`.
+    pub(super) serving_names: Vec<String>,
+    /// The addresses of all API servers.
+    pub(super) servers: Vec<IpAddr>,
+}
+
+impl Reserved {
+    /// Returns true if the name is reserved literally, rather than by a wildcard.
+    fn contains(&self, name: &str) -> bool {
+        COMPONENTS.contains(&name)
+            || self.api_names.iter().chain(&self.serving_names).any(|it| it == name)
+            || name.parse().is_ok_and(|it| self.servers.contains(&it))
+    }
+}
+
+fn matches_wildcard(patterns: &[String], name: &str) -> bool {
+    name.split_once('.').is_some_and(|(_, parent)| patterns.contains(&format!("*.{parent}")))
+}
 
 /// The elements of a list that may be left out.
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -59,8 +84,8 @@ fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
     }
 }
 
-/// Why a CertificateSigningRequest is not approved. `reserved` are the names and addresses of the API.
-pub(super) fn check(request: &Value, nodes: &[Value], reserved: &[String]) -> Result<(), String> {
+/// Why a CertificateSigningRequest is not approved.
+pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Result<(), String> {
     let is_plain =
         |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
     let spec = &request["spec"];
@@ -83,19 +108,27 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &[String]) -> Re
     for asked in names.ok_or("its subject or its extensions are not those of that kubelet")? {
         let reports =
             |node: &&Value| items(&node["status"]["addresses"]).any(|it| it["address"] == asked);
-        let wildcard = asked.split_once('.').map(|it| format!("*.{}", it.1));
-        let is_reserved = reserved.iter().any(|it| *it == asked || Some(it) == wildcard.as_ref());
         let is_granted =
             match (own["metadata"]["labels"][ADDRESS_LABEL].as_str(), asked.parse::<IpAddr>()) {
                 // Its pool vouches for it, also on a host of the control plane.
                 (Some(label), Ok(address)) => label == address_label(address),
-                (Some(_), Err(_)) => asked == name,
+                // A host of the control plane has the key of the API server anyway.
+                (Some(label), Err(_)) => {
+                    let is_server = reserved.servers.iter().any(|it| label == address_label(*it));
+                    asked == name && (is_server || !reserved.contains(&asked))
+                }
                 (None, _) => {
+                    // The wildcard certificate of a company often covers the names of its machines.
+                    let is_reserved = reserved.contains(&asked)
+                        || matches_wildcard(&reserved.api_names, &asked)
+                        || asked != name && matches_wildcard(&reserved.serving_names, &asked);
                     is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports)
                 }
             };
         if !is_granted {
-            return Err(format!("{asked:?} is not a name or address of that node alone"));
+            return Err(format!(
+                "{asked:?} is reserved for the control plane, or is not a name or address of that node alone"
+            ));
         }
     }
     Ok(())
@@ -128,12 +161,41 @@ mod tests {
         let claimed = "b 10.0.0.2 b.internal a 10.0.0.100 ::ffff:10.0.0.100 kubernetes Kubernetes. *.default x.api.test";
         let nodes =
             [node("a", Some("10.0.0.1"), "a 10.0.0.1 10.0.0.9 more"), node("b", None, claimed)];
-        check(
-            request,
-            &nodes,
-            &["10.0.0.1", "10.0.0.100", "kubernetes", "*.api.test"].map(str::to_owned),
-        )
-        .is_ok()
+        check(request, &nodes, &reserved()).is_ok()
+    }
+
+    fn reserved() -> Reserved {
+        Reserved {
+            api_names: ["10.0.0.100", "kubernetes", "cp1", "*.api.test"].map(str::to_owned).into(),
+            serving_names: ["k8s.example.test", "*.company.test"].map(str::to_owned).into(),
+            servers: vec![IpAddr::from([10, 0, 0, 1])],
+        }
+    }
+
+    #[test]
+    fn reserves_names_of_control_plane() {
+        let (kubeadm, worker, server) = (None, Some("10.0.0.2"), Some("10.0.0.1"));
+        for (label, name, asked, expected) in [
+            (kubeadm, "b", "kube-scheduler", false),
+            (kubeadm, "b", "kube-controller-manager", false),
+            (kubeadm, "b", "k8s.example.test", false),
+            (kubeadm, "b", "k8s.company.test", false),
+            (kubeadm, "b", "10.0.0.1", false),
+            (kubeadm, "b.company.test", "10.0.0.2", true),
+            (kubeadm, "b.api.test", "10.0.0.2", false),
+            (worker, "kubernetes", "10.0.0.2", false),
+            (worker, "kube-scheduler", "10.0.0.2", false),
+            (worker, "k8s.example.test", "10.0.0.2", false),
+            (worker, "w1.api.test", "10.0.0.2", true),
+            (server, "cp1", "10.0.0.1", true),
+        ] {
+            let node = json!({
+                "metadata": { "name": name, "labels": { ADDRESS_LABEL: label } },
+                "status": { "addresses": [{ "address": name }, { "address": asked }] },
+            });
+            let checked = check(&request(name, asked), &[node], &reserved());
+            assert_eq!(checked.is_ok(), expected, "{name}: {asked}");
+        }
     }
 
     #[test]
