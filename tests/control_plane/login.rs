@@ -51,8 +51,8 @@ impl Dex {
         assert!(!fs::read_to_string(file).unwrap().contains(url));
     }
 
-    /// By the authorization code flow, with curl as the browser.
-    fn token(&self, on: &ControlPlaneEnv) -> Value {
+    /// By the authorization code flow, with curl as the browser. Dex copies `nonce` into the claim of that name.
+    pub(super) fn token(&self, on: &ControlPlaneEnv, nonce: &str) -> Value {
         let curl = |arguments: &[&str]| {
             let mut command = Command::new("curl");
             command.args(["-sL", "--noproxy", "*", "--cacert"]).arg(on.path("dex.crt"));
@@ -60,7 +60,9 @@ impl Dex {
         };
         let url = &self.url;
         let client = format!("client_id=kubernetes&redirect_uri={url}/done");
-        let login = format!("{url}/auth?{client}&response_type=code&scope=openid+email+groups");
+        let login = format!(
+            "{url}/auth?{client}&response_type=code&scope=openid+email+groups&nonce={nonce}"
+        );
         let end = curl(&["-o", "/dev/null", "-w", "%{url_effective}", &login]);
         let (_, code) = end.split_once("/done?").expect(&end);
         let form = format!("{client}&client_secret=secret&grant_type=authorization_code&{code}");
@@ -72,7 +74,7 @@ impl Dex {
     pub(super) fn grants_rights_of_group(&self, on: &ControlPlaneEnv) {
         let credential = json!({
             "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",
-            "status": {"token": self.token(on)},
+            "status": {"token": self.token(on, "1")},
         });
         let plugin = on.path("programs/kubectl-oidc_login");
         let check = format!("[ \"$2\" = --oidc-issuer-url={} ]", self.url);

@@ -8,6 +8,7 @@ mod cas;
 mod company;
 mod credentials;
 mod lifecycle;
+mod lockouts;
 mod login;
 mod monitoring;
 mod nodes;

@@ -1,0 +1,3 @@
+//! Sequences of rotations, restores and recoveries that locked the operator out, or left access that should have ended.
+
+mod access;
