@@ -35,9 +35,10 @@ resource "ha_etcd_cluster" "this" {
   environment_wo_version = var.etcd_environment_wo_version
   certificates           = var.etcd_certificates
 
-  ca                = var.etcd_ca == null ? null : merge(var.etcd_ca, { private_key_wo = var.ca_private_keys_wo.etcd })
-  rotations         = var.etcd_rotations
-  trust_previous_ca = var.etcd_trust_previous_ca
+  ca                   = var.etcd_ca == null ? null : merge(var.etcd_ca, { private_key_wo = var.ca_private_keys_wo.etcd })
+  rotations            = var.etcd_rotations
+  trust_previous_ca    = var.etcd_trust_previous_ca
+  clients_trust_new_ca = var.etcd_clients_trust_new_ca
 
   restore             = var.restore
   lost_hosts          = var.lost_hosts

@@ -742,6 +742,12 @@ variable "etcd_trust_previous_ca" {
   default     = null
 }
 
+variable "etcd_clients_trust_new_ca" {
+  description = "States that control planes which cannot be reached have the new CA of etcd, or no longer exist."
+  type        = bool
+  default     = null
+}
+
 variable "ca_private_keys_wo" {
   description = "Private keys of `ca` and `etcd_ca` in PEM. They are not in the state."
   type        = object({ control_plane = optional(string), etcd = optional(string) })

@@ -1,16 +1,18 @@
 //! Which CAs an etcd cluster or a control plane has, and how that may change.
 
+mod plan;
+
 use planner::pki::Certificate;
-use planner::pki::rotation::{CaSpec, CaSpecs, MAIN, Phase, Signer, issuers};
-use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use planner::pki::rotation::{CaSpec, CaSpecs, MAIN, Signer, issuers};
+use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+pub(super) use self::plan::{CaPlan, Known};
 use super::checks::document_size;
 use super::explain::refused;
 use super::pem::{check_key, clean, signing_key};
-use crate::actions::ca_rotation::UNFINISHED;
 
 pub(super) const ROTATES: &str =
     "the new CA is trusted next to the previous one, for which services restart one at a time";
@@ -24,6 +26,7 @@ model! {
     /// A CA that is not made by the hosts.
     pub(crate) struct CaModel {
         /// Its certificate in PEM; for an intermediate CA, with those above it up to the root. Leave it out to get `ca_signing_request`.
+        /// The certificate of the previous CA reverses an open rotation, and needs no key.
         certificate: Value<String> = optional().check(document_size()),
         /// Its private key in PEM, not encrypted. It is not in the state. Leave it out for a certificate that was issued for
         /// `ca_signing_request`.
@@ -41,17 +44,6 @@ pub(super) struct Cas {
     pub(super) generations: Vec<(&'static str, Value<i64>)>,
     pub(super) own: Value<CaModel>,
     pub(super) trusts_previous: Value<bool>,
-}
-
-/// What an apply does to them.
-#[derive(Default)]
-pub(super) struct CaPlan {
-    pub(super) steps: Vec<String>,
-    pub(super) errors: Diagnostics,
-    /// `ca_certificate` and `ca_signing_request` may change.
-    pub(super) changes_outputs: bool,
-    /// What hosts keep may change.
-    pub(super) changes_keys: bool,
 }
 
 /// A number of an object `rotations`, which may be left out or unknown itself.
@@ -133,15 +125,18 @@ impl Cas {
         }))
     }
 
-    /// For a run, where all is known.
-    pub(super) fn specs(&self) -> Result<CaSpecs, Diagnostic> {
+    /// Returns the spec of each CA. All values must be known. `prior` is the state before an update.
+    pub(super) fn specs(&self, prior: Option<&Self>) -> Result<CaSpecs, Diagnostic> {
         let own = self.signer()?;
+        let removed = prior.filter(|_| own.is_none()).and_then(|it| it.signer().ok()?);
+        let removed = removed.map(|it| it.certificate);
         let spec = |(name, generation): &(&'static str, Value<i64>)| {
             (
                 *name,
                 CaSpec {
                     generation: generation.or_default().try_into().unwrap_or(1),
                     own: own.clone().filter(|_| *name == MAIN),
+                    removed: removed.clone().filter(|_| *name == MAIN),
                     wants_request: *name == MAIN
                         && self.own.known().is_some_and(|it| it.private_key_wo_version.is_null()),
                     trusts_previous: self.trusts_previous != Value::Known(false),
@@ -150,58 +145,7 @@ impl Cas {
         };
         Ok(self.generations.iter().map(spec).collect())
     }
-
-    /// From those of the state, and its `drift`.
-    pub(super) fn plan(&self, prior: &Self, drift: &[String]) -> CaPlan {
-        let mut plan = CaPlan::default();
-        let mut refuse =
-            |at: &str, why: &str| plan.errors.push(refused(self.what, Some(Path::root(at)), why));
-        let [was, is] = [prior, self].map(|it| Some(it.signer().ok()??.certificate));
-        let mut begins = is.is_some() && was != is;
-        for ((name, before), (_, after)) in
-            prior.generations.iter().zip(&self.generations).filter(|it| it.1.1.is_known())
-        {
-            begins |= before < after;
-            if after < before {
-                refuse(
-                    "rotations",
-                    &format!(
-                        "An earlier CA cannot come back. Set `{}` to {} or more.",
-                        name.replace('-', "_"),
-                        before.or_default()
-                    ),
-                );
-            } else if before < after && *name == MAIN && is.is_some() && was == is {
-                refuse(
-                    "rotations",
-                    "The CA is that of `ca.certificate`. Replace that certificate instead, or remove `ca`.",
-                );
-            }
-        }
-        let ends = self.trusts_previous == Value::Known(false);
-        if begins && ends {
-            refuse(
-                "trust_previous_ca",
-                "It is false while a new CA comes, so all clients would be refused at once. Set it to true for this apply, and to false when they have the new `ca_certificate`.",
-            );
-        }
-        let has_rotated =
-            prior.is_managed() || prior.generations.iter().any(|it| it.1 != Value::Known(1));
-        let may_end = has_rotated
-            && prior.trusts_previous != Value::Known(false)
-            && (ends || self.trusts_previous.is_unknown());
-        let phases =
-            [(begins, [Phase::Trust, Phase::Publish]), (may_end, [Phase::Switch, Phase::Drop])];
-        plan.steps =
-            phases.iter().filter(|it| it.0).flat_map(|it| it.1.map(|it| it.to_string())).collect();
-        plan.changes_outputs = may_end
-            || self.own != prior.own
-            || self.generations.first() != prior.generations.first()
-            || drift.iter().any(|it| it.ends_with(UNFINISHED));
-        plan.changes_keys = plan.changes_outputs || self.generations != prior.generations;
-        plan
-    }
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -25,9 +25,9 @@ mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use planner::kubernetes::Settings;
-use planner::kubernetes::UnmanagedEncryption;
+use planner::kubernetes::{Rotation, Settings, UnmanagedEncryption};
 use planner::pki::rotation::issuers;
+use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -35,7 +35,7 @@ use tfplugin::path::Path;
 use self::model::ControlPlaneModel;
 use super::begun::Begun;
 use super::host_key_pins::{HostKeyPins, Locations};
-use crate::actions::kubernetes::HostObservation;
+use crate::actions::kubernetes::{HostObservation, ca_statuses, key_rotation};
 use crate::engine::ApprovedChanges;
 
 /// The resource.
@@ -64,6 +64,12 @@ pub(super) struct PrivateState {
     /// Hosts on which an apply that was stopped has begun a node.
     #[serde(default)]
     begun: Begun,
+    /// The status of each CA when a host last reported it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    cas: CaStatuses,
+    /// The state of the keyring when a node last reported it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_rotation: Option<Rotation>,
 }
 
 /// What the API server of a node ran.
@@ -87,12 +93,17 @@ fn other_ca(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Di
     let (was, is) = (prior.etcd.known()?, planned.etcd.known()?);
     let (before, after) = (was.ca_certificate.known()?, is.ca_certificate.known()?);
     let is_same = before == after || issuers(before).iter().any(|it| issuers(after).contains(it));
-    if is_same || was.generation != is.generation {
+    // An unknown value is not compared: Terraform plans again during the apply.
+    let is_same_cluster = was.id == is.id || is.id.is_unknown();
+    // A cluster that is created again with its `restore` unchanged has a new id and a new CA, and the data of a snapshot.
+    let is_created_again = (was.name == is.name || is.name.is_unknown())
+        && is.generation.known().is_some_and(|it| 0 < *it);
+    if is_same || is_same_cluster || is_created_again || was.generation != is.generation {
         return None;
     }
-    let detail = "Its CA is another one, and its `generation` is the same: this is another cluster, whose data is not that of this control plane.";
+    let detail = "Its `id` and its CA are different, and its `generation` is the same: this is another cluster, whose data is not that of this control plane.";
     let error = Diagnostic::error("The control plane cannot move to another etcd", detail);
-    Some(error.at(Path::root("etcd")).hint("Set it back, or create a second control plane."))
+    Some(error.at(Path::root("etcd")).hint("Set it back, restore a snapshot into it with a higher `restore.generation`, or create a second control plane."))
 }
 
 fn remember(
@@ -100,6 +111,11 @@ fn remember(
     observations: &BTreeMap<String, HostObservation>,
     locations: &Locations,
 ) {
+    private.key_rotation = key_rotation(observations).or(private.key_rotation);
+    let cas = ca_statuses(observations);
+    if !cas.is_empty() {
+        private.cas = cas;
+    }
     for (key, observation) in observations {
         private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, is_current }) = observation.running() {

@@ -21,13 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use planner::etcd::{Cluster, Refusal, Settings};
+use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
 
 use self::listed::Listed;
 use self::model::{EtcdClusterModel, keys, members};
 use super::begun::Begun;
 use super::host_key_pins::{HostKeyPins, Locations};
-use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig};
+use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
 use crate::engine::ApprovedChanges;
 
 /// The resource.
@@ -59,6 +60,9 @@ pub(super) struct PrivateState {
     /// Hosts on which an apply that was stopped has begun a member.
     #[serde(default)]
     begun: Begun,
+    /// The status of each CA when a host last reported it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    cas: CaStatuses,
     /// The quota is used up.
     #[serde(default)]
     is_full: bool,
@@ -111,6 +115,10 @@ pub(super) fn remember(
         (&degraded::corrupt(cluster), damaged),
         is_member,
     );
+    let cas = ca_statuses(observations);
+    if !cas.is_empty() {
+        private.cas = cas;
+    }
     for (key, observation) in observations {
         private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, address, is_current }) = observation.running() {

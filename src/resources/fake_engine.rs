@@ -113,6 +113,30 @@ impl Terraform {
         let client = self.client(machines);
         self.refresh(&client).await?;
         let Some(config) = config else { return self.destroy(&client).await };
+        self.plan_and_apply(client, config).await
+    }
+
+    /// `terraform apply -refresh=false`.
+    pub(super) async fn apply_stale(
+        &mut self,
+        machines: &impl SimulatedHosts,
+        config: &Json,
+    ) -> Outcome {
+        self.plan_and_apply(self.client(machines), config).await
+    }
+
+    /// `terraform plan`, for its errors.
+    pub(super) async fn plan_only(
+        &mut self,
+        machines: &impl SimulatedHosts,
+        config: &Json,
+    ) -> Outcome {
+        let client = self.client(machines);
+        self.refresh(&client).await?;
+        self.plan(&client, &self.config(config)).await.map(drop)
+    }
+
+    async fn plan_and_apply(&mut self, client: Client, config: &Json) -> Outcome {
         self.configured = Some(config.clone());
         let config = self.config(config);
         let planned = self.plan(&client, &config).await?;

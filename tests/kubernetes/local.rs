@@ -163,6 +163,7 @@ impl Local {
             },
             own,
             known: None,
+            clients_trust_new_ca: false,
             generation: 0,
             last: BTreeMap::new(),
             hosts: Arc::clone(&self.hosts),

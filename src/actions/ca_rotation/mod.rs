@@ -5,53 +5,29 @@
 //! these restart next.
 #![expect(clippy::disallowed_methods, reason = "judges and dates CAs by the clock")]
 
+mod phases;
 mod ring;
+mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use host::messages::FactsRequest;
 use host::{File, Host, HostError, HostName, Locked};
-use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, Signer, restart_mark};
-use planner::pki::{Certificate, CertificateSpec};
+use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, RotationError, Signer, restart_mark};
+use planner::pki::transition::{CaStatus, CaStatuses};
+use planner::pki::{Certificate, CertificateSpec, Digest, Found, Profile};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
+pub use self::phases::{Holders, Rotates, approve_removal, converge_with_rotation, repair_cas};
 pub(super) use self::ring::{RING, Ring};
-use super::is_former;
-use crate::engine::{Converged, Fleet, Run, Stopped, World, converge, most_severe};
+use crate::engine::{Fleet, most_severe};
 
 /// Among the certificates.
 pub(super) const MARK: &str = "ca-rotation.mark";
 /// As the end of a sentence of `drift`.
 pub const UNFINISHED: &str = "a rotation of CAs is not finished, or its files were edited";
-
-/// A world that has CAs.
-pub trait Rotates: World {
-    /// Begins the next phase. False: none is due.
-    fn advance_cas(&mut self) -> impl Future<Output = Result<bool, HostError>> + Send;
-}
-
-/// [`converge`], and again after each phase.
-pub async fn converge_with_rotation<W: Rotates>(
-    world: &mut W,
-    run: &Run,
-) -> Converged<W::Observed, W::Step> {
-    loop {
-        let mut converged = converge(world, run).await;
-        if converged.stopped.is_none() {
-            match world.advance_cas().await {
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(source) => {
-                    converged.stopped =
-                        Some(Stopped::Host { step: "begin the next phase".to_owned(), source });
-                }
-            }
-        }
-        return converged;
-    }
-}
 
 /// The CAs of one resource.
 pub(super) struct CaSet<'a> {
@@ -94,6 +70,43 @@ impl Rotation {
 /// Hosts of the resource that answered, by the keys of the fleet.
 pub(super) type Seen<'a> = BTreeMap<&'a String, &'a Rotation>;
 
+/// The CAs on one host.
+pub(super) struct HostCas<'a> {
+    pub(super) rotation: &'a Rotation,
+    /// The certificate that the host signs with, by the name of the CA.
+    pub(super) signers: Vec<(&'static str, &'a Found<Certificate>)>,
+}
+
+impl HostCas<'_> {
+    /// Lists the CAs that were never rotated, and so are not in the ring.
+    fn outside_ring(&self) -> impl Iterator<Item = (&'static str, &Certificate)> {
+        self.signers.iter().filter_map(|(name, found)| match found {
+            Found::Is(it) if !self.rotation.ring.cas.contains_key(*name) => Some((*name, it)),
+            _ => None,
+        })
+    }
+
+    /// Returns the key of the first CA of each name. It is the same on all hosts of a resource, in every phase.
+    fn identities(&self) -> BTreeMap<&str, Digest> {
+        let rotated = self.rotation.ring.cas.iter().map(|(name, it)| (name.as_str(), it.identity));
+        let mut all: BTreeMap<&str, Digest> = rotated.collect();
+        for (name, certificate) in self.outside_ring() {
+            all.insert(name, certificate.public_key);
+        }
+        all
+    }
+}
+
+/// Returns the status of each CA on the host whose rotation is furthest.
+pub(super) fn statuses<'a, 'b: 'a>(hosts: impl Iterator<Item = &'a HostCas<'b>>) -> CaStatuses {
+    let Some(host) = hosts.max_by_key(|it| it.rotation.ring.revision) else {
+        return CaStatuses::new();
+    };
+    let rotated = host.rotation.ring.cas.iter().map(|(name, it)| (name.clone(), it.status(now())));
+    let first = host.outside_ring().map(|(name, it)| (name.to_owned(), CaStatus::first(it, now())));
+    rotated.chain(first).collect()
+}
+
 fn now() -> OffsetDateTime {
     SystemTime::now().into()
 }
@@ -130,11 +143,20 @@ impl CaSet<'_> {
             .collect()
     }
 
-    fn check(&self, ring: &Ring) -> Result<(), HostError> {
-        ring.cas
-            .iter()
-            .try_for_each(|(name, it)| it.check(self.spec(name), now()).map(drop))
-            .map_err(|it| self.failed(&it))
+    /// Returns true if a transition is due.
+    ///
+    /// # Errors
+    /// No transition leads from the ring to the spec.
+    fn check(&self, ring: &Ring) -> Result<bool, RotationError> {
+        let mut is_due = false;
+        for (name, ca) in &ring.cas {
+            let Some(next) = ca.status(now()).next(name, self.spec(name))? else { continue };
+            if next.introduces_ca() {
+                ca.successor(self.spec(name), now())?;
+            }
+            is_due = true;
+        }
+        Ok(is_due)
     }
 
     fn wanted_mark(&self, ring: &Ring) -> String {
@@ -153,9 +175,9 @@ impl CaSet<'_> {
             call: format!("read {}/{RING}", self.directory),
             reason: "it is damaged, or of a later provider; copy it from another host".to_owned(),
         })?;
-        let mut is_synced = mark == self.wanted_mark(&ring)
-            && self.missing(&ring).is_empty()
-            && self.check(&ring).is_ok();
+        let is_due = self.check(&ring);
+        let mut is_synced =
+            mark == self.wanted_mark(&ring) && self.missing(&ring).is_empty() && is_due.is_ok();
         let wanted = ring.files(self);
         if !wanted.is_empty() {
             let files = wanted.iter().map(|it| it.path.clone().into()).collect();
@@ -165,15 +187,16 @@ impl CaSet<'_> {
                 .zip(&found.files)
                 .all(|(it, found)| *found.digest == Sha256::digest(&it.content));
         }
-        let is_finished =
-            is_synced && ring.cas.iter().all(|(name, it)| it.matches_spec(self.spec(name)));
+        let is_finished = is_synced
+            && is_due == Ok(false)
+            && ring.cas.iter().all(|(name, it)| it.has_details(self.spec(name)));
         Ok(Rotation { ring, mark, is_synced, is_finished })
     }
 
     /// Gives all hosts the latest ring and its files. Before certificates are issued.
     pub(super) async fn sync(&self, fleet: &mut Fleet, seen: &Seen<'_>) -> Result<(), HostError> {
         let ring = Rotation::latest(seen.values().copied()).ring;
-        self.check(&ring)?;
+        self.check(&ring).map_err(|it| self.failed(&it))?;
         if ring.revision == 0 { Ok(()) } else { self.put(fleet, seen, &ring).await }
     }
 
@@ -185,39 +208,45 @@ impl CaSet<'_> {
         seen: &Seen<'_>,
         from: &str,
         is_new: bool,
+        profiles: &[Profile],
     ) -> Result<bool, HostError> {
         let mut ring = Rotation::latest(seen.values().copied()).ring;
         let missing = self.missing(&ring);
         for name in &missing {
-            let (spec, directory) = (self.spec(name), format!("{}/{name}", self.directory));
-            let read = fleet.one(from, async |_, host| {
-                tokio::try_join!(
-                    read_text(&host, &directory, "ca.key"),
-                    read_text(&host, &directory, "ca.crt")
-                )
-            });
-            let (key, certificate) = read.await?.unwrap_or_default();
-            let identity = Certificate::parse(certificate.as_bytes())
-                .map_err(|it| self.failed(&it))?
-                .public_key;
-            let newest = Signer { key, certificate, ..Signer::default() };
-            let mut ca = Ca {
-                identity,
-                generation: 1,
-                phase: Phase::Drop,
-                newest,
-                previous: None,
-                request: None,
-            };
-            let own = ca.check(spec, now()).map_err(|it| self.failed(&it))?;
+            let (spec, mut ca) = (self.spec(name), self.read_first(fleet, from, name).await?);
             if is_new {
-                (ca.newest, ca.generation) = (own.unwrap_or(ca.newest), spec.generation);
+                if let Some(own) = ca.successor(spec, now()).map_err(|it| self.failed(&it))? {
+                    trial::verify(&own, profiles, now()).map_err(|it| self.failed(&it))?;
+                    ca.newest = own;
+                }
+                ca.generation = spec.generation;
             }
             ring.cas.insert((*name).to_owned(), ca);
             ring.revision += 1;
             self.put(fleet, seen, &ring).await?;
         }
         Ok(!missing.is_empty())
+    }
+
+    /// Reads a CA that is not in the ring yet from a host.
+    async fn read_first(&self, fleet: &mut Fleet, from: &str, name: &str) -> Result<Ca, HostError> {
+        let directory = format!("{}/{name}", self.directory);
+        let read = fleet.one(from, async |_, host| {
+            tokio::try_join!(
+                read_text(&host, &directory, "ca.key"),
+                read_text(&host, &directory, "ca.crt")
+            )
+        });
+        let (key, certificate) = read.await?.unwrap_or_default();
+        let parsed = Certificate::parse(certificate.as_bytes()).map_err(|it| self.failed(&it))?;
+        Ok(Ca {
+            identity: parsed.public_key,
+            generation: 1,
+            phase: Phase::Drop,
+            newest: Signer { key, certificate, ..Signer::default() },
+            previous: None,
+            request: None,
+        })
     }
 
     /// Lets the services of a host restart. After its certificates were issued.
@@ -227,27 +256,6 @@ impl CaSet<'_> {
             host.put(mark_file(&self.directory, &wanted)).await?;
         }
         Ok(())
-    }
-
-    /// [`Rotates::advance_cas`], once all services run as their rings record. Hosts that are behind catch up first.
-    pub(super) async fn advance(
-        &self,
-        fleet: &mut Fleet,
-        seen: &Seen<'_>,
-    ) -> Result<bool, HostError> {
-        let Rotation { mut ring, is_finished, .. } = Rotation::latest(seen.values().copied());
-        if seen.values().all(|it| it.ring == ring) {
-            if is_finished || ring.revision == 0 {
-                return Ok(false);
-            }
-            if let Some(key) =
-                fleet.keys().find(|key| !is_former(key) && !seen.keys().any(|it| it == key))
-            {
-                return Err(self.failed(&format!("{key} is unreachable, and would return two phases behind: start it, or replace it")));
-            }
-            ring.advance(self, now()).map_err(|it| self.failed(&it))?;
-        }
-        self.put(fleet, seen, &ring).await.map(|()| true)
     }
 
     async fn put(&self, fleet: &mut Fleet, seen: &Seen<'_>, ring: &Ring) -> Result<(), HostError> {

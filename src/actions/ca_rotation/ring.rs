@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use host::File;
 use planner::kubernetes::{Component, SIGNER_FILES};
-use planner::pki::CertificateSpec;
 use planner::pki::rotation::{Ca, CaSpec, MAIN, Phase, Signer};
+use planner::pki::{CertificateSpec, Profile};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose, PublicKeyData as _,
 };
@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use sha256::Sha256;
 use time::{Duration, OffsetDateTime};
 
-use super::CaSet;
+use super::phases::CaStep;
+use super::{CaSet, trial};
 
 /// Among the certificates, and in a recovery bundle.
 pub(in crate::actions) const RING: &str = "ca-rotation.json";
@@ -76,40 +77,51 @@ impl Ring {
         files
     }
 
-    /// Each CA after its next phase.
+    /// Performs these transitions, in memory. `profiles` are the certificates that the main CA has to sign.
     pub(super) fn advance(
         &mut self,
         set: &CaSet<'_>,
+        due: &[CaStep],
+        profiles: &[Profile],
         now: OffsetDateTime,
-    ) -> Result<(), Box<dyn std::error::Error>> {
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         for (name, ca) in &mut self.cas {
             let spec = set.spec(name);
-            let own = ca.check(spec, now)?;
             let params =
                 params(format!("{} {name} {}", set.called, spec.generation), set.certificates, now);
-            if let Some(phase) = ca.next(spec) {
-                tracing::info!(ca = name, step = %phase, "begins");
-                ca.phase = phase;
-                if phase == Phase::Trust {
-                    let newest = own.map_or_else(|| generate(&params), Ok)?;
-                    (ca.previous, ca.generation) =
-                        (Some(std::mem::replace(&mut ca.newest, newest)), spec.generation);
-                } else if phase == Phase::Drop {
-                    ca.previous = None;
+            if let Some(transition) = due.iter().find(|it| it.ca == *name).map(|it| it.transition) {
+                let new = if transition.introduces_ca() {
+                    Some(ca.successor(spec, now)?.map_or_else(|| generate(&params), Ok)?)
+                } else {
+                    None
+                };
+                ca.perform(transition, spec, new);
+                follow_chain(ca, spec);
+                if transition.needs_trial() && name == MAIN {
+                    trial::verify(&ca.newest, profiles, now)?;
                 }
             }
-            follow(ca, spec, &params)?;
+            follow_chain(ca, spec);
+            follow_request(ca, spec, &params)?;
         }
         self.revision += 1;
         Ok(())
     }
 }
 
-/// What needs no phase: the chain, and a request for the CA after this one.
-fn follow(ca: &mut Ca, spec: &CaSpec, params: &CertificateParams) -> Result<(), rcgen::Error> {
-    if let Some(own) = &spec.own {
+/// Takes the CAs above the newest CA from the spec.
+fn follow_chain(ca: &mut Ca, spec: &CaSpec) {
+    if let Some(own) = spec.own.as_ref().filter(|it| it.certificate == ca.newest.certificate) {
         ca.newest.chain.clone_from(&own.chain);
     }
+}
+
+/// Creates or deletes the signing request for the next CA.
+fn follow_request(
+    ca: &mut Ca,
+    spec: &CaSpec,
+    params: &CertificateParams,
+) -> Result<(), rcgen::Error> {
     ca.request.take_if(|it| !spec.wants_request || it.0.key == ca.newest.key);
     if spec.wants_request && ca.request.is_none() {
         let (key, mut request) = (KeyPair::generate()?, CertificateParams::default());
@@ -156,9 +168,12 @@ mod tests {
     fn reads_version_1() {
         let (signer, digest) =
             (|it| json!({ "key": "k", "certificate": it, "chain": "^" }), [7; 32]);
-        for (phase, published) in
-            [("Trust", "old^"), ("Publish", "new^old^"), ("Switch", "new^old^")]
-        {
+        for (phase, published) in [
+            ("Trust", "old^"),
+            ("Publish", "new^old^"),
+            ("Switch", "new^old^"),
+            ("Reversed", "new^old^"),
+        ] {
             let ca = json!({
                 "identity": digest, "generation": 2, "phase": phase,
                 "newest": signer("new"), "previous": signer("old"), "request": [signer("csr"), digest],

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::{File, HostError, Locked};
 use planner::Next;
 use planner::host::Certificates;
+use planner::pki::rotation::MAIN;
+use planner::pki::transition::CaStatuses;
 use planner::pki::{self, Desired, Found, Leaf, Pair, Profile, Reason, Seen, Spec, Step};
 
 use super::layout::{HostLayout, USER};
 use super::observation::now;
-use super::run_config::RunConfig;
-use super::{EtcdCluster, HostObservation};
-use crate::actions::ca_rotation::{self, Rotates};
+use super::run_config::{RunConfig, profiles};
+use super::{EtcdCluster, HostObservation, RecordedClients};
+use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -64,10 +66,12 @@ impl EtcdCluster<'_> {
                         .observations
                         .values()
                         .all(|it| it.facts.data.is_none() && it.facts.unit.is_down());
+                    let profiles =
+                        profiles(&self.run_config.desired, &self.run_config.certificates);
                     if !self
                         .run_config
                         .cas()
-                        .adopt(self.fleet, &rotations(&self.observations), on, is_new)
+                        .adopt(self.fleet, &rotations(&self.observations), on, is_new, &profiles)
                         .await?
                     {
                         return self.copy_certificates().await;
@@ -242,11 +246,41 @@ pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certifica
 }
 
 impl Rotates for EtcdCluster<'_> {
-    async fn advance_cas(&mut self) -> Result<bool, HostError> {
-        self.credentials = None;
-        Ok(!self.leaves
-            && self.run_config.cas().advance(self.fleet, &rotations(&self.observations)).await?)
+    async fn observe_cas(&mut self) {
+        if !self.leaves {
+            self.observe_hosts().await;
+        }
     }
+
+    fn holders(&mut self) -> Option<Holders<'_>> {
+        self.credentials = None;
+        let (observations, run_config) = (&self.observations, &self.run_config);
+        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let holders = Holders {
+            set: run_config.cas(),
+            fleet: self.fleet,
+            hosts: host_cas(observations),
+            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            profiles: profiles(&run_config.desired, &run_config.certificates),
+            clients: Some(RecordedClients { observations, run_config, connector: self.connector }),
+        };
+        (!self.leaves).then_some(holders)
+    }
+}
+
+fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+    let holders = observations.iter().filter(|(_, it)| it.is_ours() && it.signs());
+    holders
+        .map(|(key, it)| {
+            let signers = vec![(MAIN, &it.pki.ca.certificate)];
+            (key, HostCas { rotation: &it.ca_rotation, signers })
+        })
+        .collect()
+}
+
+/// Returns the status of the CA. The result is empty if no host that answered holds the CA.
+pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+    ca_rotation::statuses(host_cas(observations).values())
 }
 
 fn rotations(observations: &BTreeMap<String, HostObservation>) -> ca_rotation::Seen<'_> {

@@ -1,12 +1,77 @@
-//! Control planes that use a cluster, in the records of its hosts.
+//! Control planes that use a cluster, in the records of its hosts, and the check that they have followed a new CA.
 
-use crate::actions::host_state::Journal;
-use crate::engine::record::Claim;
+use std::collections::BTreeMap;
+use std::fmt;
+
 pub use formats::consumers::Consumer;
 pub(in crate::actions) use formats::consumers::Consumers;
+use planner::pki::Certificate;
+use planner::pki::rotation::RotationError;
+
+use super::{HostObservation, Reach, RunConfig};
+use crate::actions::host_state::Journal;
+use crate::actions::kubernetes::depends_on_other_ca;
+use crate::engine::record::Claim;
 
 impl Journal for Consumers {
     fn name(claim: &Claim) -> String {
         Self::record(&claim.name)
+    }
+}
+
+/// The way to the nodes of control planes.
+#[derive(Clone, Copy)]
+pub(super) struct Connector<'a>(pub(super) Reach<'a>);
+
+impl fmt::Debug for Connector<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Connector")
+    }
+}
+
+/// The control planes that the hosts of a cluster have recorded.
+pub(in crate::actions) struct RecordedClients<'a> {
+    pub(super) observations: &'a BTreeMap<String, HostObservation>,
+    pub(super) run_config: &'a RunConfig,
+    pub(super) connector: Connector<'a>,
+}
+
+impl RecordedClients<'_> {
+    /// Checks on the nodes of each control plane that it needs no other CA than `ca`.
+    ///
+    /// One node that answers is enough: an apply of the control plane repairs a node that returns later.
+    ///
+    /// # Errors
+    /// A node depends on the previous CA, or no node of a control plane answers.
+    pub(in crate::actions) async fn check(&self, ca: &Certificate) -> Result<(), RotationError> {
+        let ours = || self.observations.values().filter(|it| it.is_ours());
+        let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
+        // By name, because a control plane that was recovered without its state is recorded under two ids.
+        let unknown = ours().flat_map(|it| &it.consumers).filter(|it| !known.contains_key(it));
+        let mut has_answered: BTreeMap<&String, bool> = unknown.map(|it| (it, false)).collect();
+        for consumer in known.into_values() {
+            let (name, cluster) = (&consumer.name, &self.run_config.own.id);
+            let has_answered = has_answered.entry(name).or_default();
+            let Some(fleet) = (self.connector.0)(consumer) else { continue };
+            let answers =
+                fleet.observe(async |_, host| depends_on_other_ca(&host, name, cluster, ca).await);
+            for (node, answer) in answers.await {
+                match answer {
+                    Ok(true) => {
+                        return Err(RotationError::ClientBehind { name: name.clone(), node });
+                    }
+                    Ok(false) => *has_answered = true,
+                    Err(error) => {
+                        tracing::warn!(host = node, %error, "does not report its CA of etcd");
+                    }
+                }
+            }
+        }
+        match has_answered.into_iter().find(|it| !it.1) {
+            Some((name, _)) if !self.run_config.clients_trust_new_ca => {
+                Err(RotationError::ClientUnreachable(name.clone()))
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -44,9 +44,11 @@ use planner::etcd::{
 };
 
 pub use self::access::{Access, issue};
+pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
+use self::consumers::Connector;
 pub use self::consumers::Consumer;
-pub(super) use self::consumers::Consumers;
+pub(super) use self::consumers::{Consumers, RecordedClients};
 pub use self::drift::drift;
 pub use self::fit::{network_needs, preflight};
 pub use self::health::{ask_cluster, ask_damage, ask_health, health_issues, is_full};
@@ -55,7 +57,7 @@ pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
 pub use self::observation::HostObservation;
 pub use self::restore::{Reach, Restore, RestoreRequest, Source};
-pub use self::run_config::RunConfig;
+pub use self::run_config::{RunConfig, profiles};
 pub use self::status::{MemberReport, Report, Reported, status};
 use crate::actions::{is_former, parted, seen};
 use crate::engine::{Fleet, World};
@@ -78,6 +80,7 @@ pub struct EtcdCluster<'a> {
     credentials: Option<Credentials>,
     round: Round,
     done: Done,
+    connector: Connector<'a>,
 }
 
 impl<'a> EtcdCluster<'a> {
@@ -98,7 +101,14 @@ impl<'a> EtcdCluster<'a> {
             credentials: None,
             round: Round::default(),
             done: Done::default(),
+            connector: Connector(&|_| None),
         }
+    }
+
+    /// Sets the way to the nodes of the control planes that use the cluster. A CA rotation checks them before it removes trust.
+    #[must_use]
+    pub fn with_clients(self, reach: Reach<'a>) -> Self {
+        Self { connector: Connector(reach), ..self }
     }
 
     /// What was seen last of each host that answered, by the keys of the fleet.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use formats::renewal;
 use host::{HostName, Hosts};
 use planner::etcd::{ClusterId, Desired, Settings};
+use planner::host::Placement;
 use planner::pki::{self, CertificateSpec, Profile, ProfileError, Usage};
 
 use super::layout::HostLayout;
@@ -31,6 +32,8 @@ pub struct RunConfig {
     pub known: Option<ClusterId>,
     /// The last restore that the state knows of.
     pub generation: u64,
+    /// The user states that control planes which cannot be reached have the new CA.
+    pub clients_trust_new_ca: bool,
     /// What ran on each member when it was last seen, by its key.
     pub last: BTreeMap<String, Settings>,
     /// Where the binary comes from.
@@ -79,24 +82,40 @@ impl RunConfig {
         layout: &HostLayout,
         runs: Option<IpAddr>,
     ) -> Result<BTreeMap<String, Profile>, ProfileError> {
-        let mut names = vec![layout.placement.address.to_string()];
-        names.extend(runs.filter(|it| *it != layout.placement.address).map(|it| it.to_string()));
-        if layout.placement.is_local {
-            // Members are also judged by the address that they come from.
-            names.push("127.0.0.1".to_owned());
-        }
-        names.extend(self.certificates.extra_sans.iter().cloned());
-        // A server shows its certificate as a client of itself, behind its JSON gateway.
-        let usages = [Usage::Server, Usage::Client];
-        let leaf = |common_name: &str| {
-            Profile::new((common_name, None), &names, usages, self.certificates.validity)
-        };
-        let leaves = [(SERVER, "etcd-server"), (PEER, "etcd-peer")];
-        leaves.into_iter().map(|(name, cn)| Ok((name.to_owned(), leaf(cn)?))).collect()
+        leaves(&self.certificates, layout.placement, runs)
     }
 
     pub(super) fn ca(&self) -> pki::CaSpec {
         let common_name = format!("etcd-{}", self.desired.name);
         pki::CaSpec { common_name, lifetime: self.certificates.ca_validity }
     }
+}
+
+/// Lists the certificates that the CA signs for all members.
+pub fn profiles(desired: &Desired, certificates: &CertificateSpec) -> Vec<Profile> {
+    let members = desired.members.values();
+    members
+        .flat_map(|it| leaves(certificates, *it, None).unwrap_or_default().into_values())
+        .collect()
+}
+
+fn leaves(
+    certificates: &CertificateSpec,
+    placement: Placement,
+    runs: Option<IpAddr>,
+) -> Result<BTreeMap<String, Profile>, ProfileError> {
+    let mut names = vec![placement.address.to_string()];
+    names.extend(runs.filter(|it| *it != placement.address).map(|it| it.to_string()));
+    if placement.is_local {
+        // Members are also judged by the address that they come from.
+        names.push("127.0.0.1".to_owned());
+    }
+    names.extend(certificates.extra_sans.iter().cloned());
+    // A server shows its certificate as a client of itself, behind its JSON gateway.
+    let usages = [Usage::Server, Usage::Client];
+    let leaf = |common_name: &str| {
+        Profile::new((common_name, None), &names, usages, certificates.validity)
+    };
+    let leaves = [(SERVER, "etcd-server"), (PEER, "etcd-peer")];
+    leaves.into_iter().map(|(name, cn)| Ok((name.to_owned(), leaf(cn)?))).collect()
 }

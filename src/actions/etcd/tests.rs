@@ -68,6 +68,7 @@ fn run_config() -> RunConfig {
         },
         own: OwnedResource { claim, id: "1".to_owned(), applied: Map::new() },
         known: None,
+        clients_trust_new_ca: false,
         generation: 0,
         last: BTreeMap::new(),
         hosts: Arc::new(Hosts::new("anna".to_owned(), None)),

@@ -7,13 +7,14 @@ use host::{File, HostError, Locked};
 use planner::Next;
 use planner::kubernetes::{API_SERVER_LEAVES, CaKind, Component};
 use planner::name::Name;
+use planner::pki::transition::CaStatuses;
 use planner::pki::{self, Desired, Found, Leaf, Pair, Seen, Spec, Step};
 
 use super::layout::user;
 use super::observation::now;
 use super::recovery::put_ca;
-use super::{ControlPlane, HostLayout, HostObservation, RunConfig};
-use crate::actions::ca_rotation::{self, Rotates};
+use super::{ControlPlane, HostLayout, HostObservation, RunConfig, profiles};
+use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -113,6 +114,7 @@ impl ControlPlane<'_> {
         let is_new = self.run_config.recovery.is_none()
             && !self.observations.values().any(|it| it.facts.is_begun);
         let from = keys.first().map_or("", String::as_str);
+        let profiles = profiles(&self.run_config.desired, &self.run_config.certificates);
         loop {
             for which in ALL {
                 self.advance(which, &keys).await?;
@@ -120,7 +122,7 @@ impl ControlPlane<'_> {
             if !self
                 .run_config
                 .cas()
-                .adopt(self.fleet, &rotations(&self.observations, &keys), from, is_new)
+                .adopt(self.fleet, &rotations(&self.observations, &keys), from, is_new, &profiles)
                 .await?
             {
                 break;
@@ -230,8 +232,9 @@ impl ControlPlane<'_> {
 
     /// The CA of etcd, whose key stays with it.
     async fn trust(&mut self, to: &[String]) -> Result<(), HostError> {
-        let (layouts, ca) = (&self.layouts, self.run_config.etcd.ca.clone().into_bytes());
         let to = to.iter().cloned().collect();
+        self.require_restart_for_other_ca(&to).await?;
+        let (layouts, ca) = (&self.layouts, self.run_config.etcd.ca.clone().into_bytes());
         let put = self.fleet.some(&to, async |key, host| {
             let (path, content) = (layouts[&key].pki("etcd/ca.crt"), ca.clone());
             host.put(File { path, content, mode: 0o644, ..File::default() }).await.map(drop)
@@ -309,15 +312,42 @@ fn owner(leaf: &str) -> &'static str {
 }
 
 impl Rotates for ControlPlane<'_> {
-    async fn advance_cas(&mut self) -> Result<bool, HostError> {
-        self.credentials = None;
-        Ok(!self.leaves
-            && self
-                .run_config
-                .cas()
-                .advance(self.fleet, &rotations(&self.observations, &BTreeSet::new()))
-                .await?)
+    async fn observe_cas(&mut self) {
+        if !self.leaves {
+            self.observe_hosts().await;
+        }
     }
+
+    fn holders(&mut self) -> Option<Holders<'_>> {
+        self.credentials = None;
+        let (observations, run_config) = (&self.observations, &self.run_config);
+        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let holders = Holders {
+            set: run_config.cas(),
+            fleet: self.fleet,
+            hosts: host_cas(observations),
+            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            profiles: profiles(&run_config.desired, &run_config.certificates),
+            clients: None,
+        };
+        (!self.leaves).then_some(holders)
+    }
+}
+
+fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+    let holders = observations.iter().filter(|(_, it)| it.signs());
+    holders
+        .map(|(key, it)| {
+            let signer = |which: &CaKind| Some((which.file(), &it.pki.get(which)?.ca.certificate));
+            let signers = CaKind::OWN.iter().filter_map(signer).collect();
+            (key, HostCas { rotation: &it.ca_rotation, signers })
+        })
+        .collect()
+}
+
+/// Returns the status of each CA. The result is empty if no node that answered holds the CAs.
+pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+    ca_rotation::statuses(host_cas(observations).values())
 }
 
 /// Of the hosts that have a CA, and of these.

@@ -9,6 +9,7 @@ mod certificates;
 mod check;
 mod dry_run;
 mod encryption;
+mod etcd_ca;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a component knows since when it runs")]
 pub(crate) mod fake;
@@ -36,11 +37,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use clients::kubernetes::Credentials;
 use host::HostError;
 use planner::Next;
-use planner::kubernetes::{Data, FailureCause, Node, Observed, Refusal, Step, leave, next};
+use planner::kubernetes::{
+    Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
+};
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
+pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
+pub(super) use self::etcd_ca::depends_on_other_ca;
 pub use self::fit::{needs, network_needs};
 use self::health::Round;
 pub use self::health::{binding_drift, is_binding_drift};
@@ -50,7 +55,7 @@ pub(super) use self::layout::{api_server_unit, ca_files};
 pub use self::observation::HostObservation;
 pub use self::recovery::{Recovery, RecoveryError};
 pub use self::retired_cas::{RETIRED_CA_DRIFT, RemoveRetiredCas, retired_ca_drift};
-pub use self::run_config::RunConfig;
+pub use self::run_config::{RunConfig, profiles};
 pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, parted, seen};
@@ -197,6 +202,11 @@ pub async fn observe_all(
     let (mut observations, unreachable) = parted(answers.await);
     encryption::judge(&mut observations, run_config.recovery.as_ref());
     (observations, unreachable)
+}
+
+/// Returns the state of the latest keyring. `None` if no node that answered has the keys.
+pub fn key_rotation(observations: &BTreeMap<String, HostObservation>) -> Option<Rotation> {
+    Facts::with_latest_keyring(observations.values().map(|it| &it.facts)).map(|it| it.rotation)
 }
 
 /// What an apply would repair, in sentences.

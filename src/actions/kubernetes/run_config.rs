@@ -8,7 +8,7 @@ use host::{HostName, Hosts};
 use planner::host::Placement;
 use planner::kubernetes::{CaKind, Desired, Settings};
 use planner::pki::rotation::{issuers, signer_directory};
-use planner::pki::{Certificate, CertificateSpec, ProfileError};
+use planner::pki::{Certificate, CertificateSpec, Profile, ProfileError};
 use time::OffsetDateTime;
 
 use super::HostLayout;
@@ -108,4 +108,10 @@ impl RunConfig {
         let now = now();
         self.desired.jwt.iter().enumerate().find_map(|(at, it)| Some((at, it.expired(now)?)))
     }
+}
+
+/// Lists the certificates that the CA of the API signs for all nodes.
+pub fn profiles(desired: &Desired, certificates: &CertificateSpec) -> Vec<Profile> {
+    let leaves = |it: &Placement| CaKind::Cluster.leaves(desired, certificates, *it);
+    desired.nodes.values().flat_map(|it| leaves(it).unwrap_or_default().into_values()).collect()
 }

@@ -1,8 +1,13 @@
 //! CAs as people have them, and changes that are refused.
 
+use std::collections::BTreeMap;
+
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
 };
+
+use planner::pki::{Profile, Usage};
+use tfplugin::diagnostics::Severity;
 
 use super::*;
 
@@ -68,19 +73,76 @@ fn plans_phases() {
         ((1, true), (2, true), "trust the new CA"),
         ((2, true), (2, false), "give all hosts"),
         ((2, false), (3, false), "It is false while a new CA comes"),
-        ((2, true), (1, true), "An earlier CA cannot come back"),
+        ((2, true), (1, true), "a rotation number cannot be lowered"),
         ((1, true), (1, false), "nothing"),
         ((2, false), (2, true), "nothing"),
     ] {
+        let (prior, nothing) = (written(before.0, Value::Null, before.1), BTreeMap::new());
         let plan = written(after.0, Value::Null, after.1)
-            .plan(&written(before.0, Value::Null, before.1), &[]);
-        let first = plan
-            .errors
-            .iter()
-            .map(Diagnostic::detail)
-            .chain(plan.steps.iter().map(String::as_str))
-            .next();
-        assert!(first.unwrap_or("nothing").starts_with(expected), "{first:?}");
+            .plan(Some((&prior, &[])), Known::Observed(&nothing));
+        let first = plan.errors.iter().map(|it| it.detail().to_owned()).chain(plan.steps()).next();
+        assert!(first.as_deref().unwrap_or("nothing").starts_with(expected), "{first:?}");
         assert_eq!(plan.changes_outputs, first.is_some());
     }
+}
+
+/// Returns `ca` for a self-signed CA after an edit.
+pub(in crate::resources) fn own_ca(name: &str, edit: impl Fn(&mut CertificateParams)) -> CaModel {
+    let (mut params, key) = (params(name), KeyPair::generate().unwrap());
+    edit(&mut params);
+    CaModel {
+        certificate: params.self_signed(&key).unwrap().pem().into(),
+        private_key_wo: key.serialize_pem().into(),
+        private_key_wo_version: 1.into(),
+    }
+}
+
+/// Returns `ca` as a configuration has it.
+pub(in crate::resources) fn as_json(ca: &CaModel) -> serde_json::Value {
+    serde_json::json!({
+        "certificate": ca.certificate.known(),
+        "private_key_wo": ca.private_key_wo.known(),
+        "private_key_wo_version": 1,
+    })
+}
+
+/// Replaces the CA that a host signs with, and the copies of it, by an expired certificate for the same key.
+pub(in crate::resources) fn expire(host: &testkit::hosts::FakeHost, directory: &str, ca: &str) {
+    let read = |name: &str| String::from_utf8(host.file(&format!("{directory}/{name}"))?).ok();
+    let key = KeyPair::from_pem(&read(&format!("{ca}/ca.key")).unwrap()).unwrap();
+    let mut params = params("expired");
+    params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let before = read(&format!("{ca}/ca.crt")).unwrap();
+    let after = params.self_signed(&key).unwrap().pem();
+    let in_json = |pem: &str| pem.replace('\n', "\\n");
+    for name in [format!("{ca}/ca.crt"), format!("{ca}.crt"), "ca-rotation.json".to_owned()] {
+        let Some(text) = read(&name) else { continue };
+        let text = text.replace(&before, &after).replace(&in_json(&before), &in_json(&after));
+        host.edit(&format!("{directory}/{name}"), text.as_bytes());
+    }
+}
+
+/// Limits a CA to names below `example.test`.
+pub(in crate::resources) fn constrain(params: &mut CertificateParams) {
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("example.test".to_owned())],
+        excluded_subtrees: Vec::new(),
+    });
+}
+
+/// Returns the diagnostics for a CA that forbids a name: when the CA is new, when the name is new, and when neither is.
+pub(in crate::resources) fn unusable_ca() -> [Diagnostic; 3] {
+    let cas = written(1, own_ca("Example CA", constrain).into(), true);
+    let profile = Profile::new(("x", None), ["kubernetes"], [Usage::Server], time::Duration::DAY);
+    let (profiles, nothing) = ([profile.unwrap()], BTreeMap::new());
+    let unchanged = Some((&cas, &[][..]));
+    [(None, &profiles[..]), (unchanged, &[]), (unchanged, &profiles[..])].map(|(prior, before)| {
+        cas.verify(&cas.plan(prior, Known::Observed(&nothing)), &profiles, before).unwrap()
+    })
+}
+
+#[test]
+fn refuses_only_new_flaws_of_ca() {
+    let severities = unusable_ca().map(|it| it.severity());
+    assert_eq!(severities, [Severity::Error, Severity::Error, Severity::Warning]);
 }

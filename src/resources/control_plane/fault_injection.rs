@@ -1,6 +1,7 @@
 //! The operations of a control plane [with faults](Scenario): never are two API servers away by our own hand, no version is
 //! two minors from another, and no keys are made in addition to those that wrote what is in etcd.
 
+mod cas;
 mod foreign;
 mod issuers;
 mod network;

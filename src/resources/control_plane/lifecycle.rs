@@ -25,6 +25,7 @@ use crate::actions::kubernetes::{
 };
 use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped};
+use crate::resources::cas::Known;
 use crate::resources::certificates::certificate_spec;
 use crate::resources::fleet::{HostSet, Ready, as_one};
 use crate::resources::health::Refreshed;
@@ -112,12 +113,15 @@ impl HostResource for ControlPlane {
         let planned = &mut change.planned;
         let prior = change.prior.as_ref().map(|it| &it.state);
         let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));
-        let cas = planned.plan_cas(prior);
+        let recovers = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
+        let known = if recovers { Known::Recovered } else { Known::Observed(&change.private.cas) };
+        let mut cas = planned.plan_cas(prior, known);
         recovery::plan_bundle(prior, planned, is_lost || cas.changes_keys);
         complete(planned);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         found.extend(prior.map(|it| check_change(it, planned)).unwrap_or_default());
-        found.extend(cas.errors);
+        found.extend(std::mem::take(&mut cas.errors));
+        found.extend(planned.verify_ca(prior, &cas));
         found.extend(too_short::<Self>(prior, &planned.timeouts));
         let version = prior.map(|it| &it.version);
         found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));
@@ -144,8 +148,7 @@ impl HostResource for ControlPlane {
         {
             found.push(error);
         }
-        let (unmanaged, begun) = (&change.private.unmanaged, change.private.begun.parts());
-        let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, unmanaged, &begun);
+        let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, &change.private);
         let is_protected = planned.deletion_protection.known() != Some(&false);
         let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
@@ -157,7 +160,8 @@ impl HostResource for ControlPlane {
             found.extend(recovery::no_recipients(&desired));
         }
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
+        cas.approve(&mut change.private.approved);
+        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps()).collect();
         change.steps.extend(step_plan::retired_cas(prior, planned));
         found
     }
@@ -223,7 +227,10 @@ impl HostResource for ControlPlane {
             called: called.map_err(|_| unknown::<Self>())?,
             certificates: certificate_spec(
                 &wanted.certificates,
-                wanted.cas().specs().map_err(Unresolved::Invalid)?,
+                wanted
+                    .cas()
+                    .specs(prior.map(ControlPlaneModel::cas).as_ref())
+                    .map_err(Unresolved::Invalid)?,
             )
             .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use planner::kubernetes::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
 use planner::name::{ClusterName, Name};
 use planner::pki::rotation::MAIN;
+use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
@@ -53,8 +54,8 @@ model! {
         /// Where clients find the control plane: `host:port`, a literal. Its host is a name in the certificates of the API
         /// servers; it need not resolve while this resource is applied.
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
-        /// The etcd cluster: `access` of an `ha_etcd_cluster`. A CA that is not from a rotation needs another `generation`, as after a
-        /// restore.
+        /// The etcd cluster: `access` of an `ha_etcd_cluster`. A cluster with another `id` and another CA is accepted only if it
+        /// was restored from a snapshot.
         etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server when endpoints change, and everything when the generation does"),
         /// Prefix of all keys in etcd. A create is refused if there are objects below it for which no host has the encryption keys.
         etcd_prefix: Value<String> = optional().default("/registry").refuses_change().check(text("a path of letters, digits, `-`, `_`, `.` and `/`, such as `/registry`", |it| it.parse::<Prefix>().is_ok())),
@@ -270,10 +271,17 @@ impl ControlPlaneModel {
         }
     }
 
+    /// Checks that clients would accept the certificates that `ca` signs.
+    pub(super) fn verify_ca(&self, prior: Option<&Self>, plan: &cas::CaPlan) -> Option<Diagnostic> {
+        self.ca.known()?;
+        let profiles = super::spec::profiles;
+        self.cas().verify(plan, &profiles(self), &profiles(prior.unwrap_or(self)))
+    }
+
     /// What a rotation changes becomes unknown.
-    pub(super) fn plan_cas(&mut self, prior: Option<&Self>) -> cas::CaPlan {
-        let plan =
-            prior.map(|it| self.cas().plan(&it.cas(), &it.drift.or_default())).unwrap_or_default();
+    pub(super) fn plan_cas(&mut self, prior: Option<&Self>, known: cas::Known<'_>) -> cas::CaPlan {
+        let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
+        let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
         if plan.changes_outputs {
             self.ca_certificate = Value::Unknown;
         }

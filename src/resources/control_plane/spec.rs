@@ -10,6 +10,8 @@ use planner::kubernetes::{
     Subject, TlsVersion, Word,
 };
 use planner::name::OnDestroy;
+use planner::pki::Profile;
+use planner::pki::rotation::CaSpecs;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -17,6 +19,7 @@ use tfplugin::value::Value;
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
 use super::{authentication, rotations, serving, webhooks};
+use crate::actions::kubernetes;
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
 use crate::resources::hosts::cluster_address;
@@ -279,4 +282,11 @@ fn path(subject: &Subject) -> Option<Path> {
         Subject::LostHosts => Path::root("lost_hosts"),
         Subject::DeletionProtection => Path::root("deletion_protection"),
     })
+}
+
+/// Lists the certificates that the CA has to sign. Returns none while they are not known.
+pub(super) fn profiles(model: &ControlPlaneModel) -> Vec<Profile> {
+    let certificates = certificates::certificate_spec(&model.certificates, CaSpecs::new());
+    let known = desired(model).and_then(Result::ok).zip(certificates);
+    known.map(|it| kubernetes::profiles(&it.0, &it.1)).unwrap_or_default()
 }

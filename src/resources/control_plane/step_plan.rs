@@ -12,31 +12,38 @@ use planner::kubernetes::{
 use planner::name::Name;
 use tfplugin::value::Value;
 
-use super::ControlPlane;
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
+use super::{ControlPlane, PrivateState};
 use crate::actions::kubernetes::{RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::resources::host_resource::{PlannedSteps, may_be_others};
 
-/// As if every host answered and every component served. `is_lost`: but that none has the keys. `unmanaged`: what the last read
-/// found in encryption configurations, by the names of nodes.
+/// As if every host answered and every component served. `is_lost`: but that none has the keys. `private` has what the last
+/// refresh found on the nodes.
 pub(super) fn step_plan(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
     desired: &Desired,
     is_lost: bool,
-    unmanaged: &BTreeMap<String, UnmanagedEncryption>,
-    begun: &BTreeMap<String, NodeModel>,
+    private: &PrivateState,
 ) -> PlannedSteps<Step, Refusal, Observed> {
-    let mut observed = observed(prior, planned, desired, is_lost, unmanaged);
-    add_begun(&mut observed, begun);
+    let begun = private.begun.parts();
+    let mut observed = observed(prior, planned, desired, is_lost, &private.unmanaged);
+    add_begun(&mut observed, &begun);
+    if let Some(rotation) = private.key_rotation {
+        set_key_rotation(&mut observed, rotation);
+    }
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let found = steps_of(observed.clone(), |it| next(desired, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
     let others = may_be_others::<ControlPlane>(prior, planned);
     for key in others.iter().chain(begun.keys()) {
         approved.add(Kind::Remove, [key.as_str()]);
+    }
+    // A recovery bundle, or a creation that was interrupted, may have a previous service account key.
+    if (prior.is_none() || is_lost) && !desired.trusts_previous_account_key {
+        approved.add(Kind::Remove, desired.nodes.keys().map(Name::as_str));
     }
     PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
 }
@@ -54,6 +61,17 @@ pub(super) fn retired_cas(
     let is_restored = prior.etcd.or_default().generation != planned.etcd.or_default().generation;
     let was_found = prior.drift.or_default().iter().any(|it| it == RETIRED_CA_DRIFT);
     (was_found || has_rotated && (ends || is_restored)).then(|| RemoveRetiredCas.to_string())
+}
+
+/// Replaces the keyring that follows from the state by the observed one. They differ after an interrupted apply.
+fn set_key_rotation(observed: &mut Observed, rotation: Rotation) {
+    for node in observed.nodes.values_mut().chain(observed.former.values_mut()) {
+        if let Node::Seen(facts) = node
+            && facts.keys.is_some()
+        {
+            facts.rotation = rotation;
+        }
+    }
 }
 
 /// Hosts on which an apply that was stopped has begun a node, unless they are wanted again.

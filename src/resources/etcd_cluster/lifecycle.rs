@@ -16,7 +16,7 @@ use super::refresh::refresh;
 use super::{
     EtcdCluster, PrivateState, is_about_missing_host, outcome, remember, restore, spec, step_plan,
 };
-use crate::actions::ca_rotation::converge_with_rotation;
+use crate::actions::ca_rotation::{converge_with_rotation, repair_cas};
 use crate::actions::etcd::{
     Consumer, EtcdCluster as World, HostLayout, HostObservation, KIND, Restore, RestoreRequest,
     RunConfig, network_needs, preflight,
@@ -24,6 +24,7 @@ use crate::actions::etcd::{
 use crate::actions::health::Layer;
 use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
+use crate::resources::cas::Known;
 use crate::resources::certificates::certificate_spec;
 use crate::resources::etcd_access;
 use crate::resources::fleet::{HostSet, Ready, as_one};
@@ -116,10 +117,11 @@ impl HostResource for EtcdCluster {
         if restore::grows(before, planned) != Some(false) {
             (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
         }
-        let cas = planned.plan_cas(before);
+        let mut cas = planned.plan_cas(before, Known::Observed(&change.private.cas));
         complete(planned);
         let mut found = check_connections(&Path::root("members"), Self::hosts(planned), client);
-        found.extend(cas.errors);
+        found.extend(std::mem::take(&mut cas.errors));
+        found.extend(planned.verify_ca(before, &cas));
         found.extend(too_short::<Self>(before, &planned.timeouts));
         let version = before.map(|it| &it.version);
         found.extend(forgeable(client, Project::Etcd, version, &planned.version));
@@ -142,7 +144,8 @@ impl HostResource for EtcdCluster {
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
             found.extend(errors);
-            change.steps = steps;
+            cas.approve(&mut change.private.approved);
+            change.steps = steps.into_iter().chain(cas.steps()).collect();
             return found;
         }
         let step_plan = step_plan::step_plan(prior, planned, &desired, &change.private);
@@ -157,7 +160,8 @@ impl HostResource for EtcdCluster {
             ));
         }
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps).collect();
+        cas.approve(&mut change.private.approved);
+        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps()).collect();
         found
     }
 
@@ -213,11 +217,15 @@ impl HostResource for EtcdCluster {
             called: called.map_err(|_| unknown::<Self>())?,
             certificates: certificate_spec(
                 &wanted.certificates,
-                wanted.cas().specs().map_err(Unresolved::Invalid)?,
+                wanted
+                    .cas()
+                    .specs(prior.map(EtcdClusterModel::cas).as_ref())
+                    .map_err(Unresolved::Invalid)?,
             )
             .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             known: known_id.map(ClusterId),
+            clients_trust_new_ca: wanted.clients_trust_new_ca.or_default(),
             generation: restore::last_generation(prior.or((!is_new).then_some(wanted))),
             last: last.collect(),
             hosts: Arc::clone(&client.hosts),
@@ -269,9 +277,9 @@ impl HostResource for EtcdCluster {
             network = check_network(fleet, &needs, of, awaited).await?;
         }
         let desired = run_config.desired.clone();
-        let mut world = World::new(fleet, run_config, layouts, leaves);
-        let mut unreadable = None;
         let reach = |it: &Consumer| restore::reach(it, client);
+        let mut world = World::new(fleet, run_config, layouts, leaves).with_clients(&reach);
+        let mut unreadable = None;
         if !leaves
             && restores.is_none()
             && let Some(shared) = world.find_shared_ca(&reach).await
@@ -279,6 +287,7 @@ impl HostResource for EtcdCluster {
             return Err(Stopped::Refused(shared.into()));
         }
         if let Some(request) = restores {
+            repair_cas(&mut world, run).await?;
             let mut restore = Restore::new(&mut world, request, &reach);
             let stopped = converge(&mut restore, run).await.stopped;
             unreadable = as_one("Secrets of a snapshot cannot be decrypted", restore.unreadable());

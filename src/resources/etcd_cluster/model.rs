@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use planner::etcd::{ClusterName, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, Name, Version};
 use planner::pki::rotation::MAIN;
+use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
 use tfplugin::model::{Model as _, Timeouts, same_duration};
 use tfplugin::schema::{Change, Check};
@@ -82,6 +83,9 @@ model! {
         /// Whether the previous CA stays valid after a new one has come. Set it to `false` when all clients have the new `ca_certificate`
         /// and a new certificate of their own. Default: `true`.
         trust_previous_ca: Value<bool> = optional().changes(cas::ENDS),
+        /// States that control planes which cannot be reached have the new CA, or no longer exist. Without it, a rotation does not end
+        /// until a node of each control plane that uses this cluster has confirmed that. Default: `false`.
+        clients_trust_new_ca: Value<bool> = optional().records_change(),
         /// Raise the number to replace the CA. The plan lists the phases.
         rotations: Value<EtcdRotationsModel> = optional().changes(cas::ROTATES),
         /// Replaces the data of all members with that of a snapshot. Also at create, on new hosts.
@@ -203,10 +207,17 @@ impl EtcdClusterModel {
         }
     }
 
+    /// Checks that clients would accept the certificates that `ca` signs.
+    pub(super) fn verify_ca(&self, prior: Option<&Self>, plan: &cas::CaPlan) -> Option<Diagnostic> {
+        self.ca.known()?;
+        let profiles = super::spec::profiles;
+        self.cas().verify(plan, &profiles(self), &profiles(prior.unwrap_or(self)))
+    }
+
     /// What a rotation changes becomes unknown.
-    pub(super) fn plan_cas(&mut self, prior: Option<&Self>) -> cas::CaPlan {
-        let plan =
-            prior.map(|it| self.cas().plan(&it.cas(), &it.drift.or_default())).unwrap_or_default();
+    pub(super) fn plan_cas(&mut self, prior: Option<&Self>, known: cas::Known<'_>) -> cas::CaPlan {
+        let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
+        let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
         if plan.changes_outputs {
             self.ca_certificate = Value::Unknown;
         }

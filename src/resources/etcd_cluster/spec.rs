@@ -7,12 +7,15 @@ use planner::etcd::{
     Arguments, Desired, Environment, OnDestroy, Placement, Ports, Refusal, Spec, Subject, Timing,
 };
 use planner::host::Metrics;
+use planner::pki::Profile;
+use planner::pki::rotation::CaSpecs;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, members, name};
 use super::placeholders::with_placeholders;
+use crate::actions::etcd;
 use crate::resources::certificates;
 use crate::resources::host::HostModel;
 use crate::resources::hosts::cluster_address;
@@ -161,4 +164,11 @@ pub(super) fn path(subject: &Subject) -> Option<Path> {
         Subject::LostHosts => Path::root("lost_hosts"),
         Subject::DeletionProtection => Path::root("deletion_protection"),
     })
+}
+
+/// Lists the certificates that the CA has to sign. Returns none while they are not known.
+pub(super) fn profiles(model: &EtcdClusterModel) -> Vec<Profile> {
+    let certificates = certificates::certificate_spec(&model.certificates, CaSpecs::new());
+    let known = desired(model).and_then(Result::ok).zip(certificates);
+    known.map(|it| etcd::profiles(&it.0, &it.1)).unwrap_or_default()
 }

@@ -153,7 +153,7 @@ pub(super) async fn of_etcd_clusters() -> Vec<String> {
 
 pub(super) async fn of_control_planes() -> Vec<String> {
     let other = "-----BEGIN CERTIFICATE-----\nOTHER\n-----END CERTIFICATE-----\n";
-    let etcd = control_plane::tests::etcd(json!({"ca_certificate": other}));
+    let etcd = control_plane::tests::etcd(json!({"id": "8", "ca_certificate": other}));
     let host = json!({"host": {"address": "10.0.0.21"}});
     let policy = |rules: &str| {
         let text = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{rules}");

@@ -279,8 +279,31 @@ pub(super) fn of_backups() -> Vec<String> {
 }
 
 pub(super) fn of_ca_rotations() -> Vec<String> {
+    use planner::pki::chain::{Flaw, Unusable};
     use planner::pki::rotation::RotationError as R;
-    [R::Lower(2), R::Unfinished, R::NoKey, R::NotValid, R::SameChain]
-        .map(|it| it.to_string())
-        .into()
+    let flaws = [
+        Flaw::Name(s("kubernetes")),
+        Flaw::ConstraintKind,
+        Flaw::Extension(s("1.2.3")),
+        Flaw::PathLength(0),
+        Flaw::Usage,
+        Flaw::WeakSignature,
+        Flaw::NotValid,
+        Flaw::Trial(s("kube-apiserver: invalid peer certificate: UnknownIssuer")),
+    ];
+    let unusable = flaws.map(|flaw| R::Unusable(Unusable { subject: s("Example CA"), flaw }));
+    let others = [
+        R::Lower { attribute: s("ca"), generation: 2 },
+        R::Unfinished,
+        R::Expired(s("ca")),
+        R::PreviousExpired,
+        R::Unreachable(s("cp-2")),
+        R::ClientBehind { name: s("prod"), node: s("cp-1") },
+        R::ClientUnreachable(s("prod")),
+        R::NoKey,
+        R::NotValid,
+        R::SameChain,
+    ];
+    let errors = others.into_iter().chain(unusable).map(|it| it.to_string());
+    errors.chain(listed(crate::resources::cas::tests::unusable_ca())).collect()
 }

@@ -1,3 +1,4 @@
 //! Sequences of rotations, restores and recoveries that locked the operator out, or left access that should have ended.
 
 mod access;
+mod cas;

@@ -63,6 +63,8 @@ pub enum Step {
 impl crate::Step for Step {
     fn kind(&self) -> Kind {
         match self {
+            Self::Decommission { was_whole: true, .. }
+            | Self::RotateKeys { phase: Phase::DropPrevious, .. } => Kind::Remove,
             Self::TakeOwnership { .. }
             | Self::CleanUp { .. }
             | Self::IssueCertificates { .. }
@@ -83,7 +85,6 @@ impl crate::Step for Step {
             | Self::Restart { .. }
             | Self::Reconfigure { .. }
             | Self::Rollback { .. } => Kind::Restart,
-            Self::Decommission { was_whole: true, .. } => Kind::Remove,
             Self::Reset { .. } | Self::Destroy { .. } => Kind::MoveAside,
             Self::Recover { .. } => Kind::Restore,
         }

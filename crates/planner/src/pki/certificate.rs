@@ -52,7 +52,7 @@ pub struct Certificate {
     pub public_key: Digest,
     /// Digest of the whole.
     pub fingerprint: Digest,
-    der: Vec<u8>,
+    pub(super) der: Vec<u8>,
 }
 
 /// What a certificate may be used for.

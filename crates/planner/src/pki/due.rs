@@ -5,6 +5,7 @@ use std::fmt;
 
 use time::{Date, OffsetDateTime};
 
+use super::chain::forbidden_name;
 use super::{Certificate, Digest, Profile};
 
 /// Why a certificate is to be replaced, as the end of a sentence: "expires on 2027-02-03". A date, since a sentence that
@@ -30,6 +31,8 @@ pub enum Reason {
         /// There and not wanted.
         surplus: Vec<String>,
     },
+    /// It has a name that is no longer wanted, and that the name constraints of its CA forbid. No client accepts it.
+    ForbiddenName(String),
     /// Its subject is another.
     SubjectDiffers,
     /// It may be used for something else, or not for what is wanted.
@@ -66,7 +69,8 @@ pub fn due(
         return Some(Reason::NotYetValid(begins.date()));
     }
     if let Some(differ) = names_differ(profile, present) {
-        return Some(differ);
+        let forbidden = forbidden_name(ca, &present.dns_names, &present.addresses);
+        return Some(forbidden.map_or(differ, Reason::ForbiddenName));
     }
     let is_subject = present.common_names.iter().eq([profile.common_name()])
         && present.organizations.iter().map(String::as_str).eq(profile.organization());
@@ -114,6 +118,7 @@ impl fmt::Display for Reason {
             Self::NamesDiffer { missing, surplus } => {
                 write!(f, "is for {} instead of {}", surplus.join(", "), missing.join(", "))
             }
+            Self::ForbiddenName(name) => write!(f, "is for {name}, which its CA does not permit"),
             Self::SubjectDiffers => f.write_str("has another subject"),
             Self::UsagesDiffer => f.write_str("has other usages"),
             Self::RenewalDue(date) => write!(f, "expires on {date}"),

@@ -5,6 +5,7 @@
 //! public half. Nor does it know paths or services; to reload what has read a certificate is up to the resource.
 
 mod certificate;
+pub mod chain;
 mod due;
 mod next;
 mod plan;
@@ -14,6 +15,7 @@ mod properties;
 pub mod rotation;
 #[cfg(test)]
 mod samples;
+pub mod transition;
 
 pub use self::certificate::{Certificate, CertificateError, Digest, Usage};
 pub use self::due::{Reason, due};

@@ -311,7 +311,10 @@ mod tests {
             }
         };
         let late = at(ca.certificate.not_after);
-        assert_eq!(late, "the CA expired on 2039-01-01: it has to be replaced by hand");
+        assert_eq!(
+            late,
+            "the CA expired on 2039-01-01: raise its number in `rotations`, or set a new `ca.certificate`"
+        );
         let early = at(now() - Duration::days(3650));
         assert!(early.starts_with("the CA is not valid before 2029-01-01"));
     }

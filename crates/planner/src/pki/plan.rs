@@ -197,7 +197,9 @@ pub enum Refusal {
     #[error("on {0} the CA certificate is not one of a CA")]
     NoCa(String),
     /// Nothing that it signed is valid.
-    #[error("the CA expired on {0}: it has to be replaced by hand")]
+    #[error(
+        "the CA expired on {0}: raise its number in `rotations`, or set a new `ca.certificate`"
+    )]
     Expired(Date),
     /// Clocks are wrong.
     #[error("the CA is not valid before {0}: are the clocks right?")]

@@ -10,10 +10,15 @@ use serde::{Deserialize, Serialize};
 use sha256::{Sha256, hex};
 use time::OffsetDateTime;
 
+use super::chain::Unusable;
+use super::transition::{CaStatus, Summary, Transition};
 use super::{Certificate, Digest};
 
 /// The CA that clients know, among those of a resource.
 pub const MAIN: &str = "ca";
+
+/// The next action for a CA that fails verification.
+pub const ANOTHER_CA: &str = "Set `ca.certificate` to another CA. If the rotation to this CA has begun, reverse it first: set `ca` as it was before, and `trust_previous_ca = true`";
 
 /// What one CA is to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +27,8 @@ pub struct CaSpec {
     pub generation: u32,
     /// That of the user. Its key is empty where the hosts have it.
     pub own: Option<Signer>,
+    /// The certificate that this apply removes from the configuration, if `own` has none.
+    pub removed: Option<String>,
     /// Whether hosts keep a key, and a signing request for it.
     pub wants_request: bool,
     /// False lets a rotation end.
@@ -57,21 +64,10 @@ pub enum Phase {
     Publish,
     /// Hosts show certificates of the new one.
     Switch,
+    /// The rotation was reversed: the two CAs have changed places, and hosts show certificates of the CA that they had before.
+    Reversed,
     /// The previous one is deleted.
     Drop,
-}
-
-impl fmt::Display for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Trust => {
-                "trust the new CA next to the previous one, restarting one host at a time"
-            }
-            Self::Publish => "sign for clients with the new CA",
-            Self::Switch => "give all hosts certificates of the new CA, restarting one at a time",
-            Self::Drop => "delete the previous CA, restarting one host at a time",
-        })
-    }
 }
 
 /// One CA and its predecessor. It is stored.
@@ -95,14 +91,52 @@ pub struct Ca {
 /// Why a spec cannot be followed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RotationError {
-    /// Its key is gone, or clients have left it.
-    #[error("an earlier CA cannot come back: set its number in `rotations` to {0} or more")]
-    Lower(u32),
+    /// The number in the configuration is lower than the number on the hosts.
+    #[error(
+        "a rotation number cannot be lowered: set `rotations.{attribute}` to {generation} or more"
+    )]
+    Lower {
+        /// The attribute of `rotations`.
+        attribute: String,
+        /// The number on the hosts.
+        generation: u32,
+    },
     /// Three CAs would be needed.
     #[error(
-        "a rotation is not finished. Set `ca` and `rotations` as they were for it, and apply `trust_previous_ca = false` first"
+        "a rotation is not finished. Set `ca` and `rotations` as they were for it, and apply `trust_previous_ca = false` first. To reverse it instead, set `ca.certificate` to the previous CA"
     )]
     Unfinished,
+    /// The CA that is to remain has expired. The value is its attribute of `rotations`.
+    #[error(
+        "the CA has expired: raise `rotations.{0}`, or set a new `ca.certificate` if it is your own CA, and apply with `trust_previous_ca = true`"
+    )]
+    Expired(String),
+    /// A reversal is too late.
+    #[error(
+        "the previous CA has expired, so the rotation cannot be reversed: set `ca` as it was for the rotation, or to a new CA"
+    )]
+    PreviousExpired,
+    /// The new CA fails verification.
+    #[error("{0}. {ANOTHER_CA}")]
+    Unusable(Unusable),
+    /// A host did not answer.
+    #[error("{0} is unreachable, and would return two phases behind: start it, or replace it")]
+    Unreachable(String),
+    /// An API server still depends on the previous CA of etcd.
+    #[error(
+        "the control plane {name:?} still uses the previous CA of etcd on {node}: set `trust_previous_ca = true` for etcd, apply both etcd and the control plane, then set it to false again"
+    )]
+    ClientBehind {
+        /// The name of the control plane.
+        name: String,
+        /// The key of its node.
+        node: String,
+    },
+    /// No node of a control plane that uses etcd answers.
+    #[error(
+        "the control plane {0:?} may still use the previous CA of etcd, and none of its nodes is reachable: make one reachable, or set `clients_trust_new_ca = true` if it has the new CA or no longer exists"
+    )]
+    ClientUnreachable(String),
     /// No host has its key.
     #[error(
         "`ca.certificate` was not issued for `ca_signing_request`: have that signed, or set `ca.private_key_wo`"
@@ -120,8 +154,13 @@ pub enum RotationError {
 
 impl CaSpec {
     /// That of a CA that is left out.
-    pub const FIRST: Self =
-        Self { generation: 1, own: None, wants_request: false, trusts_previous: true };
+    pub const FIRST: Self = Self {
+        generation: 1,
+        own: None,
+        removed: None,
+        wants_request: false,
+        trusts_previous: true,
+    };
 
     /// Whether it asks for more than the CA that a resource is created with.
     pub fn is_managed(&self) -> bool {
@@ -130,47 +169,45 @@ impl CaSpec {
 }
 
 impl Ca {
-    fn is_outdated(&self, spec: &CaSpec) -> bool {
-        spec.own.as_ref().map_or(self.generation < spec.generation, |it| {
-            it.certificate != self.newest.certificate
-        })
-    }
-
-    /// The phase that is due.
-    pub fn next(&self, spec: &CaSpec) -> Option<Phase> {
-        match self.phase {
-            Phase::Drop => self.is_outdated(spec).then_some(Phase::Trust),
-            Phase::Trust => Some(Phase::Publish),
-            Phase::Publish => (!spec.trusts_previous).then_some(Phase::Switch),
-            Phase::Switch => Some(Phase::Drop),
+    /// Summarises the CA at this time.
+    pub fn status(&self, now: OffsetDateTime) -> CaStatus {
+        let summary = |it: &Signer| match Certificate::parse(it.certificate.as_bytes()) {
+            Ok(certificate) => Summary::new(&certificate, &self.identity, now),
+            Err(_) => Summary::default(),
+        };
+        CaStatus {
+            generation: self.generation,
+            phase: self.phase,
+            newest: summary(&self.newest),
+            previous: self.previous.as_ref().map(summary),
         }
     }
 
-    /// Whether nothing is left to do for now.
-    pub fn matches_spec(&self, spec: &CaSpec) -> bool {
-        self.next(spec).is_none()
-            && self.request.is_some() == spec.wants_request
+    /// Returns true if the signing request and the chain are as specified. Neither needs a phase.
+    pub fn has_details(&self, spec: &CaSpec) -> bool {
+        self.request.is_some() == spec.wants_request
             && spec.own.as_ref().is_none_or(|it| it.chain == self.newest.chain)
     }
 
-    /// The CA of the user with its key, if one is to come.
+    /// Performs a transition. `new` is the CA that it introduces, if it introduces one.
+    pub fn perform(&mut self, transition: Transition, spec: &CaSpec, new: Option<Signer>) {
+        transition.reorder(&mut self.newest, &mut self.previous, new);
+        self.phase = transition.phase();
+        if transition.changes_newest() {
+            self.generation = spec.generation;
+        }
+    }
+
+    /// Returns the CA of the user with its key, for a transition that introduces a CA. `None` means that the provider generates one.
     ///
     /// # Errors
-    /// No phase leads from here to the spec.
-    pub fn check(
+    /// The CA of the user cannot follow the present one.
+    pub fn successor(
         &self,
         spec: &CaSpec,
         now: OffsetDateTime,
     ) -> Result<Option<Signer>, RotationError> {
-        if spec.generation < self.generation {
-            return Err(RotationError::Lower(self.generation));
-        }
-        if self.previous.is_some() && (self.is_outdated(spec) || !spec.is_managed()) {
-            return Err(RotationError::Unfinished);
-        }
-        let Some(mut own) = spec.own.clone().filter(|_| self.is_outdated(spec)) else {
-            return Ok(None);
-        };
+        let Some(mut own) = spec.own.clone() else { return Ok(None) };
         let [certificate, _] = &issuers(&bundle([&own, &self.newest]))[..] else {
             return Err(RotationError::SameChain);
         };
@@ -215,7 +252,7 @@ pub fn restart_mark<'a>(cas: impl Iterator<Item = &'a Ca>, servers: &str) -> Str
         issuers(&it.newest.certificate).iter().any(|newest| newest.public_key == it.identity)
     };
     let mut text: String = cas
-        .filter(|it| !is_first(it))
+        .filter(|it| it.phase == Phase::Reversed || !is_first(it))
         .map(|it| it.chains() + &it.signer_from(Phase::Switch).certificate)
         .collect();
     if 1 < issuers(servers).len() {

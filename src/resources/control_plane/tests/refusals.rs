@@ -255,10 +255,18 @@ async fn requires_distinct_machines() {
 #[tokio::test]
 async fn refuses_other_etcd_unless_restored() {
     let other = "-----BEGIN CERTIFICATE-----\nOTHER\n-----END CERTIFICATE-----\n";
-    let moved = |generation: i64| json!({"etcd": etcd(json!({"ca_certificate": other, "generation": generation}))});
-    check_change(json!({}), moved(0), "etcd", "create a second control plane").await;
-    let found = plan_of(Some(&json!({})), &moved(1)).await;
-    assert!(!found.has_errors(), "{found:?}");
+    let moved = |id: &str, name: &str, generation: i64| {
+        let edit =
+            json!({"id": id, "name": name, "ca_certificate": other, "generation": generation});
+        json!({"etcd": etcd(edit)})
+    };
+    let restored = json!({"etcd": etcd(json!({"generation": 1}))});
+    let advice = "create a second control plane";
+    check_change(json!({}), moved("8", "prod", 0), "etcd", advice).await;
+    check_change(restored.clone(), moved("8", "test", 1), "etcd", advice).await;
+    passes(Some(json!({})), moved("8", "prod", 1)).await;
+    passes(Some(json!({})), moved("7", "prod", 0)).await;
+    passes(Some(restored), moved("8", "prod", 1)).await;
     let endpoints = async |edit: Json, path: &str, words: &str| {
         check(json!({"etcd": etcd(json!({"endpoints": edit}))}), path, words).await;
     };

@@ -1,6 +1,7 @@
 //! The operations of a cluster, [swept](Scenario).
 
 mod binaries;
+mod cas;
 mod health;
 mod restores;
 mod scenarios;
