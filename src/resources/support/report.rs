@@ -43,9 +43,13 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
     });
     let hosts = asked.await.into_iter().map(|(key, answer)| {
         let text = answer.unwrap_or_else(|error| format!("{}\n", chain(&error)));
-        (format!("host-{key}.txt"), without_secrets(&text))
+        (format!("host-{key}.txt"), text)
     });
-    hosts.chain([("status.txt".to_owned(), without_secrets(&status))]).collect()
+    // A load balancer logs the output of `on_change`, and any part of a URL there may be a credential.
+    let hides_urls = matches!(layer, Layer::LoadBalancer(_));
+    let hidden = |line: &str| may_hold_secret(line) || hides_urls && line.contains("://");
+    let files = hosts.chain([("status.txt".to_owned(), status)]);
+    files.map(|(name, text)| (name, without_lines(&text, hidden))).collect()
 }
 
 /// Returns the problems of the object, followed by what the data source for its type reports.
@@ -92,8 +96,11 @@ async fn host_report(
 
 /// Logs are written by binaries of others. A line that may hold a secret is left out, even if it only speaks of one.
 pub(super) fn without_secrets(text: &str) -> String {
-    let shown =
-        |line| if may_hold_secret(line) { "(left out: it may hold a secret)" } else { line };
+    without_lines(text, may_hold_secret)
+}
+
+fn without_lines(text: &str, is_hidden: impl Fn(&str) -> bool) -> String {
+    let shown = |line| if is_hidden(line) { "(left out: it may hold a secret)" } else { line };
     text.lines().flat_map(|line| [shown(line), "\n"]).collect()
 }
 
@@ -115,6 +122,35 @@ mod tests {
         let left_out = "(left out: it may hold a secret)\n";
         let expected = format!("etcd runs\n{left_out}{left_out}ready\n");
         assert_eq!(without_secrets(text), expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn omits_urls_that_on_change_has_printed() {
+        let known = Known {
+            resource: "ha_load_balancer".to_owned(),
+            provider: json!({}),
+            access: json!({
+                "id": "1", "name": "api",
+                "hosts": {"a": {"host": {"address": "10.0.0.1"}, "address": "10.0.0.1"}},
+            }),
+        };
+        let (host, unit) = (
+            FakeHost::new("machine-a"),
+            format!("{}.service", planner::balancer::change_unit(&"api".parse().unwrap())),
+        );
+        host.edit(&FakeHost::unit_path(&unit), b"");
+        host.start(&unit);
+        let output = "moving the address\nPUT https://ops:hunter1@example.test/ip\n\
+            GET https://example.test/update?key=hunter2\nPOST https://example.test/hooks/hunter3";
+        host.restart_in_loop(&unit, output);
+        let fakes = HashMap::from([("10.0.0.1".to_owned(), host)]);
+        let mut client = client(json!({"ssh": {"agent": true}}), USUAL);
+        client.hosts =
+            Arc::new(Hosts::new("anna@desk".to_owned(), None).with_connectors(connectors(fakes)));
+        let files = report(&known, &client).await;
+        assert!(files["host-a.txt"].contains("moving the address"), "{files:?}");
+        let lines = files.values().flat_map(|it| it.lines());
+        assert_eq!(lines.filter(|it| it.contains("hunter")).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[tokio::test(start_paused = true)]
