@@ -14,7 +14,7 @@ use planner::name::ClusterName;
 use planner::pool::Cordon;
 use planner::pool::node::{Drainer, Node};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::host_state::Journal;
 use super::kubernetes::Session;
@@ -31,6 +31,8 @@ const FIRST_LIMIT: Duration = Duration::from_mins(1);
 /// For a host to boot and to serve.
 const RETURN_LIMIT: Duration = Duration::from_mins(20);
 const STATUS_LIMIT: Duration = Duration::from_secs(20);
+/// For starting the services of a host after the run has failed or was interrupted.
+const RESUME_LIMIT: Duration = Duration::from_mins(2);
 
 /// What is done, and the cluster that has to stay healthy.
 #[derive(Debug)]
@@ -103,6 +105,23 @@ impl<'a> Maintenance<'a> {
             observations: BTreeMap::new(),
             healthy_by: Instant::now() + FIRST_LIMIT,
         }
+    }
+
+    /// Starts the services of the host that an unfinished run has taken out of service. Returns the hosts whose services stay
+    /// stopped, because the command still runs there or a start has failed.
+    pub async fn resume_services(&mut self) -> Vec<String> {
+        let config = &self.config;
+        let are_stopped = self.fleet.each(async |key, host| {
+            let seen = config.observe(key, &host, &[]).await?;
+            Ok(match seen.facts.phase {
+                Phase::Begun | Phase::Maintained if !seen.facts.runs => {
+                    !matches!(timeout(RESUME_LIMIT, start(&host, &seen)).await, Ok(Ok(())))
+                }
+                phase => phase == Phase::Working,
+            })
+        });
+        let answers = are_stopped.await.into_iter();
+        answers.filter(|it| matches!(it.1, Ok(true))).map(|it| it.0).collect()
     }
 }
 

@@ -211,12 +211,24 @@ async fn maintain(
 ) -> Result<(), Diagnostic> {
     let (config, mut fleet) = ready(client, model).map_err(Unresolved::into_error)?;
     let run = run(context, ApprovedChanges::default());
-    fleet.lock(&BTreeSet::new(), run.by).await.map_err(|it| unfinished(&it))?;
-    let stopped = converge(&mut Maintenance::new(&mut fleet, config, &run), &run).await.stopped;
+    fleet.lock(&BTreeSet::new(), run.by).await.map_err(|it| unfinished(&it, &[]))?;
+    let mut world = Maintenance::new(&mut fleet, config, &run);
+    let result = match converge(&mut world, &run).await.stopped {
+        Some(stopped) => Err(unfinished(&stopped, &world.resume_services().await)),
+        None => Ok(()),
+    };
     fleet.release().await;
-    stopped.map_or(Ok(()), |it| Err(unfinished(&it)))
+    result
 }
 
-pub(super) fn unfinished(stopped: &crate::engine::Stopped) -> Diagnostic {
-    explain(SUMMARY, stopped, "Hosts that are done are skipped by the next apply.")
+/// Explains why a maintenance has stopped. `down` are the hosts whose services could not be started again.
+pub(super) fn unfinished(stopped: &crate::engine::Stopped, down: &[String]) -> Diagnostic {
+    let error = explain(SUMMARY, stopped, "Hosts that are done are skipped by the next apply.");
+    if down.is_empty() {
+        return error;
+    }
+    let down = down.join(", ");
+    error.hint(&format!(
+        "The services on {down} are still stopped. The next apply starts them; `journalctl -u ha-maintenance` there shows whether the command has ended."
+    ))
 }

@@ -70,9 +70,8 @@ pub(super) async fn all() -> Vec<String> {
             "What was reached is in the state.",
         )
     }));
-    found.push(maintenance::unfinished(&Stopped::Refused(
-        Unhealthy(s("no API server answers")).into(),
-    )));
+    let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
+    found.push(maintenance::unfinished(&unhealthy, &[s("a")]));
     found.push(node_join::no_token(&HostError::Unreachable {
         host: "kubernetes-prod".parse().unwrap(),
         source: "its API server is not ready".into(),

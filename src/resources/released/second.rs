@@ -328,6 +328,30 @@ async fn reads_maintenance_notes() {
     }
 }
 
+/// The user has interrupted the apply while the command ran on `a`, whose services were stopped for it.
+#[tokio::test(start_paused = true)]
+async fn starts_services_after_interrupted_maintenance() {
+    use tfplugin::api::{Object, Resource as _, Wanted};
+
+    let (cluster, attributes) = (Cluster::new(), stored("ha_maintenance")["attributes"].take());
+    let (host, note) = (cluster.host("a"), text("maintenance/Ran"));
+    host.remember("maintenance-host.notes", 1, note.strip_prefix("format 1\n").unwrap());
+    let units = ["kube-apiserver-prod.service", "etcd-store.service"];
+    for unit in units {
+        host.crash(unit);
+    }
+    let mut wanted = attributes.clone();
+    wanted["triggers"] = json!({"round": "next"});
+    let prior = Object { state: model(&attributes), private: (), identity: None };
+    let wanted = Wanted { planned: model(&wanted), config: model(&wanted), private: () };
+    let interrupt = CancellationToken::new();
+    interrupt.cancel();
+    let context = Context::new(interrupt, Duration::from_hours(1));
+    let applied = HostMaintenance.update(&cluster.client(), prior, wanted, &context).await;
+    assert!(applied.diags.has_errors());
+    assert_eq!(units.map(|it| host.runs(it)), [true; 2], "{:?}", applied.diags);
+}
+
 #[test]
 fn keeps_unit_of_maintenance() {
     let command = stored("ha_maintenance")["attributes"]["command"].clone();
