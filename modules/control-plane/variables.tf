@@ -848,6 +848,7 @@ variable "restore" {
     file                 = optional(string)
     directory            = optional(string)
     snapshot             = optional(string)
+    cluster_resource     = optional(string)
     discard_current_data = optional(bool)
     clients_stopped      = optional(bool)
   })

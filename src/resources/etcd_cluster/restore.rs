@@ -40,6 +40,9 @@ model! {
         directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
         /// Name of a snapshot in `store` or `directory`, or `latest`: the newest that was verified.
         snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
+        /// `cluster_resource` in the manifest of a snapshot that another cluster took. Without it, a restore accepts the snapshots of this
+        /// cluster and of the clusters that it was created from.
+        cluster_resource: Value<String> = optional().check(text("the `id` of an `ha_etcd_cluster`", |it| !it.is_empty())),
         /// Gives up what was written since the snapshot. Required while the cluster has a quorum.
         discard_current_data: Value<bool> = optional().default(false),
         /// States that API servers which cannot be reached, or are not managed here, are stopped.
@@ -159,7 +162,10 @@ fn wanted(
         is_of_survivor: matches!(written, Written::Survivor),
         discards: *restore.discard_current_data.known()?,
         clients_stopped: *restore.clients_stopped.known()?,
-        resource: id.map(str::to_owned),
+        resource: match &restore.cluster_resource {
+            Value::Null => id.map(str::to_owned),
+            other => Some(other.known()?.clone()),
+        },
     })
 }
 

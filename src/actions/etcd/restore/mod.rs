@@ -85,6 +85,12 @@ impl<'a, 'b> Restore<'a, 'b> {
     pub fn unreadable(&self) -> &[String] {
         &self.unreadable
     }
+
+    /// Returns true if the cluster is being created, and no host has recorded its id.
+    fn has_no_id_yet(&self) -> bool {
+        self.cluster.run_config.own.claim.id.is_none()
+            && !self.cluster.observations.values().any(super::HostObservation::is_ours)
+    }
 }
 
 impl World for Restore<'_, '_> {
@@ -98,8 +104,14 @@ impl World for Restore<'_, '_> {
         let cluster = &self.cluster;
         let wanted = cluster.observations.iter().filter(|(key, _)| !is_former(key));
         let name = |key: &String| cluster.layouts[key].name.clone();
-        let progress =
+        let mut progress: BTreeMap<_, _> =
             wanted.map(|(key, observation)| (name(key), observation.progress())).collect();
+        if self.has_no_id_yet() && self.found.is_none() {
+            // The id follows from the manifest, so the snapshot that an interrupted run has left must be looked up again.
+            for it in progress.values_mut() {
+                it.has_file = false;
+            }
+        }
         let heard = cluster.layouts.keys().filter(|it| cluster.round.has(it)).map(name).collect();
         let found = self.found.as_ref().map(|it| it.0.clone());
         Ok(Observed { etcd, progress, found, heard, clients })

@@ -7,7 +7,7 @@ use formats::consumers::Consumers;
 use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply, UnpackSnapshotRequest};
 use host::{Feed, File, Host, HostError, read_here, sum_here};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{Found, Origin, proven_snapshot};
+use planner::etcd::restore::{Found, Origin, descendant_id, proven_snapshot};
 use planner::etcd::state_directory;
 
 use super::{Restore, Source};
@@ -37,6 +37,11 @@ impl Restore<'_, '_> {
                 Some(origin(manifest))
             }
         };
+        if let Some(origin) = origin.as_ref().filter(|_| self.has_no_id_yet()) {
+            let own = &mut self.cluster.run_config.own;
+            own.id = descendant_id(&origin.resource, &own.id);
+            own.claim.given = Some(own.id.clone());
+        }
         let (size, revision) = (reply.size, reply.revision);
         let key = if is_former(&key) { self.copy_over(&key, (&digest, size)).await? } else { key };
         let found = Found { digest: digest.to_string(), size, revision, origin };

@@ -3,6 +3,7 @@
 use formats::backup::{Manifest, ObjectStore, Selection};
 use host::HostError;
 use host::messages::UnpackSnapshotReply;
+use planner::etcd::restore::are_related;
 
 use super::Restore;
 use crate::actions::backup::{Stored, message, stored, stored_in};
@@ -66,13 +67,15 @@ impl Restore<'_, '_> {
         }
         let cluster = self.cluster.run_config.desired.name.to_string();
         let resource = self.requested.wanted.resource.as_ref();
+        let has_own = found.snapshots.iter().any(|it| Some(&it.1.cluster_resource) == resource);
         let is_ours = |it: &Manifest| match resource {
-            Some(resource) => it.cluster_resource == *resource,
+            Some(resource) if has_own => it.cluster_resource == *resource,
+            Some(resource) => are_related(resource, &it.cluster_resource),
             None => it.cluster == cluster,
         };
         found.snapshots.retain(|it| is_ours(&it.1));
         let newest = found.snapshots.pop();
-        // Only the name shows whose they are, while the cluster itself has just been thought of.
+        // Among the snapshots of several clusters, the newest may be one of a copy that runs elsewhere.
         let is_other = |it: &&(String, Manifest)| {
             newest.as_ref().is_some_and(|newest| newest.1.cluster_resource != it.1.cluster_resource)
         };

@@ -305,3 +305,55 @@ async fn repeats_no_restore_after_lost_state() {
     old.apply(&machines, Some(&spec("a1 b2 c3", again))).await.unwrap();
     assert_ne!(machines.clusters(), restored);
 }
+
+/// The id of a cluster whose hosts and state are lost.
+const ANCESTOR: &str = "11111111-1111-4111-8111-111111111111";
+
+fn keep_snapshots_of_ancestor(machines: &Machines) {
+    keep_snapshots(machines);
+    for path in ["/srv/etcd/prod.n.1.json", "/srv/etcd/prod.n.2.json"] {
+        another(machines, path);
+        let host = machines.host(HOSTS[1]);
+        let text = String::from_utf8(host.file(path).unwrap()).unwrap();
+        host.edit(path, text.replace("another", ANCESTOR).as_bytes());
+    }
+}
+
+fn restore_again(more: &Json) -> Json {
+    let again = json!({"generation": 2, "discard_current_data": true});
+    spec("b2", restore(crate::resources::planned::edited(again, more)))
+}
+
+/// The creation is also killed before the host has recorded the id of the cluster.
+#[tokio::test(start_paused = true)]
+async fn restores_snapshots_of_cluster_it_was_created_from() {
+    let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
+    keep_snapshots_of_ancestor(&machines);
+    machines.keep_checkpoints();
+    let first = spec("b2", restore(json!({})));
+    terraform.apply(&machines, Some(&first)).await.unwrap();
+    let checkpoints = machines.checkpoints();
+    let noted = checkpoints.iter().position(|it| it.next.contains(".notes")).unwrap();
+    let (killed, mut resumed) = (checkpoints[noted + 1].resume(), super::new_engine());
+    resumed.apply(&killed, Some(&first)).await.unwrap();
+    resumed.apply(&killed, Some(&restore_again(&json!({})))).await.unwrap();
+
+    let mut imported = terraform.restarted();
+    imported.import(&machines, "prod@192.0.2.2").await.unwrap();
+    let earlier = restore_again(&json!({"snapshot": "prod.n.1"}));
+    imported.apply(&machines, Some(&earlier)).await.unwrap();
+    assert!(imported.is_content(&machines, Some(&earlier)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restores_snapshot_of_unrelated_cluster_on_request() {
+    let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
+    terraform.apply(&machines, Some(&spec("b2", json!({})))).await.unwrap();
+    keep_snapshots_of_ancestor(&machines);
+    let named = restore_again(&json!({"snapshot": "prod.n.1"}));
+    let why = terraform.apply(&machines, Some(&named)).await.unwrap_err();
+    assert!(why.contains(&format!("set `restore.cluster_resource` to {ANCESTOR:?}")), "{why}");
+    let allowed = restore_again(&json!({"snapshot": "prod.n.1", "cluster_resource": ANCESTOR}));
+    terraform.apply(&machines, Some(&allowed)).await.unwrap();
+    assert!(terraform.is_content(&machines, Some(&allowed)).await);
+}

@@ -28,6 +28,7 @@
 //! | `StartClients` | those that were stopped run again |
 //! | `Finish` | the notes have the generation, and what was only needed for the restore is gone |
 
+mod lineage;
 mod next;
 mod predict;
 mod refusal;
@@ -39,6 +40,7 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use self::lineage::{are_related, descendant_id};
 pub use self::next::{half_done, next};
 pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
@@ -66,7 +68,8 @@ pub struct Wanted {
     pub discards: bool,
     /// API servers that the provider does not know or reach are stopped.
     pub clients_stopped: bool,
-    /// The id of the cluster in Terraform, which its snapshots have. None while it is created.
+    /// The Terraform id of the cluster whose snapshots are accepted, along with those of [related](are_related) clusters. None: the
+    /// cluster is being created, and accepts snapshots by its name.
     pub resource: Option<String>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Begun, Found, Observed, Progress, Refusal, Step, Wanted};
+use super::{Begun, Found, Observed, Progress, Refusal, Step, Wanted, are_related};
 use crate::Next;
 use crate::etcd::bootstrap::{names_of, prepare_hosts, too_small};
 use crate::etcd::finish::{is_for_others, is_refused};
@@ -220,7 +220,7 @@ fn relocate<'a>(
 fn invalid(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
     let origin = found.origin.as_ref()?;
     let is_same = match &wanted.resource {
-        Some(resource) => origin.resource == *resource,
+        Some(resource) => are_related(resource, &origin.resource),
         None => origin.cluster == desired.name.to_string(),
     };
     let name = origin.name.clone();

@@ -40,7 +40,9 @@ pub enum Refusal {
     )]
     Clients(Vec<String>),
     /// A snapshot of something else.
-    #[error("{name} is of another cluster ({cluster}, {resource}): name a snapshot of this one")]
+    #[error(
+        "{name} is of another cluster ({cluster}, {resource}): name a snapshot of this one, or set `restore.cluster_resource` to {resource:?} to restore it here"
+    )]
     OtherCluster {
         /// The snapshot.
         name: String,
