@@ -19,7 +19,8 @@ pub struct Consumer {
     pub name: String,
     /// Connection settings of its nodes, by node name, as in the control plane's own record. They contain no secrets.
     pub hosts: Map<String, Json>,
-    /// Fingerprint of the key that encrypts its Secrets. `None` if they are not encrypted, or if no host has reported the key yet.
+    /// The fingerprints of its encryption keys, separated by commas and with the active key first. None: Secrets are not encrypted,
+    /// or no host has reported the keys yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key: Option<String>,
 }

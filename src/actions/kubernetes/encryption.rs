@@ -121,7 +121,7 @@ pub(super) fn judge(
 ) {
     let keyrings = observations.values().filter(|it| it.is_ours()).map(|it| &it.keyring);
     let ours =
-        keyrings.chain(recovery.and_then(Recovery::keyring)).flat_map(Keyring::all_encryption_keys);
+        keyrings.chain(recovery.map(Recovery::keyring)).flat_map(Keyring::all_encryption_keys);
     let ours: Vec<_> = ours.map(|(it, key)| (EncryptionKey::name(it), key.clone())).collect();
     for observation in observations.values_mut() {
         let (path, file) = &observation.encryption;

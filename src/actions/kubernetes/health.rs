@@ -367,6 +367,7 @@ mod tests {
             rotation: planner::kubernetes::Rotation::default(),
             unmanaged: None,
             stores_plaintext: false,
+            had_other_etcd: false,
         };
         round.judge("a", &mut facts);
         facts.part(component).unit

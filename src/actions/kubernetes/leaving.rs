@@ -8,7 +8,7 @@ use planner::kubernetes::Component;
 use super::ControlPlane;
 use super::host_state::HostState;
 use super::layout::is_own;
-use super::recovery::Sealed;
+use super::sealed::Sealed;
 use crate::actions::host_state::Journal as _;
 use crate::actions::{random_id, record_name, remove_own_files, remove_service};
 use crate::engine::most_severe;

@@ -28,6 +28,7 @@ mod restart;
 mod retired_cas;
 mod rotation;
 mod run_config;
+mod sealed;
 mod session;
 mod status;
 mod store;
@@ -53,9 +54,10 @@ pub use self::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{api_server_unit, ca_files};
 pub use self::observation::HostObservation;
-pub use self::recovery::{Recovery, RecoveryError};
+pub use self::recovery::{LastApplied, Recovery, RecoveryError};
 pub use self::retired_cas::{RETIRED_CA_DRIFT, RemoveRetiredCas, retired_ca_drift};
 pub use self::run_config::{RunConfig, profiles};
+pub use self::sealed::is_bundle_drift;
 pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, parted, seen};
@@ -79,6 +81,8 @@ pub struct ControlPlane<'a> {
     credentials: Option<Credentials>,
     round: Round,
     data: Data,
+    /// This run has encrypted all Secrets again.
+    has_rewritten: bool,
     failed: BTreeMap<Name, Option<FailureCause>>,
 }
 
@@ -102,6 +106,7 @@ impl<'a> ControlPlane<'a> {
             credentials: None,
             round: Round::default(),
             data: Data::Unknown,
+            has_rewritten: false,
             failed: BTreeMap::new(),
         }
     }
@@ -138,6 +143,7 @@ impl<'a> ControlPlane<'a> {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 self.round.judge(key, &mut facts);
+                facts.had_other_etcd &= !self.has_rewritten;
                 Node::Seen(Box::new(facts))
             }
             None => Node::Unreachable { last: self.run_config.last.get(key).copied() },

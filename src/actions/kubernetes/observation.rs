@@ -23,8 +23,8 @@ use super::host_state::{HostState, Started};
 use super::keys::{Copies, keys_id};
 use super::layout::HostLayout;
 use super::raw::{PartOnDisk, Raw};
-use super::recovery::Sealed;
 use super::run_config::RunConfig;
+use super::sealed::{OUTDATED, PHASE_DUE, REWRITE_DUE, Sealed};
 use crate::actions::ca_rotation::{MARK, Rotation, UNFINISHED};
 use crate::actions::host_state::Journal as _;
 use crate::actions::renewal::Change;
@@ -194,18 +194,18 @@ impl HostObservation {
             ));
         }
         match self.facts.rotation.next(&run_config.desired) {
-            Some(Phase::Rewrite) => found.push(format!("{name}: Secrets must be encrypted again")),
-            Some(_) => found.push(format!("{name}: a rotation of keys is not finished")),
+            Some(Phase::Rewrite) => found.push(format!("{name}: {REWRITE_DUE}")),
+            Some(_) => found.push(format!("{name}: {PHASE_DUE}")),
             None => {}
         }
         let is_sealed = match self.facts.bundle {
             StoredBundle::Absent => run_config.desired.recipients.is_empty(),
-            StoredBundle::Stale => false,
+            StoredBundle::Stale | StoredBundle::Earlier(_) => false,
             StoredBundle::Current(_) => true,
         };
         // Of what is missing none is sealed.
         if !is_sealed && self.facts.keys.is_some() {
-            found.push(format!("{name}: its recovery bundle is not up to date"));
+            found.push(format!("{name}: {OUTDATED}"));
         }
         found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
         found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
@@ -353,13 +353,14 @@ fn assemble(
             sealed,
             &run_config.desired,
             keys.as_ref(),
-            (keyring.rotation.newest, raw.ca_rotation.ring.revision),
+            (keyring.rotation, raw.ca_rotation.ring.revision),
         ),
         rotation: keyring.rotation,
         unmanaged: None,
         stores_plaintext: raw.host_state.is_begun
             && run_config.desired.needs_key(Component::ApiServer)
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
+        had_other_etcd: super::store::had_other_etcd(&recorded, run_config),
         machine: MachineId(raw.facts.machine_id.clone()),
         owner: run_config.own.owner(&recorded),
         keys,

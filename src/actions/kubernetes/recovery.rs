@@ -1,38 +1,73 @@
-//! The bundle that brings keys back: what is in it, how nodes keep it, and how its keys come to hosts.
+//! Recovery from a bundle: the checks that it fits the control plane, and the keys that nodes start with.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use formats::recovery::Bundle;
-use host::messages::{SealFilesRequest, SealedFile};
 use host::{File, HostError, Locked};
-use planner::kubernetes::{
-    CaKind, Component, Desired, Encryption, Generations, Keyring, KeysId, Rewrite, StoredBundle,
-};
+use planner::kubernetes::{CaKind, Component, Desired, Encryption, Keyring, KeysId, KmsUse};
 use planner::name::Name;
-use planner::pki::rotation::{Ca, MAIN};
+use planner::pki::rotation::{Ca, CaSpec, CaSpecs, MAIN, Phase, issuers};
 use rcgen::{KeyPair, PublicKeyData as _};
-use serde::{Deserialize, Serialize};
 use sha256::Sha256;
 
 use super::keys::{SECRETBOX, Shared, secret};
 use super::layout::{HostLayout, user};
 use super::rotation::{self, KEYRING};
-use super::{ControlPlane, HostObservation, KIND};
+use super::{ControlPlane, KIND};
 use crate::actions::ca_rotation::{RING, Ring};
-use crate::actions::host_state::Journal;
 use crate::engine::most_severe;
-use crate::engine::record::Claim;
 
 /// The key of service accounts.
-const ACCOUNTS: &str = "sa.key";
+pub(super) const ACCOUNTS: &str = "sa.key";
+
+/// The control plane as the state records it. It shows which rotations ended after a bundle was sealed.
+#[derive(Clone, Debug)]
+pub struct LastApplied {
+    /// The spec of the last successful apply.
+    pub desired: Desired,
+    /// The CA settings of that apply.
+    pub cas: CaSpecs,
+    /// The CAs that clients were given, the newest first. Empty if they are not known.
+    pub ca_certificate: String,
+    /// The bundle in the state, if the identity opens it.
+    pub bundle: Option<Bundle>,
+}
+
+impl LastApplied {
+    fn file(&self, name: &str) -> Option<&[u8]> {
+        self.bundle.as_ref()?.files.get(name).map(String::as_bytes)
+    }
+
+    /// Returns true if the service account keys before this generation have been retired.
+    fn has_retired_keys_before(&self, generation: u32) -> bool {
+        let sealed = self.file(KEYRING).and_then(rotation::parse).map(|it| it.rotation);
+        let applied = (self.desired.rotations, self.desired.trusts_previous_account_key);
+        let mut known =
+            sealed.map(|it| (it.newest, it.trusts_previous)).into_iter().chain([applied]);
+        known.any(|(newest, trusts)| !trusts && generation <= newest.service_account_key)
+    }
+
+    /// Returns true if the rotation to the newest certificate of this CA has ended. `trust_previous_ca` may be true again.
+    fn has_ended(&self, name: &str, ca: &Ca) -> bool {
+        let ring = self.file(RING).and_then(Ring::parse).unwrap_or_default();
+        if ring.cas.get(name).is_some_and(|it| it.newest == ca.newest && it.previous.is_none()) {
+            return true;
+        }
+        if name == MAIN {
+            return issuers(&self.ca_certificate) == issuers(&ca.newest.certificate);
+        }
+        self.cas.get(name).is_some_and(|it| !it.trusts_previous && ca.generation <= it.generation)
+    }
+}
 
 /// Keys from a bundle, as hosts are to have them.
 #[derive(Clone, Debug)]
 pub struct Recovery {
     keys: KeysId,
     bundle: Bundle,
-    keyring: Option<Keyring>,
+    keyring: Keyring,
     ring: Ring,
+    lacks_kms: bool,
 }
 
 /// Why a bundle does not fit.
@@ -59,6 +94,15 @@ pub enum RecoveryError {
         "it was sealed before `rotations.{0}` was {1}; use a later one, or lower that number and restore a snapshot of that time"
     )]
     Outdated(&'static str, u32),
+    /// The configuration is older than the bundle.
+    #[error("it was sealed when `rotations.{0}` was {1}, and the configuration has a lower number")]
+    Newer(String, u32),
+    /// A recovery would generate a CA that no client trusts.
+    #[error("it was sealed before `rotations.{0}` was {1}, so it lacks the CA that clients trust")]
+    OutdatedCa(String, u32),
+    /// The bundle has another CA than this attribute.
+    #[error("its CA is another one than the `{0}` of this control plane")]
+    OtherCa(&'static str),
     /// Secrets could not be read.
     #[error(
         "it holds a key for Secrets, so the control plane had `encryption_at_rest = \"secretbox\"`"
@@ -66,23 +110,18 @@ pub enum RecoveryError {
     WithSecrets,
 }
 
-/// Files of a bundle, below the directory of keys and certificates.
-fn files(encryption: Encryption) -> Vec<String> {
-    let ca = |it: CaKind| ["key", "crt"].map(|part| format!("{}/ca.{part}", it.file()));
-    let mut files: Vec<_> = CaKind::OWN.into_iter().flat_map(ca).collect();
-    files.push(ACCOUNTS.to_owned());
-    if encryption != Encryption::None {
-        files.push(SECRETBOX.to_owned());
-    }
-    files
-}
-
 impl Recovery {
-    /// For this control plane.
+    /// Checks the bundle, and skips the phases of rotations that have passed since it was sealed. Nodes therefore never start
+    /// with a retired key. `last` is None if there is no state.
     ///
     /// # Errors
     /// The bundle is of another one, or lacks something.
-    pub fn new(bundle: Bundle, desired: &Desired) -> Result<Self, RecoveryError> {
+    pub fn new(
+        bundle: Bundle,
+        desired: &Desired,
+        specs: &CaSpecs,
+        last: Option<&LastApplied>,
+    ) -> Result<Self, RecoveryError> {
         if bundle.kind != KIND || bundle.name != desired.name.as_str() {
             return Err(RecoveryError::Other { kind: bundle.kind, name: bundle.name });
         }
@@ -99,7 +138,7 @@ impl Recovery {
             let key = KeyPair::from_pem(text(it)?).map_err(|_| wrong(it))?;
             Ok(Sha256::digest(key.subject_public_key_info()))
         };
-        let ring = bundle
+        let mut ring = bundle
             .files
             .get(RING)
             .map_or(Some(Ring::default()), |it| Ring::parse(it.as_bytes()))
@@ -121,21 +160,21 @@ impl Recovery {
         let keyring = bundle.files.get(KEYRING);
         let keyring =
             keyring.map(|it| rotation::parse(it.as_bytes()).ok_or_else(|| wrong(KEYRING)));
-        let mut keyring = keyring.transpose()?;
-        let newest = keyring.as_ref().map(|it| it.rotation.newest).unwrap_or_default();
-        if let Some((key, wanted)) = newest.behind(desired.rotations) {
-            return Err(RecoveryError::Outdated(key, wanted));
-        }
-        // The objects in etcd may be of any time.
-        if let Some(it) = keyring.as_mut().filter(|it| it.rotation.rewrite != Rewrite::Needless) {
-            it.rotation.rewrite = Rewrite::Pending;
-        }
-        Ok(Self { keys: shared.id(), bundle, keyring, ring })
+        let keyring = keyring.transpose()?.unwrap_or_default();
+        let lacks_kms = keyring.rotation.kms != KmsUse::None && desired.kms.is_none();
+        let keyring = recovered_keyring(keyring, desired, last)?;
+        check_cas(&ring, text(&format!("{MAIN}/ca.crt"))?, specs, last)?;
+        drop_retired_cas(&mut ring, specs, last);
+        Ok(Self { keys: shared.id(), bundle, keyring, ring, lacks_kms })
     }
 
-    /// None: no key was ever rotated.
-    pub(super) fn keyring(&self) -> Option<&Keyring> {
-        self.keyring.as_ref()
+    pub(super) fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Returns true if Secrets needed the KMS plugin when the bundle was sealed, and the configuration has none.
+    pub fn lacks_kms(&self) -> bool {
+        self.lacks_kms
     }
 
     /// Stands for its keys.
@@ -143,79 +182,91 @@ impl Recovery {
         &self.keys
     }
 
-    /// The certificate of the control plane's CA in PEM.
-    pub fn ca(&self) -> String {
-        let found = self.bundle.files.get(&format!("{}/ca.crt", CaKind::Cluster.file()));
-        self.ring.cas.get(MAIN).map(Ca::published).or(found.cloned()).unwrap_or_default()
+    /// Returns the key and the certificate of the CA that signs the certificates of hosts.
+    fn signer(&self, which: CaKind) -> Option<(Vec<u8>, Vec<u8>)> {
+        if let Some(ca) = self.ring.cas.get(which.file()) {
+            let signer = ca.signer_from(Phase::Switch).clone();
+            return Some((signer.key.into_bytes(), signer.certificate.into_bytes()));
+        }
+        let part = |it: &str| self.bundle.files.get(&format!("{}/ca.{it}", which.file())).cloned();
+        Some((part("key")?.into_bytes(), part("crt")?.into_bytes()))
     }
 }
 
-/// A bundle next to the record of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct Sealed {
-    /// Stands for the keys in it.
-    keys: String,
-    /// Who can open it, in order.
-    recipients: BTreeSet<String>,
-    /// In the armour of age. Empty: there is none.
-    text: String,
-}
-
-impl Journal for Sealed {
-    fn name(claim: &Claim) -> String {
-        format!("{}.recovery", crate::actions::record_name(claim))
+fn recovered_keyring(
+    mut keyring: Keyring,
+    desired: &Desired,
+    last: Option<&LastApplied>,
+) -> Result<Keyring, RecoveryError> {
+    let newest = keyring.rotation.newest;
+    if let Some((key, wanted)) = newest.behind(desired.rotations) {
+        return Err(RecoveryError::Outdated(key, wanted));
     }
+    if let Some((key, sealed)) = desired.rotations.behind(newest) {
+        return Err(RecoveryError::Newer(key.to_owned(), sealed));
+    }
+    let was_retired = last.is_some_and(|it| it.has_retired_keys_before(newest.service_account_key));
+    let trusts_previous = desired.trusts_previous_account_key && !was_retired;
+    keyring.rotation = keyring.rotation.recovered(desired, trusts_previous);
+    keyring.delete_retired_keys();
+    Ok(keyring)
 }
 
-impl Sealed {
-    fn new(
-        desired: &Desired,
-        keys: &KeysId,
-        (newest, ring): (Generations, u64),
-        text: String,
-    ) -> Self {
-        let recipients = desired.recipients.iter().map(ToString::to_string).collect();
-        let keys = if newest == Generations::default() {
-            keys.0.clone()
-        } else {
-            format!("{}+{}+{}", keys.0, newest.encryption_key, newest.service_account_key)
+/// Checks that the bundle has the CAs of the configuration, or those of the last apply, from which a rotation can begin.
+/// `first` is the certificate of the main CA, for a bundle whose ring lacks that CA.
+fn check_cas(
+    ring: &Ring,
+    first: &str,
+    specs: &CaSpecs,
+    last: Option<&LastApplied>,
+) -> Result<(), RecoveryError> {
+    let main = ring.cas.get(MAIN);
+    if let Some(given) = last.map(|it| it.ca_certificate.trim()).filter(|it| !it.is_empty()) {
+        let trusted = main.map_or_else(|| first.to_owned(), Ca::trusted);
+        let has_newest = issuers(given).first().is_some_and(|it| issuers(&trusted).contains(it));
+        // The rotation in the bundle may have been reversed since. To end it would then delete the CA that clients trust.
+        let ends = specs.get(MAIN).is_some_and(|it| !it.trusts_previous);
+        let remains = issuers(main.map_or(first, |it| &it.newest.certificate));
+        let would_lock_out = ends && !remains.iter().all(|it| issuers(given).contains(it));
+        if would_lock_out || !has_newest && given != trusted.trim() {
+            return Err(RecoveryError::OtherCa("ca_certificate"));
+        }
+    }
+    for (name, spec) in specs {
+        let generation = ring.cas.get(*name).map_or(1, |it| it.generation);
+        let attribute = name.replace('-', "_");
+        if spec.generation < generation {
+            return Err(RecoveryError::Newer(attribute, generation));
+        }
+        // The first CA is being replaced although its number has not risen.
+        let is_moving_to_own = ring.cas.get(*name).is_some_and(|ca| {
+            ca.generation == 1
+                && ca.previous.is_some()
+                && issuers(&ca.newest.certificate).iter().all(|it| it.public_key != ca.identity)
+        });
+        let has = |it: &CaSpec| match &it.own {
+            Some(own) => own.certificate == main.map_or(first, |it| &it.newest.certificate),
+            None => it.generation <= generation && !is_moving_to_own,
         };
-        let keys = if ring == 0 { keys } else { format!("{keys}+ca{ring}") };
-        Self { keys, recipients, text }
-    }
-
-    /// What the planner sees of it. What cannot be read is made again.
-    pub(super) fn seen(
-        found: Option<Self>,
-        desired: &Desired,
-        keys: Option<&KeysId>,
-        newest: (Generations, u64),
-    ) -> StoredBundle {
-        let Some(found) = found else { return StoredBundle::Stale };
-        if found.text.is_empty() {
-            return StoredBundle::Absent;
+        if !has(spec) && !last.and_then(|it| it.cas.get(name)).is_some_and(has) {
+            return Err(if spec.own.is_none() && generation < spec.generation {
+                RecoveryError::OutdatedCa(attribute, spec.generation)
+            } else {
+                RecoveryError::OtherCa("ca.certificate")
+            });
         }
-        let specified = keys.map(|it| Self::new(desired, it, newest, found.text.clone()));
-        if specified.as_ref() == Some(&found) && !desired.recipients.is_empty() {
-            return StoredBundle::Current(found.text);
-        }
-        StoredBundle::Stale
     }
+    Ok(())
 }
 
-impl HostObservation {
-    /// The recovery bundle that the host keeps, where it is as specified.
-    pub fn bundle(&self) -> Option<&str> {
-        match &self.facts.bundle {
-            StoredBundle::Current(text) if self.is_ours() => Some(text),
-            _ => None,
+/// Ends the open CA rotations of a bundle if the configuration ends them, or the state shows that they have ended.
+fn drop_retired_cas(ring: &mut Ring, specs: &CaSpecs, last: Option<&LastApplied>) {
+    for (name, ca) in ring.cas.iter_mut().filter(|it| it.1.previous.is_some()) {
+        let ends = specs.get(name.as_str()).is_some_and(|it| !it.trusts_previous);
+        if ends || last.is_some_and(|it| it.has_ended(name, ca)) {
+            (ca.phase, ca.previous) = (Phase::Drop, None);
+            ring.revision += 1;
         }
-    }
-
-    /// Whether the host has all keys of the control plane.
-    pub fn has_keys(&self) -> bool {
-        self.is_ours() && self.facts.keys.is_some()
     }
 }
 
@@ -235,13 +286,14 @@ impl ControlPlane<'_> {
             if let Some(it) = recovery.filter(|it| 0 < it.ring.revision) {
                 host.put(it.ring.file(&self.run_config.cas().directory)).await?;
             }
-            if let Some(keyring) = recovery.and_then(Recovery::keyring) {
+            if let Some(keyring) =
+                recovery.map(Recovery::keyring).filter(|it| 0 < it.rotation.revision)
+            {
                 rotation::put(&host, layout, keyring).await?;
             }
             for which in CaKind::OWN {
-                let part = |it: &str| text(&format!("{}/ca.{it}", which.file()));
-                if let (Some(key), Some(certificate)) = (part("key"), part("crt")) {
-                    put_ca(&host, layout, which, (key, certificate)).await?;
+                if let Some(signer) = recovery.and_then(|it| it.signer(which)) {
+                    put_ca(&host, layout, which, signer).await?;
                 }
             }
             let server = user(Component::ApiServer);
@@ -254,63 +306,6 @@ impl ControlPlane<'_> {
             Ok(())
         });
         most_severe(put.await).map(drop)
-    }
-
-    /// The bundle of that node on these too; without one, a new one, which the first of them seals.
-    pub(super) async fn store_bundle(
-        &mut self,
-        from: Option<&Name>,
-        hosts: &[Name],
-    ) -> Result<(), HostError> {
-        let source = from.or(hosts.first()).map(ToString::to_string).unwrap_or_default();
-        let lost = || HostError::Failed {
-            host: self.run_config.called.clone(),
-            call: "keep a recovery bundle".to_owned(),
-            reason: "the keys of it are gone".to_owned(),
-        };
-        let observation = self.observations.get(&source).ok_or_else(lost)?;
-        let keys = observation.facts.keys.clone().ok_or_else(lost)?;
-        let newest = (observation.facts.rotation.newest, observation.ca_rotation.ring.revision);
-        let text = match observation.bundle().filter(|_| from.is_some()) {
-            Some(text) => text.to_owned(),
-            None => self.seal(&source).await?,
-        };
-        let sealed = Sealed::new(&self.run_config.desired, &keys, newest, text);
-        let claim = &self.run_config.own.claim;
-        let keys = Self::keys(hosts);
-        let put = self.fleet.some(&keys, async |_, host| sealed.put(&host, claim).await);
-        most_severe(put.await).map(drop)
-    }
-
-    /// No key leaves the host but in the bundle.
-    async fn seal(&mut self, on: &str) -> Result<String, HostError> {
-        let run_config = &self.run_config;
-        let has_keyring =
-            self.observations.get(on).is_some_and(|it| 0 < it.facts.rotation.revision);
-        let has_ring = self.observations.get(on).is_some_and(|it| 0 < it.ca_rotation.ring.revision);
-        let request = |layout: &HostLayout| SealFilesRequest {
-            files: files(run_config.desired.encryption)
-                .into_iter()
-                .chain(has_keyring.then(|| KEYRING.to_owned()))
-                .chain(has_ring.then(|| RING.to_owned()))
-                .map(|name| SealedFile { path: layout.pki(&name).into(), name })
-                .collect(),
-            recipients: run_config.desired.recipients.iter().map(ToString::to_string).collect(),
-            kind: KIND.to_owned(),
-            name: run_config.desired.name.to_string(),
-            id: run_config.own.id.clone(),
-        };
-        let layouts = &self.layouts;
-        let sealed =
-            self.fleet.one(on, async |key, host| host.seal_files(request(&layouts[&key])).await);
-        sealed.await.map(Option::unwrap_or_default)
-    }
-
-    pub(super) async fn forget_bundle(&mut self, hosts: &[Name]) -> Result<(), HostError> {
-        let name = Sealed::name(&self.run_config.own.claim);
-        let keys = Self::keys(hosts);
-        let removed = self.fleet.some(&keys, async |_, host| host.remove_record(&name).await);
-        most_severe(removed.await).map(drop)
     }
 }
 

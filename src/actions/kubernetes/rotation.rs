@@ -50,7 +50,7 @@ pub(super) async fn put(
 }
 
 impl ControlPlane<'_> {
-    fn latest_keyring(&self) -> Result<Keyring, HostError> {
+    pub(super) fn latest_keyring(&self) -> Result<Keyring, HostError> {
         let latest = Facts::with_latest_keyring(self.observations.values().map(|it| &it.facts));
         let found = self.observations.values().find(|it| Some(&it.facts) == latest);
         found
@@ -76,7 +76,7 @@ impl ControlPlane<'_> {
         hosts: &[Name],
     ) -> Result<(), HostError> {
         let mut keyring = self.latest_keyring()?;
-        let before = keyring.rotation.newest;
+        let (before, fingerprints) = (keyring.rotation.newest, keyring.fingerprints());
         keyring.rotation = keyring.rotation.after(phase, &self.run_config.desired);
         let newest = keyring.rotation.newest;
         if before.encryption_key < newest.encryption_key {
@@ -95,13 +95,18 @@ impl ControlPlane<'_> {
             let key = AccountKey { private: key.serialize_pem(), public: key.public_key_pem() };
             keyring.account_keys.insert(newest.service_account_key, key);
         }
-        if !keyring.rotation.trusts_previous {
-            keyring.account_keys.retain(|it, _| *it == newest.service_account_key);
-        }
+        keyring.delete_retired_keys();
         if let (Phase::Rewrite, Some(host)) = (phase, hosts.first()) {
             self.rewrite_secrets(host).await?;
+            self.has_rewritten = true;
         }
-        self.put_keyring(hosts, &keyring).await
+        self.put_keyring(hosts, &keyring).await?;
+        // Snapshot manifests name the keys that the etcd hosts know of.
+        if keyring.fingerprints() != fingerprints || phase == Phase::Rewrite {
+            self.observe_hosts().await;
+            self.report_to_etcd(keyring.first.as_ref()).await;
+        }
+        Ok(())
     }
 
     async fn rewrite_secrets(&mut self, through: &Name) -> Result<(), HostError> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use clients::etcd::{Api, Credentials};
 use host::messages::SignRequest;
 use host::{HostError, Locked};
-use planner::kubernetes::{Data, EncryptionKey};
+use planner::kubernetes::{Data, EncryptionKey, Keyring};
 use serde_json::Value as Json;
 
-use super::ControlPlane;
+use super::{ControlPlane, RunConfig};
 use crate::actions::etcd::{self, Consumer, Consumers, issue};
 use crate::actions::host_state::Journal as _;
-use crate::actions::{record_name, write_record};
+use crate::actions::{Recorded, record_name, write_record};
 use crate::engine::chain;
 use crate::engine::record::{Claim, Record};
 
@@ -145,7 +145,10 @@ impl ControlPlane<'_> {
         let nodes = own.applied.get("nodes").and_then(|it| it.as_object());
         let transport = |(key, node): (&String, &Json)| (key.clone(), node["host"].clone());
         let hosts = nodes.into_iter().flatten().map(transport).collect();
-        let encryption_key = secret.map(EncryptionKey::fingerprint);
+        let encryption_key = secret.map(|first| {
+            let rotated = self.latest_keyring().unwrap_or_default();
+            Keyring { first: Some(first.clone()), ..rotated }.fingerprints().join(",")
+        });
         Consumer { name: own.claim.name.clone(), hosts, encryption_key }
     }
 
@@ -153,6 +156,13 @@ impl ControlPlane<'_> {
         let name = self.run_config.etcd.name.to_string();
         Claim { kind: etcd::KIND.to_owned(), name, id: None, given: None }
     }
+}
+
+/// Returns true if the record of a node names another etcd cluster than the configuration does.
+pub(super) fn had_other_etcd(recorded: &Recorded, run_config: &RunConfig) -> bool {
+    let Recorded::Ours(record) = recorded else { return false };
+    let ids = [&record.applied, &run_config.own.applied].map(|it| it.get("etcd")?["id"].as_str());
+    matches!(ids, [Some(before), Some(now)] if before != now)
 }
 
 /// Whether this object lives off the cluster, in the records of one of its hosts. Without a record nothing is noted.

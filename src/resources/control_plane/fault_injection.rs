@@ -5,6 +5,7 @@ mod cas;
 mod foreign;
 mod issuers;
 mod network;
+mod recoveries;
 mod repairs;
 mod rotations;
 

@@ -113,6 +113,7 @@ impl HostResource for ControlPlane {
         let planned = &mut change.planned;
         let prior = change.prior.as_ref().map(|it| &it.state);
         let is_lost = prior.is_some_and(|it| recovery::is_lost(it, planned, &change.private));
+        recovery::plan_cas(planned, is_lost);
         let recovers = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
         let known = if recovers { Known::Recovered } else { Known::Observed(&change.private.cas) };
         let mut cas = planned.plan_cas(prior, known);
@@ -142,11 +143,8 @@ impl HostResource for ControlPlane {
             }
             Some(Ok(desired)) => desired,
         };
-        if (prior.is_none() || is_lost)
-            && let Err(Unresolved::Invalid(error)) =
-                recovery::keys(client, planned, prior, &desired)
-        {
-            found.push(error);
+        if prior.is_none() || is_lost {
+            found.extend(recovery::check(client, planned, prior, &desired));
         }
         let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, &change.private);
         let is_protected = planned.deletion_protection.known() != Some(&false);
@@ -348,6 +346,7 @@ impl HostResource for ControlPlane {
             let remains =
                 |key: &String| node(former, key).is_some_and(|it| it.seen().is_none_or(is_ours));
             join(&mut state.nodes, &planned.nodes, serves, remains);
+            recovery::keep_bundle(state, planned, nodes);
         }
     }
 

@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use formats::recovery::{Identity, OpenError, open};
-use planner::kubernetes::{Desired, Encryption};
+use planner::kubernetes::{Desired, Encryption, Node, Refusal, StoredBundle};
+use planner::name::Name;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::PrivateState;
 use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
-use crate::actions::kubernetes::{HostObservation, Recovery, RecoveryError};
-use crate::resources::provider::{Client, Unresolved};
+use super::{PrivateState, spec};
+use crate::actions::kubernetes::{
+    HostObservation, LastApplied, Recovery, RecoveryError, is_bundle_drift,
+};
+use crate::resources::provider::{Client, Unknown, Unresolved};
 
 const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 
@@ -32,18 +35,37 @@ pub(super) fn is_lost(
     keys.peek().is_some() && keys.all(is_bare)
 }
 
+/// Marks the CAs as unknown for a recovery: a bundle may be from another phase of a CA rotation than the state.
+pub(super) fn plan_cas(planned: &mut ControlPlaneModel, is_lost: bool) {
+    if is_lost && !planned.recover_from.is_null() && planned.cas().is_managed() {
+        planned.ca_certificate = Value::Unknown;
+    }
+}
+
+fn recipients(model: &ControlPlaneModel) -> BTreeSet<String> {
+    model.recovery_recipients.known().into_iter().flatten().cloned().collect()
+}
+
+/// Returns true if the last refresh found a reason to seal the bundle again.
+pub(super) fn is_outdated(state: &ControlPlaneModel) -> bool {
+    state.drift.known().into_iter().flatten().any(|it| is_bundle_drift(it))
+}
+
 /// It is random, so it is made only when it has to be another one.
 pub(super) fn plan_bundle(
     prior: Option<&ControlPlaneModel>,
     planned: &mut ControlPlaneModel,
     is_lost: bool,
 ) {
-    let set = |it: &ControlPlaneModel| -> BTreeSet<String> {
-        it.recovery_recipients.known().into_iter().flatten().cloned().collect()
+    let inputs = |it: &ControlPlaneModel| {
+        let has_previous = generations(it).is_some_and(|it| 1 < it.service_account_key);
+        let trusts =
+            matches!(it.trust_previous_service_account_key, Value::Null | Value::Known(true));
+        let retires = has_previous && !trusts;
+        (recipients(it), generations(it), it.encryption_at_rest.clone(), retires)
     };
-    let wanted = set(planned);
-    let before =
-        prior.filter(|it| !is_lost && set(it) == wanted && generations(it) == generations(planned));
+    let wanted = recipients(planned);
+    let before = prior.filter(|it| !is_lost && !is_outdated(it) && inputs(it) == inputs(planned));
     planned.recovery_bundle = match before.map(|it| &it.recovery_bundle) {
         _ if planned.recovery_recipients.is_unknown() => Value::Unknown,
         _ if wanted.is_empty() => Value::Null,
@@ -59,16 +81,44 @@ pub(super) fn read_bundle(
     observations: &BTreeMap<String, HostObservation>,
     are_all: bool,
 ) {
-    let mut bundles = observations.values().filter_map(HostObservation::bundle).peekable();
-    let first = bundles.peek().map(|it| (*it).to_owned());
-    if state.recovery_bundle.known().is_some_and(|it| bundles.any(|bundles| bundles == it)) {
-        return;
-    }
-    if let Some(text) = first {
-        state.recovery_bundle = Value::Known(text);
-    } else if are_all && observations.values().all(HostObservation::has_keys) {
+    let bundles: Vec<_> = observations.values().map(HostObservation::stored_bundle).collect();
+    if !take_bundle(state, &bundles, are_all)
+        && are_all
+        && observations.values().all(HostObservation::has_keys)
+    {
         state.recovery_bundle = Value::Null;
     }
+}
+
+/// Saves the bundle that a failed apply has left on the nodes: Secrets may already be encrypted with a key that only it contains.
+pub(super) fn keep_bundle(
+    state: &mut ControlPlaneModel,
+    planned: &ControlPlaneModel,
+    nodes: &BTreeMap<Name, Node>,
+) {
+    if recipients(state) == recipients(planned) {
+        let ours = nodes.values().filter_map(Node::seen).filter(|it| it.owner.is_us());
+        let bundles: Vec<_> = ours.map(|it| &it.bundle).collect();
+        take_bundle(state, &bundles, bundles.len() == nodes.len());
+    }
+}
+
+/// Copies the latest bundle of the nodes into the state. Returns false if they have none.
+///
+/// A bundle of an earlier phase counts only if all nodes have answered, because the state may have a later one from another node.
+fn take_bundle(state: &mut ControlPlaneModel, bundles: &[&StoredBundle], are_all: bool) -> bool {
+    let has_current = bundles.iter().any(|it| matches!(it, StoredBundle::Current(_)));
+    let latest = bundles.iter().filter_map(|it| match it {
+        StoredBundle::Current(text) => Some(text),
+        StoredBundle::Earlier(text) if are_all && !has_current => Some(text),
+        _ => None,
+    });
+    let latest: Vec<_> = latest.collect();
+    let Some(first) = latest.first() else { return false };
+    if !state.recovery_bundle.known().is_some_and(|it| latest.contains(&it)) {
+        state.recovery_bundle = Value::Known((*first).clone());
+    }
+    true
 }
 
 /// Remembers which nodes have answered, and which of them have no keys.
@@ -101,14 +151,14 @@ pub(super) fn keys(
         return Ok(None);
     }
     let Some(text) = planned.recover_from.known() else {
-        return Err(Unresolved::Unknown(crate::resources::provider::Unknown::Attribute(at)));
+        return Err(Unresolved::Unknown(Unknown::Attribute(at)));
     };
     let identity = client.recovery_identity().map_err(|unresolved| match unresolved {
         Unresolved::Invalid(error) => Unresolved::Invalid(error.at(at.clone())),
         unknown @ Unresolved::Unknown(_) => unknown,
     })?;
-    let opened = identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
-    let bundle = opened.map_err(|why| {
+    let unseal = |text: &str| identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
+    let bundle = unseal(text).map_err(|why| {
         let hint = match why {
             OpenError::Identity => "Set `recovery_identity` of the provider, or HA_RECOVERY_IDENTITY, to the whole line.",
             OpenError::OtherRecipients => "Set `recovery_identity` of the provider to the private key of one of `recovery_recipients`.",
@@ -116,21 +166,72 @@ pub(super) fn keys(
         };
         error(why.to_string(), hint)
     })?;
-    let recovery = Recovery::new(bundle, desired).map_err(|why| match why {
+    let cas = planned.cas();
+    if cas.generations.iter().any(|it| it.1.is_unknown())
+        || cas.own.is_unknown()
+        || cas.own.or_default().certificate.is_unknown()
+    {
+        return Err(Unresolved::Unknown(Unknown::Attribute(Path::root("rotations"))));
+    }
+    let specs = cas.specs(None).map_err(Unresolved::Invalid)?;
+    let last = prior.and_then(|state| {
+        Some(LastApplied {
+            desired: spec::desired(state)?.ok()?,
+            cas: state.cas().specs(None).ok()?,
+            ca_certificate: state.ca_certificate.or_default(),
+            bundle: state.recovery_bundle.known().and_then(|it| unseal(it).ok()),
+        })
+    });
+    let used_kms = last.as_ref().is_some_and(|it| it.desired.encryption == Encryption::Kms);
+    if used_kms && desired.kms.is_none() {
+        return Err(Unresolved::Invalid(spec::explain(&Refusal::NoKms)));
+    }
+    let recovery = Recovery::new(bundle, desired, &specs, last.as_ref());
+    recovery.map(Some).map_err(|why| Unresolved::Invalid(explain(&why, prior.is_some())))
+}
+
+/// Turns the reason why a bundle does not fit into an error with the next action.
+pub(super) fn explain(why: &RecoveryError, has_state: bool) -> Diagnostic {
+    let error = Diagnostic::error(SUMMARY, why.to_string()).at(Path::root("recover_from"));
+    let latest =
+        |it: Diagnostic| it.hint("Use the latest `recovery_bundle` of this control plane.");
+    match why {
         RecoveryError::WithSecrets | RecoveryError::WithoutSecrets => {
             let why = format!("The bundle does not fit: {why}");
-            Unresolved::Invalid(
-                Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest")),
-            )
+            Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest"))
         }
-        why => error(why.to_string(), "Use the bundle of this control plane."),
-    })?;
-    let before = prior.and_then(|it| it.ca_certificate.known());
-    if before.is_some_and(|it| it.trim() != recovery.ca().trim()) {
-        let why = "its CA is another one than the `ca_certificate` of this control plane";
-        return Err(error(why.to_owned(), "Use the bundle of this control plane."));
+        RecoveryError::Newer(key, sealed) => {
+            error.hint(&format!("Set `rotations.{key}` to {sealed}."))
+        }
+        // With a state, the plan refuses to go back to an earlier CA.
+        RecoveryError::OutdatedCa(..) if has_state => latest(error),
+        RecoveryError::OutdatedCa(..) | RecoveryError::OtherCa("ca.certificate") => latest(error).hint(
+            "If there is no later one, set `ca` and `rotations` as they were when this bundle was sealed, and give all clients the resulting `ca_certificate`.",
+        ),
+        _ => latest(error),
     }
-    Ok(Some(recovery))
+}
+
+/// Checks `recover_from` for a plan that creates or recovers the control plane.
+pub(super) fn check(
+    client: &Client,
+    planned: &ControlPlaneModel,
+    prior: Option<&ControlPlaneModel>,
+    desired: &Desired,
+) -> Option<Diagnostic> {
+    match keys(client, planned, prior, desired) {
+        Ok(recovery) => recovery.is_some_and(|it| it.lacks_kms()).then(without_kms),
+        Err(Unresolved::Invalid(error)) => Some(error),
+        Err(Unresolved::Unknown(_)) => None,
+    }
+}
+
+/// Warns of a recovery without the KMS plugin. It is no error: the Secrets may have left the KMS after the bundle was sealed.
+pub(super) fn without_kms() -> Diagnostic {
+    let detail = "The bundle was sealed while Secrets needed a KMS plugin, and `kms` is not set. If etcd still holds Secrets that the plugin encrypted, the API servers will not become ready.";
+    Diagnostic::warning("The control plane is recovered without its KMS plugin", detail)
+        .at(Path::root("kms"))
+        .hint("Set `kms.socket`, unless the Secrets have been moved to `secretbox` since.")
 }
 
 /// Warns if the keys that encrypt Secrets exist on the nodes alone.
@@ -151,7 +252,6 @@ mod tests {
     use serde_json::{Value as Json, json};
 
     use super::*;
-    use crate::resources::control_plane::spec;
     use crate::resources::control_plane::tests::planned_model;
     use crate::resources::planned::edited;
     use crate::resources::provider::tests::{USUAL, client};
@@ -193,7 +293,7 @@ mod tests {
         let prior =
             before.map(|it| ControlPlaneModel { ca_certificate: it.into(), ..planned.clone() });
         match keys(&client(config, USUAL), &planned, prior.as_ref(), &desired) {
-            Ok(Some(found)) => format!("{} bytes", found.ca().len()),
+            Ok(Some(_)) => "accepted".to_owned(),
             Ok(None) => "none".to_owned(),
             Err(Unresolved::Unknown(unknown)) => unknown.to_string(),
             Err(Unresolved::Invalid(error)) => format!("{}: {}", error.path(), error.detail()),
@@ -206,9 +306,9 @@ mod tests {
         let check = |found: String, expected: &str| {
             assert!(found.starts_with(expected), "{found}");
         };
-        let of_this = format!("{} bytes", CA.len());
-        check(opened(&good, Some(SECRET), &json!({}), None), &of_this);
-        check(opened(&good, Some(SECRET), &json!({}), Some(CA)), &of_this);
+        let of_this = "accepted";
+        check(opened(&good, Some(SECRET), &json!({}), None), of_this);
+        check(opened(&good, Some(SECRET), &json!({}), Some(CA)), of_this);
         let other = "recover_from: its CA is another one than the `ca_certificate`";
         check(opened(&good, Some(SECRET), &json!({}), Some("x")), other);
         let unset = "recover_from: Neither `recovery_identity` of the provider block nor";
@@ -234,7 +334,7 @@ mod tests {
         let had = "encryption_at_rest: The bundle does not fit: it holds a key for Secrets";
         check(opened(&good, Some(SECRET), &without, None), had);
         let bare = bundle("prod", &json!({"secretbox.key": null}));
-        check(opened(&bare, Some(SECRET), &without, None), &of_this);
+        check(opened(&bare, Some(SECRET), &without, None), of_this);
         let lacked = "encryption_at_rest: The bundle does not fit: it holds no key for Secrets";
         check(opened(&bare, Some(SECRET), &json!({}), None), lacked);
     }

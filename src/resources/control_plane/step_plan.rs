@@ -129,6 +129,9 @@ fn observed(
                 facts.certificates = Certificates::OtherNames;
             }
             facts.bundle = match prior.map(|it| &it.recovery_bundle) {
+                Some(Value::Known(_)) if prior.is_some_and(super::recovery::is_outdated) => {
+                    StoredBundle::Stale
+                }
                 Some(Value::Known(_)) if before.recipients == desired.recipients => {
                     StoredBundle::Current(String::new())
                 }

@@ -197,6 +197,7 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         found.extend(control_plane::tests::plan_of(prior.as_ref(), &edit).await);
     }
     found.push(control_plane::tests::unrecoverable("x"));
+    found.extend(control_plane::tests::bundles_of_other_times());
     found.push(control_plane::tests::expired_issuer());
     found.extend(control_plane::tests::shared_ca::messages());
     found.extend(protects::<ControlPlane>(&control_plane::tests::applied(&json!({})).0));

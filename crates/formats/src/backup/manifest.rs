@@ -77,8 +77,8 @@ pub struct Manifest {
     pub sha256: String,
     /// Size of the uncompressed snapshot in bytes, including its trailing digest.
     pub database_size: u64,
-    /// Fingerprints of the keys that encrypt the Secrets in the snapshot, by the name of each control plane that used the cluster. Only
-    /// keys that the cluster's hosts knew about are listed.
+    /// Fingerprints of the keys that Secrets in the snapshot may need, by the name of each control plane that used the cluster. Each
+    /// value is separated by commas and begins with the active key. Only keys that the cluster's hosts knew about are listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub encryption_keys: BTreeMap<String, String>,
 }

@@ -1,4 +1,4 @@
-//! The recovery bundle, of which each node keeps a copy: it is sealed once, and again only for other keys or recipients.
+//! The recovery bundle, of which each node keeps a copy: it is sealed again for other keys, another phase or other recipients.
 
 use super::observed::{Facts, StoredBundle};
 use super::steps::Step;

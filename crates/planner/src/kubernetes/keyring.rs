@@ -71,6 +71,26 @@ impl Keyring {
         self.first.iter().map(|it| (1, it)).chain(later)
     }
 
+    /// Deletes the service account keys whose tokens are no longer accepted.
+    pub fn delete_retired_keys(&mut self) {
+        let Rotation { trusts_previous, newest, .. } = self.rotation;
+        self.account_keys.retain(|it, _| trusts_previous || *it == newest.service_account_key);
+    }
+
+    /// Lists the keys that Secrets may be encrypted with, by their fingerprints and with the active key first. The KMS plugin is
+    /// listed by its name.
+    pub fn fingerprints(&self) -> Vec<String> {
+        let mut keys: Vec<_> = self.all_encryption_keys().collect();
+        keys.sort_by_key(|it| it.0 != self.rotation.active.encryption_key);
+        let mut all: Vec<_> = keys.iter().map(|it| it.1.fingerprint()).collect();
+        match self.rotation.kms {
+            KmsUse::None => {}
+            KmsUse::Reads => all.push(Kms::NAME.to_owned()),
+            KmsUse::Writes => all.insert(0, Kms::NAME.to_owned()),
+        }
+        all
+    }
+
     /// The first provider encrypts, and all decrypt. None: the first key is missing.
     pub(super) fn encryption(&self, desired: &Desired) -> Option<String> {
         self.first.as_ref()?;

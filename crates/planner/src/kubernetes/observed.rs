@@ -81,6 +81,8 @@ pub struct Facts {
     pub unmanaged: Option<UnmanagedEncryption>,
     /// Whether its encryption configuration was edited so that the API server stores Secrets unencrypted.
     pub stores_plaintext: bool,
+    /// Whether the node last served from another etcd cluster, and this run has not encrypted the Secrets again yet.
+    pub had_other_etcd: bool,
 }
 
 /// An encryption configuration that an administrator has edited: to replace it may lose a key. It holds no secret.
@@ -122,6 +124,8 @@ pub enum StoredBundle {
     Absent,
     /// Of other keys, or for others than are specified.
     Stale,
+    /// The text of a bundle for the specified recipients that was sealed before the last phase of a rotation.
+    Earlier(String),
     /// Of the keys of the node, for those who are specified: its text.
     Current(String),
 }
@@ -223,6 +227,7 @@ impl Facts {
             bundle: StoredBundle::Absent,
             unmanaged: None,
             stores_plaintext: false,
+            had_other_etcd: false,
         }
     }
 

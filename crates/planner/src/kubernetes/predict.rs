@@ -148,7 +148,7 @@ fn run(facts: &mut Facts, components: &[Component]) {
 fn rotate(facts: &mut Facts, phase: Phase, desired: &Desired) {
     let (before, after) = (facts.rotation, facts.rotation.after(phase, desired));
     facts.rotation = after;
-    if before.newest != after.newest && facts.bundle != StoredBundle::Absent {
+    if before.bundle_mark() != after.bundle_mark() && facts.bundle != StoredBundle::Absent {
         facts.bundle = StoredBundle::Stale;
     }
     let has_same_signer = before.active.service_account_key == after.active.service_account_key;

@@ -86,7 +86,7 @@ pub enum Phase {
     Add,
     /// They encrypt and sign.
     Switch,
-    /// A node may have stored Secrets unencrypted, so `Rewrite` becomes due.
+    /// A node may have stored Secrets unencrypted, or etcd was replaced, so `Rewrite` becomes due.
     RequireRewrite,
     /// All Secrets are written again, and API servers lose the older keys.
     Rewrite,
@@ -107,6 +107,40 @@ impl Rotation {
     /// Whether Secrets may be encrypted with any key that there ever was.
     pub fn needs_rewrite(self, desired: &Desired) -> bool {
         ![Rewrite::Needless, Rewrite::Done(desired.etcd.generation)].contains(&self.rewrite)
+    }
+
+    /// Returns a text that changes whenever the recovery bundle has to be sealed again. Nodes store it next to the bundle.
+    pub fn bundle_mark(self) -> String {
+        let Generations { encryption_key, service_account_key } = self.newest;
+        let generations = format!("+{encryption_key}+{service_account_key}");
+        let parts = [
+            (self.newest != Generations::default(), generations.as_str()),
+            (self.active != self.newest, "+inactive"),
+            (self.kms == KmsUse::Writes, "+kms-writes"),
+            (self.kms == KmsUse::Reads, "+kms-reads"),
+            (1 < service_account_key && !self.trusts_previous, "+retired"),
+        ];
+        parts.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+    }
+
+    /// Returns the rotation that API servers start with after a recovery from a bundle.
+    ///
+    /// The bundle may have been sealed in any phase. All API servers start together, so they skip the phases that only keep two
+    /// of them compatible. `trusts_previous`: tokens of older keys may still be accepted.
+    #[must_use]
+    pub fn recovered(self, desired: &Desired, trusts_previous: bool) -> Self {
+        let mut it = self.after(Phase::Switch, desired);
+        it.trusts_previous &= trusts_previous;
+        // The objects in etcd may be older or newer than the bundle.
+        it.kms = match (&desired.kms, it.kms) {
+            (None, _) => KmsUse::None,
+            (Some(_), KmsUse::Writes) => KmsUse::Writes,
+            (Some(_), _) => KmsUse::Reads,
+        };
+        if it.kms != KmsUse::None || it.rewrite != Rewrite::Needless {
+            it.rewrite = Rewrite::Pending;
+        }
+        if (Self { revision: self.revision, ..it }) == self { self } else { it }
     }
 
     /// The phase that is due.
@@ -186,12 +220,17 @@ pub(super) fn prepare(view: &View) -> PhaseResult {
         return Some(Next::Act(Step::ShareKeyring { hosts }));
     }
     let is_new = !observed.is_known && observed.recovery.is_none() && !ours().any(|it| it.is_begun);
+    // A cluster that was created again from a snapshot may have the same generation as before, and Secrets of older keys.
+    let is_due = |it: &Facts| {
+        it.stores_plaintext
+            || it.had_other_etcd && rotation.rewrite == Rewrite::Done(desired.etcd.generation)
+    };
     match rotation.next(desired) {
         Some(_) if is_new => rotate(view, Phase::Create, is_alike),
         Some(Phase::Add) => rotate(view, Phase::Add, is_alike),
         // Reverting the file removes the only evidence, so the keyring records the rewrite first. An unreachable node must not
         // delay the revert: it gets the keyring when it returns.
-        _ if rotation.rewrite != Rewrite::Pending && ours().any(|it| it.stores_plaintext) => {
+        _ if rotation.rewrite != Rewrite::Pending && ours().any(is_due) => {
             let (phase, hosts) = (Phase::RequireRewrite, view.names_of(is_alike));
             (!hosts.is_empty()).then_some(Next::Act(Step::RotateKeys { phase, hosts }))
         }

@@ -9,6 +9,7 @@ use host::{Feed, File, Host, HostError, read_here, sum_here};
 use planner::artifacts::Digest;
 use planner::etcd::restore::{Found, Origin, descendant_id, proven_snapshot};
 use planner::etcd::state_directory;
+use planner::kubernetes::Kms;
 
 use super::{Restore, Source};
 use crate::actions::is_former;
@@ -201,17 +202,23 @@ impl Restore<'_, '_> {
     }
 }
 
-/// Secrets that were encrypted with another key than the one that is there now.
+/// Describes each key in the manifest that the control plane no longer has. Both list their keys with commas between them.
 fn unreadable(manifest: &Manifest, known: &Consumers) -> Vec<String> {
-    let known = known.encryption_keys();
-    let other = |(control_plane, key): (&String, &String)| {
-        let now = known.get(control_plane).filter(|it| *it != key)?;
-        Some(format!(
-            "the Secrets of {control_plane} in {} are encrypted with the key {key}, and its nodes have {now}: they can be read again where a recovery bundle of that time brings the key back",
-            manifest.name
-        ))
-    };
-    manifest.encryption_keys.iter().filter_map(other).collect()
+    let (known, snapshot) = (known.encryption_keys(), &manifest.name);
+    let mut found = Vec::new();
+    for (control_plane, keys) in &manifest.encryption_keys {
+        let Some(now) = known.get(control_plane) else { continue };
+        let missing = keys.split(',').filter(|key| !now.split(',').any(|it| it == *key));
+        found.extend(missing.map(|key| match key {
+            Kms::NAME => format!(
+                "the Secrets of {control_plane} in {snapshot} are encrypted by a KMS plugin: run the plugin, and keep `kms.socket` set until an apply has encrypted them again"
+            ),
+            key => format!(
+                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, and its nodes have {now}: they can be read again where a recovery bundle of that time brings the key back"
+            ),
+        }));
+    }
+    found
 }
 
 fn origin(manifest: Manifest) -> Origin {
@@ -249,7 +256,11 @@ mod tests {
             reported[0].starts_with("the Secrets of prod in p.n.1 are encrypted with"),
             "{reported:?}"
         );
+        let reported = unreadable(&of(key("ha-kms,one")), &known(Some("one")));
+        assert!(matches!(&reported[..], [it] if it.contains("`kms.socket`")), "{reported:?}");
+        assert_eq!(unreadable(&of(key("two,one")), &known(Some("one"))).len(), 1);
         for (manifest, known) in [
+            (of(key("one")), known(Some("two,one"))),
             (of(key("one")), known(Some("one"))),
             (of(key("one")), known(None)),
             (of(key("one")), Consumers::default()),

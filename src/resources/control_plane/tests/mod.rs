@@ -148,3 +148,14 @@ pub(in crate::resources) fn unrecoverable(identity: &str) -> Diagnostic {
     let client = client(json!({"recovery_identity": identity}), USUAL);
     recovery::keys(&client, &model, None, &desired).err().unwrap().into_error()
 }
+
+/// Returns samples of the diagnostics for a bundle that is older or newer than the configuration.
+pub(in crate::resources) fn bundles_of_other_times() -> [Diagnostic; 4] {
+    use crate::actions::kubernetes::RecoveryError;
+    [
+        recovery::explain(&RecoveryError::Newer("encryption_key".to_owned(), 2), true),
+        recovery::explain(&RecoveryError::OutdatedCa("ca".to_owned(), 2), false),
+        recovery::explain(&RecoveryError::OtherCa("ca_certificate"), true),
+        recovery::without_kms(),
+    ]
+}

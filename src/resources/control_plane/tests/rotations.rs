@@ -17,19 +17,19 @@ async fn lists_phases_in_order() {
     let secrets = json!({"rotations": {"encryption_key": 2}});
     assert_eq!(
         phases(json!({}), secrets.clone()).await,
-        "add restart seal switch restart encrypt restart"
+        "add restart seal switch restart seal encrypt restart"
     );
     assert!(reported(Some(&json!({})), &secrets).await.planned.recovery_bundle.is_unknown());
     let restored = edited(secrets.clone(), &json!({"etcd": etcd(json!({"generation": 1}))}));
     assert_eq!(phases(secrets, restored).await, "restart encrypt restart");
 
     let accounts = json!({"rotations": {"service_account_key": 2}});
-    assert_eq!(phases(json!({}), accounts.clone()).await, "add restart seal switch restart");
+    assert_eq!(phases(json!({}), accounts.clone()).await, "add restart seal switch restart seal");
     let last = edited(accounts.clone(), &json!({"trust_previous_service_account_key": false}));
-    assert_eq!(phases(accounts, last).await, "stop restart");
+    assert_eq!(phases(accounts, last).await, "stop restart seal");
 
     let kms = json!({"encryption_at_rest": "kms", "kms": {"socket": "/run/kms.sock"}});
-    assert_eq!(phases(json!({}), kms).await, "restart switch restart encrypt");
+    assert_eq!(phases(json!({}), kms).await, "restart switch restart seal encrypt");
 }
 
 #[tokio::test]
