@@ -56,6 +56,11 @@ impl Rotation {
         self.ring.cas.get(MAIN).map(Ca::published)
     }
 
+    /// Returns true if the host has a file of rotations.
+    pub(super) fn is_recorded(&self) -> bool {
+        0 < self.ring.revision
+    }
+
     /// The signing request for the next CA.
     pub fn request(&self) -> Option<String> {
         Some(self.ring.cas.get(MAIN)?.request.as_ref()?.0.certificate.clone())

@@ -60,7 +60,9 @@ impl EtcdCluster<'_> {
         self.run_config.cas().sync(self.fleet, &rotations(&self.observations)).await?;
         for _ in 0..MOST_STEPS {
             self.observe_hosts().await;
-            match pki::next(&desired, &observed(&self.layouts, &self.observations)) {
+            let mut observed = observed(&self.layouts, &self.observations);
+            observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(key));
+            match pki::next(&desired, &observed) {
                 Next::Done | Next::Wait(_) => {
                     let is_new = self
                         .observations
@@ -82,6 +84,14 @@ impl EtcdCluster<'_> {
             }
         }
         Err(refused("it does not come to an end".to_owned()))
+    }
+
+    /// Returns whether an unreachable host cannot have a better CA than the others: it is leaving, and either it is in `lost_hosts`
+    /// or a rotation says which CA is the right one.
+    fn can_ignore(&self, key: &str) -> bool {
+        let is_lost = self.run_config.desired.lost_hosts.contains(&self.layouts[key].name);
+        let is_rotated = self.observations.values().any(|it| it.ca_rotation.is_recorded());
+        is_former(key) && (is_lost || is_rotated)
     }
 
     async fn make(&mut self, desired: &Desired, step: &Step) -> Result<(), HostError> {

@@ -58,7 +58,10 @@ fn observed(
     observations: &BTreeMap<String, HostObservation>,
     keys: &BTreeSet<String>,
 ) -> pki::Observed {
+    // `etcd.ca_certificate` or a rotation says which CA is the right one, so an unreachable host cannot have a better one.
+    let is_rotated = observations.values().any(|it| it.ca_rotation.is_recorded());
     let seen = |key: &String| match observations.get(key) {
+        None if which == CaKind::Etcd || is_rotated && is_former(key) => None,
         None => Some(None),
         Some(observation) if observation.is_ours() || keys.contains(key) => {
             Some(observation.pki.get(&which).cloned())
