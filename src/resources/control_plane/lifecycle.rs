@@ -76,8 +76,10 @@ impl HostResource for ControlPlane {
     }
 
     fn with_recorded(from: &ControlPlaneModel, mut of: ControlPlaneModel) -> ControlPlaneModel {
-        // How hosts of etcd are reached matters when something is done there.
-        if let (Value::Known(now), Value::Known(etcd)) = (&from.etcd, &mut of.etcd) {
+        // A change of how the hosts of etcd are reached is only recorded. A change of its members has to be applied first.
+        if let (Value::Known(now), Value::Known(etcd)) = (&from.etcd, &mut of.etcd)
+            && now.endpoints == etcd.endpoints
+        {
             etcd.hosts = now.hosts.clone();
         }
         with_recorded(from, of)
@@ -187,7 +189,10 @@ impl HostResource for ControlPlane {
         id: &str,
     ) -> Result<Ready<RunConfig, HostLayout, Fleet>, Unresolved> {
         let desired = known::<Self, _>(spec::desired(wanted))?;
-        let (access, etcd) = etcd_access::open(&wanted.etcd, &Path::root("etcd"), client)?;
+        let is_new = prior.is_none() && wanted.id.known().is_none();
+        let is_stored = prior.is_none() && !is_new;
+        let etcd = if is_stored { &etcd_access::repaired(&wanted.etcd) } else { &wanted.etcd };
+        let (access, etcd) = etcd_access::open(etcd, &Path::root("etcd"), client)?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<NodeModel>();
         let HostSet { layouts, targets, locations } = HostSet::out(
@@ -216,7 +221,6 @@ impl HostResource for ControlPlane {
             Some((key.clone(), Settings { version: it.version.parse().ok()?, is_current }))
         });
         let cluster = wanted.name.or_default();
-        let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_lost = prior.is_some_and(|it| recovery::is_lost(it, wanted, private));
         let recovery =
             if is_new || is_lost { recovery::keys(client, wanted, prior, &desired)? } else { None };
