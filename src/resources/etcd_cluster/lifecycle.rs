@@ -114,7 +114,8 @@ impl HostResource for EtcdCluster {
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
         let planned = &mut change.planned;
         let before = change.prior.as_ref().map(|it| &it.state);
-        if restore::grows(before, planned) != Some(false) {
+        let adopted = restore::adopt(before, planned, &change.private);
+        if adopted.is_some() || restore::grows(before, planned) != Some(false) {
             (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
         }
         let mut cas = planned.plan_cas(before, Known::Observed(&change.private.cas));
@@ -139,7 +140,7 @@ impl HostResource for EtcdCluster {
             Some(Ok(desired)) => desired,
         };
         let prior = change.prior.as_ref().map(|it| &it.state);
-        found.extend(restore::shrinks(prior, planned));
+        found.extend(restore::shrinks(prior, planned, &change.private));
         if let Some((steps, errors)) =
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
@@ -161,7 +162,8 @@ impl HostResource for EtcdCluster {
         }
         change.private.approved = step_plan.approved;
         cas.approve(&mut change.private.approved);
-        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps()).collect();
+        let steps = step_plan.steps.iter().map(ToString::to_string);
+        change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
         found
     }
 

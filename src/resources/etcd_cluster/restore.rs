@@ -130,20 +130,38 @@ pub(super) fn grows(prior: Option<&EtcdClusterModel>, planned: &EtcdClusterModel
     }
 }
 
+/// Plans to record a restore that is on the hosts, but in neither the state nor the configuration: its apply was interrupted, and
+/// `restore` was taken back. Control planes must still follow it. Returns the step for the plan.
+pub(super) fn adopt(
+    prior: Option<&EtcdClusterModel>,
+    planned: &mut EtcdClusterModel,
+    private: &PrivateState,
+) -> Option<String> {
+    let restored = private.restored;
+    if grows(prior, planned) != Some(false) || restored <= last_generation(prior) {
+        return None;
+    }
+    let Value::Known(access) = &mut planned.access else { return None };
+    access.generation = Value::Known(restored.try_into().ok()?);
+    Some(format!("record the restore of generation {restored}, whose apply was interrupted"))
+}
+
 /// A number that was used before.
 pub(super) fn shrinks(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
+    private: &PrivateState,
 ) -> Option<Diagnostic> {
     let generation = generation(planned.restore.known()?)?;
-    let last_generation = last_generation(prior);
+    let last_generation = last_generation(prior).max(private.restored);
     (generation < last_generation).then(|| {
         let detail = format!(
             "Generation {last_generation} was restored already, and {generation} is lower."
         );
         let error =
             Diagnostic::error("`generation` cannot be lowered", detail).at(at("generation"));
-        error.hint(&format!("To restore once more, set it to {}.", last_generation + 1))
+        let next = last_generation + 1;
+        error.hint(&format!("Remove `restore`, or set it to {next} to restore once more."))
     })
 }
 
