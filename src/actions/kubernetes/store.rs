@@ -7,6 +7,7 @@ use clients::etcd::{Api, Credentials};
 use host::messages::SignRequest;
 use host::{HostError, Locked};
 use planner::kubernetes::{Data, EncryptionKey, Keyring};
+use planner::name::Name;
 use serde_json::Value as Json;
 
 use super::{ControlPlane, RunConfig};
@@ -120,8 +121,8 @@ impl ControlPlane<'_> {
         let (claim, id) = (self.etcd_claim(), self.run_config.own.id.clone());
         let all = self.etcd.keys().map(str::to_owned).collect();
         let own = self.as_consumer(secret);
-        let noted =
-            self.etcd.some(&all, async |_, host| note(&host, &claim, &id, Some(&own)).await);
+        let own = Some((&own, &self.run_config.desired.lost_hosts));
+        let noted = self.etcd.some(&all, async |_, host| note(&host, &claim, &id, own).await);
         // A host that does not answer now has the note from another.
         for (key, error) in noted.await.into_iter().filter_map(|(key, it)| Some((key, it.err()?))) {
             tracing::warn!(host = key, error = %chain(&error), "does not note who uses etcd");
@@ -165,31 +166,46 @@ pub(super) fn had_other_etcd(recorded: &Recorded, run_config: &RunConfig) -> boo
     matches!(ids, [Some(before), Some(now)] if before != now)
 }
 
-/// Whether this object lives off the cluster, in the records of one of its hosts. Without a record nothing is noted.
+/// Returns true if `other` is the record of a control plane that `own` has replaced. A recovery without the state gives a new id.
+fn is_replaced(other: &Consumer, own: &Consumer, lost_hosts: &BTreeSet<Name>) -> bool {
+    let is_gone = |(key, host): (&String, &Json)| {
+        lost_hosts.iter().any(|it| it.as_str() == key)
+            || own.hosts.values().any(|it| it["address"] == host["address"])
+    };
+    other.name == own.name && other.hosts.iter().all(is_gone)
+}
+
+/// Records on a host of etcd that the control plane `id` uses the cluster, or with `None` that it no longer does. `own` also has its
+/// `lost_hosts`. Does nothing on a host that has no record of the cluster.
 async fn note(
     host: &Locked,
     claim: &Claim,
     id: &str,
-    own: Option<&Consumer>,
+    own: Option<(&Consumer, &BTreeSet<Name>)>,
 ) -> Result<(), HostError> {
     let records = host.records(&[&record_name(claim), &Consumers::name(claim)]).await?;
     let stored = records.iter().find(|it| it.name == record_name(claim));
     let Some(stored) = stored else { return Ok(()) };
     let Ok(mut record) = Record::parse(stored.format, &stored.content) else { return Ok(()) };
-    if let Some(known) = Consumers::of(&records, claim) {
-        let mut now = known.clone();
-        match own {
-            Some(own) => drop(now.0.insert(id.to_owned(), own.clone())),
-            None => drop(now.0.remove(id)),
+    let before = record.consumers.clone();
+    let known = Consumers::of(&records, claim);
+    let mut now = known.clone().unwrap_or_default();
+    if let Some((own, lost_hosts)) = own {
+        for (other, _) in now.0.extract_if(.., |_, it| is_replaced(it, own, lost_hosts)) {
+            record.consumers.remove(&other);
         }
-        if now != known {
-            now.put(host, claim).await?;
-        }
-    }
-    let has_changed = if own.is_some() {
-        record.consumers.insert(id.to_owned())
+        now.0.insert(id.to_owned(), own.clone());
+        record.consumers.insert(id.to_owned());
     } else {
-        record.consumers.remove(id)
-    };
-    if has_changed { write_record(host, claim, &record).await } else { Ok(()) }
+        now.0.remove(id);
+        record.consumers.remove(id);
+    }
+    // The ids go first: if this is interrupted, the next call still finds a replaced control plane among the details.
+    if record.consumers != before {
+        write_record(host, claim, &record).await?;
+    }
+    if known.is_some_and(|it| it != now) {
+        now.put(host, claim).await?;
+    }
+    Ok(())
 }

@@ -105,6 +105,8 @@ impl Restore<'_, '_> {
             });
             most_severe(done)?;
         }
+        // A fleet cannot lock a host again after another run has, and two records may name the same hosts.
+        self.clients.clear();
         Ok(())
     }
 }
