@@ -207,8 +207,15 @@ impl EtcdCluster<'_> {
     fn listed(list: &Members, new_member: Option<&HostLayout>) -> BTreeMap<Name, PeerUrl> {
         let entry = |it: &clients::etcd::Member| {
             let url = PeerUrl::listed(it.peer_urls.first()?);
-            let own = new_member.filter(|layout| layout.peer_url == url).map(|it| it.name.clone());
-            Some((own.or_else(|| it.name.parse().ok())?, url))
+            let name = match new_member {
+                Some(new) if new.peer_url == url => new.name.clone(),
+                // A member whose key was renamed has its old name until it restarts. etcd compares only the URLs of this list.
+                Some(new) if new.name.as_str() == it.name => {
+                    format!("m{:x}", it.id).parse().ok()?
+                }
+                _ => it.name.parse().ok()?,
+            };
+            Some((name, url))
         };
         list.members.iter().filter_map(entry).collect()
     }
