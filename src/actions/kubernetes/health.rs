@@ -37,6 +37,8 @@ pub(super) struct Round {
     /// dies and is started again and again serves as little as one that hangs.
     since: BTreeMap<At, Instant>,
     stuck: BTreeSet<At>,
+    /// Controller managers and schedulers whose API server this run has restarted. They exit whenever that costs them their lease.
+    lost_server: BTreeSet<At>,
     pub(super) has_admins: Option<bool>,
     holders: Option<[Option<String>; 2]>,
 }
@@ -113,9 +115,7 @@ impl ControlPlane<'_> {
             }
         }
         self.round.conclude(&alive, serves, &reported);
-        // A component that keeps exiting needs no more time.
-        let is_looping = |(key, it): &&At| observations[key].looping.contains(it);
-        self.round.stuck.extend(self.round.since.keys().filter(is_looping).cloned());
+        self.round.give_up_on(|(key, it)| observations[key].looping.contains(it));
         Ok(())
     }
 
@@ -289,6 +289,13 @@ impl Round {
         self.holders = reported.iter().find_map(|it| it.holders.clone());
     }
 
+    /// Marks the components that keep exiting as stuck at once, unless a restart of their API server explains the exits.
+    fn give_up_on(&mut self, is_looping: impl Fn(&At) -> bool) {
+        let looping =
+            self.since.keys().filter(|it| is_looping(it) && !self.lost_server.contains(it));
+        self.stuck.extend(looping.cloned());
+    }
+
     /// Whether it has not served for longer than it needs to start.
     pub(super) fn is_stuck(&self, key: &str, component: Component) -> bool {
         self.stuck.contains(&(key.to_owned(), component))
@@ -298,6 +305,10 @@ impl Round {
     pub(super) fn started(&mut self, keys: &BTreeSet<String>, components: &[Component]) {
         self.since.retain(|(key, it), _| !(keys.contains(key) && components.contains(it)));
         self.stuck.retain(|(key, it)| !(keys.contains(key) && components.contains(it)));
+        for key in keys.iter().filter(|_| components.contains(&Component::ApiServer)) {
+            let controllers = [Component::ControllerManager, Component::Scheduler];
+            self.lost_server.extend(controllers.map(|it| (key.clone(), it)));
+        }
     }
 
     /// How the components of a host are, of which processes are there.
@@ -397,5 +408,18 @@ mod tests {
         assert_eq!(observe(&mut round, &[SERVER, MANAGER]), (Unit::Running, Unit::Running));
         // It serves no more, and has its time again.
         assert_eq!(observe(&mut round, &[]), (Unit::Starting, Unit::Starting));
+    }
+
+    #[test]
+    fn gives_time_to_controller_that_exited_for_its_api_server() {
+        let key = "a".to_owned();
+        let alive = BTreeMap::from([(key.clone(), BTreeSet::from([SERVER, MANAGER]))]);
+        for (restarted, expected) in [(SERVER, Unit::Starting), (MANAGER, Unit::Stuck)] {
+            let mut round = Round::default();
+            round.started(&BTreeSet::from([key.clone()]), &[restarted]);
+            round.conclude(&alive, BTreeSet::from([(key.clone(), SERVER)]), &[]);
+            round.give_up_on(|_| true);
+            assert_eq!(unit(&round, MANAGER), expected);
+        }
     }
 }

@@ -39,7 +39,7 @@ use clients::kubernetes::Credentials;
 use host::HostError;
 use planner::Next;
 use planner::kubernetes::{
-    Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
+    Component, Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
 };
 use planner::name::Name;
 
@@ -83,6 +83,8 @@ pub struct ControlPlane<'a> {
     data: Data,
     /// This run has encrypted all Secrets again.
     has_rewritten: bool,
+    /// The keys of the nodes that this run has given new settings.
+    reconfigured: BTreeSet<String>,
     failed: BTreeMap<Name, Option<FailureCause>>,
 }
 
@@ -107,6 +109,7 @@ impl<'a> ControlPlane<'a> {
             round: Round::default(),
             data: Data::Unknown,
             has_rewritten: false,
+            reconfigured: BTreeSet::new(),
             failed: BTreeMap::new(),
         }
     }
@@ -143,6 +146,14 @@ impl<'a> ControlPlane<'a> {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 self.round.judge(key, &mut facts);
+                // An earlier run was killed before it restarted this API server, so a rollback would change nothing. The new
+                // settings may be the remedy, such as the keys for a restored snapshot.
+                if self.round.is_stuck(key, Component::ApiServer)
+                    && observation.host_state.runs_previous(Component::ApiServer)
+                    && !self.reconfigured.contains(key)
+                {
+                    facts.previous = None;
+                }
                 facts.had_other_etcd &= !self.has_rewritten;
                 Node::Seen(Box::new(facts))
             }

@@ -191,6 +191,7 @@ impl ControlPlane<'_> {
         let keys = BTreeSet::from([host.to_string()]);
         self.dry_run(&keys, components, version).await?;
         self.keep(host).await?;
+        self.reconfigured.insert(host.to_string());
         self.write(&keys, components, version).await?;
         self.run(&keys, components, Action::Restart).await
     }
