@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use sha256::Sha256;
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use testkit::hosts::{Around, Failure, FakeHost};
 
@@ -47,6 +48,8 @@ struct State<P> {
     /// What was asked to change, of hosts and binaries alike, in order.
     changes: Vec<String>,
     failure: Option<(usize, Failure)>,
+    /// The number of a change, and the token that is cancelled at it.
+    interrupt: Option<(usize, CancellationToken)>,
     checkpoints: Option<Vec<Checkpoint<P>>>,
 }
 
@@ -83,7 +86,13 @@ impl<P: SimulatedPrograms> Machines<P> {
     }
 
     fn with(hosts: Hosts, programs: P) -> Arc<Self> {
-        let state = State { programs, changes: Vec::new(), failure: None, checkpoints: None };
+        let state = State {
+            programs,
+            changes: Vec::new(),
+            failure: None,
+            interrupt: None,
+            checkpoints: None,
+        };
         let machines =
             Arc::new_cyclic(|own| Self { hosts, state: Mutex::new(state), own: own.clone() });
         for host in machines.hosts.values() {
@@ -107,6 +116,13 @@ impl<P: SimulatedPrograms> Machines<P> {
         let mut state = self.state();
         let count = state.changes.len() + count;
         state.failure = Some((count, failure));
+    }
+
+    /// Returns a token that is cancelled at the call after `count` more changes.
+    pub(crate) fn cancels_after(&self, count: usize) -> CancellationToken {
+        let (mut state, token) = (self.state(), CancellationToken::new());
+        state.interrupt = Some((state.changes.len() + count, token.clone()));
+        token
     }
 
     /// Stands for everything as it is now. None: a change is still to fail, so what comes next is another scenario.
@@ -163,6 +179,9 @@ impl<P: SimulatedPrograms> Machines<P> {
             state.checkpoints.get_or_insert_default().push(checkpoint);
         }
         let at = state.changes.len();
+        if let Some((_, token)) = state.interrupt.take_if(|it| it.0 == at) {
+            token.cancel();
+        }
         let failure = state.failure.take_if(|it| it.0 == at).map(|it| it.1);
         if matches!(failure, None | Some(Failure::LostAfter)) {
             state.programs.done(&what);

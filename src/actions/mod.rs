@@ -6,6 +6,9 @@ mod binaries;
 pub mod ca_rotation;
 pub mod dns;
 pub mod etcd;
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a snapshot has the time at which it was taken")]
+pub(crate) mod fake_stack;
 pub mod health;
 mod host_state;
 mod hosts;

@@ -1,6 +1,7 @@
 //! What an engine does around a resource, in few lines: it refreshes, plans, applies, and stores what it is given.
 
 mod scenario;
+mod sequences;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -140,21 +141,30 @@ impl Terraform {
         self.configured = Some(config.clone());
         let config = self.config(config);
         let planned = self.plan(&client, &config).await?;
-        let context = context();
+        self.apply_plan(&client, &config, &planned, &context()).await
+    }
+
+    async fn apply_plan(
+        &mut self,
+        client: &Client,
+        config: &Datum,
+        planned: &Saved,
+        context: &Context,
+    ) -> Outcome {
         let Some(prior) = self.stored.clone() else {
-            let made = self.resource.create(&client, &config, &planned, &context).await;
+            let made = self.resource.create(client, config, planned, context).await;
             let done = outcome(&made.diags);
             // With both, Terraform marks it as tainted, and destroys it next time.
             assert!(done.is_ok() || made.saved.is_none(), "tainted: {done:?}");
-            return self.store(&planned, made, done);
+            return self.store(planned, made, done);
         };
         if prior.state == planned.state {
             return Ok(());
         }
-        let made = self.resource.update(&client, &config, &prior.state, &planned, &context).await;
+        let made = self.resource.update(client, config, &prior.state, planned, context).await;
         let done = outcome(&made.diags);
         assert!(made.saved.is_some(), "an update loses the state: {done:?}");
-        self.store(&planned, made, done)
+        self.store(planned, made, done)
     }
 
     fn store(&mut self, planned: &Saved, made: Written, done: Outcome) -> Outcome {
@@ -301,8 +311,12 @@ pub(super) fn same_end(reported: &str, found: &[String], expected: &[String], hi
 
 /// The clock of a test runs ahead of that of the machine.
 fn context() -> Context {
+    cancellable(CancellationToken::new())
+}
+
+fn cancellable(cancelled: CancellationToken) -> Context {
     let ahead = Instant::now().into_std().saturating_duration_since(std::time::Instant::now());
-    Context::new(CancellationToken::new(), ahead + LIMIT)
+    Context::new(cancelled, ahead + LIMIT)
 }
 
 fn outcome(diags: &Diagnostics) -> Outcome {

@@ -17,4 +17,5 @@ mod published;
 mod recovery;
 mod restores;
 mod rotations;
+mod sequences;
 mod versions;

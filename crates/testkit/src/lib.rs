@@ -3,6 +3,8 @@
 
 #[cfg(feature = "hosts")]
 pub mod hosts;
+#[cfg(feature = "hosts")]
+pub mod sequences;
 
 /// Small, quick, and the same for the same seed (xorshift).
 #[derive(Debug)]

@@ -1,5 +1,6 @@
 //! What happens around a host in memory: the test that runs its binaries, and the test that lets its calls fail.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use agent_api::Record;
@@ -159,6 +160,22 @@ impl FakeHost {
     /// Removes a file or a directory with all that is in it behind the back of the provider.
     pub fn wipe(&self, path: &str) {
         let _ = self.state().remove(path, true);
+    }
+
+    /// Returns the files below a directory, by their relative paths.
+    pub fn files_below(&self, directory: &str) -> BTreeMap<String, Vec<u8>> {
+        let (state, prefix) = (self.state(), format!("{directory}/"));
+        let files = state.files.iter().filter(|(_, it)| !it.is_directory);
+        files
+            .filter_map(|(path, it)| {
+                Some((path.strip_prefix(&prefix)?.to_owned(), it.content.clone()))
+            })
+            .collect()
+    }
+
+    /// Returns the content of a record.
+    pub fn record(&self, name: &str) -> Option<Vec<u8>> {
+        self.state().records.get(name).map(|it| it.content.to_vec())
     }
 
     /// Keeps a record behind the back of the provider.

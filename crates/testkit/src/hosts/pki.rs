@@ -13,8 +13,7 @@ use agent_api::{
     Key, MakeCaReply, MakeCaRequest, MakeCsrReply, MakeKeyReply, SealFilesReply, SealFilesRequest,
     SealedFile, SignReply, SignRequest, Subject,
 };
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use formats::recovery::{Bundle, Identity, Recipient, Share, seal};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, SubjectPublicKeyInfo,
@@ -127,24 +126,27 @@ fn issue_certificates(
     Ok(params.signed_by(public, issuer).map_err(failed)?.pem())
 }
 
-/// No test opens it: it stands for what is in it, and for whom.
+/// Seals a real bundle with fixed secrets, so that the same files always give the same text.
 pub(super) fn seal_files(
     state: &State,
     request: &SealFilesRequest,
 ) -> Result<SealFilesReply, Status> {
-    if request.recipients.is_empty() {
-        return Err(Status::failed_precondition("there is no recipient"));
-    }
-    let mut all = Sha256::new();
+    let mut files = Vec::new();
     for SealedFile { name, path } in &request.files {
         let path = String::from_utf8_lossy(path);
         let entry = state.files.get(&*path).ok_or_else(|| missing(&path))?;
-        all.update(format!("{name} {:?} ", entry.content));
+        files.push((name.clone(), String::from_utf8_lossy(&entry.content).into_owned()));
     }
-    all.update(format!("{:?}", request.recipients));
-    let body = BASE64_STANDARD.encode(all.finalize());
-    let (begin, end) = ("-----BEGIN AGE ENCRYPTED FILE-----", "-----END AGE ENCRYPTED FILE-----");
-    Ok(SealFilesReply { bundle: format!("{begin}\n{body}\n{end}\n") })
+    let bundle = Bundle::new(request.kind.clone(), request.name.clone(), request.id.clone(), files);
+    let own = Identity::of([7; 32]).unwrap();
+    let share = |recipient: &String| {
+        let to: Recipient = recipient.parse().unwrap();
+        let secret = own.agree(to.bytes()).unwrap();
+        Share::new(to, *own.recipient().bytes(), &secret)
+    };
+    let shares: Vec<_> = request.recipients.iter().map(share).collect();
+    let sealed = seal(&bundle.print().unwrap(), &[1; 16], &[2; 16], &shares);
+    Ok(SealFilesReply { bundle: sealed.map_err(|it| Status::failed_precondition(it.to_string()))? })
 }
 
 impl super::FakeHost {

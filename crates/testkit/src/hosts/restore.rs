@@ -103,15 +103,17 @@ impl State {
         if self.files.get(&mark).is_some_and(|it| it.content == request.mark.as_bytes()) {
             return Ok(PrepareMemberReply { changed: false });
         }
-        let snapshot = self.files.get(&text(&request.snapshot));
-        if snapshot.is_none_or(|it| Sha256::digest(&it.content)[..] != request.digest[..]) {
+        let snapshot = self.files.get(&text(&request.snapshot)).map(|it| it.content.clone());
+        let Some(snapshot) = snapshot.filter(|it| Sha256::digest(it)[..] == request.digest[..])
+        else {
             return Err(Status::failed_precondition("the snapshot has another digest"));
-        }
+        };
         self.remove(&prepared, true)?;
         self.make_directory(prepared.clone(), 0o700);
         self.make_directory(format!("{prepared}/member"), 0o700);
         let whose = format!("{} {}", request.token, request.initial_cluster);
         self.put(format!("{prepared}/member/restored"), whose.as_bytes(), 0o600);
+        self.put(format!("{prepared}/member/snapshot"), &snapshot, 0o600);
         if !request.wal_dir.is_empty() {
             let log = self.sibling(&text(&request.wal_dir), ".restore");
             self.remove(&log, true)?;

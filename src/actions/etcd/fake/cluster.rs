@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use sha256::Sha256;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -98,7 +99,8 @@ impl Cluster {
         }
         self.additions += 1;
         // In etcd it follows from the URL and the time.
-        let id = self.members.keys().next().copied().unwrap_or_default() ^ (self.additions << 48);
+        let digest = Sha256::digest(format!("{url} {}", self.additions));
+        let id = digest.iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
         self.members
             .insert(id, SimulatedMember { name: String::new(), peer_url: url, is_learner: true });
         Ok(())

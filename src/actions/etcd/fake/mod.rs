@@ -57,12 +57,13 @@ impl Machines {
             cluster.sizes = cluster.members.keys().map(|id| (*id, MOST_QUOTA)).collect();
         }
     }
+}
 
-    /// Entries that change nothing come by the thousand: one of them stands for so many.
-    fn is_first_of_many(&self) -> bool {
-        let mut programs = self.programs();
-        programs.asked += 1;
-        programs.asked % MANY == 1
+impl Programs {
+    /// Counts an entry that changes nothing. They come by the thousand, so only a few count as changes.
+    fn is_first_of_many(&mut self) -> bool {
+        self.asked += 1;
+        self.asked % MANY == 1
     }
 }
 
@@ -84,45 +85,60 @@ impl SimulatedPrograms for Programs {
     }
 
     fn connect(machines: &Arc<Machines>, at: &str, address: &str) -> Option<DuplexStream> {
-        let address: SocketAddr = address.parse().ok()?;
-        let programs = machines.programs();
-        let own = programs.on(at).map(|it| it.flags.metrics);
-        let (near, mut far) = tokio::io::duplex(PIPE);
-        if Some(address) == own {
-            let health = programs.health(at)?.to_owned();
-            let metrics = programs.metrics(at)?;
-            tokio::spawn(async move {
-                let mut request = [0; 1024];
-                if far.read(&mut request).await.is_ok() {
-                    let is_health = request.starts_with(b"GET /health ");
-                    let text = if is_health { health } else { metrics };
-                    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", text.len());
-                    let _ = far.write_all((head + &text).as_bytes()).await;
-                }
-            });
-            return Some(near);
-        }
-        // An agent forwards to addresses of its own host alone.
-        if programs.on(at)?.flags.client != address {
-            return None;
-        }
-        let identity = programs.identity(machines.host(at), at)?;
-        let member_process =
-            MemberProcess { machines: Arc::downgrade(machines), at: at.to_owned() };
-        tokio::spawn(serve(far, identity, member_process));
-        Some(near)
+        connect(machines, at, address)
     }
+}
+
+impl AsMut<Self> for Programs {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
+}
+
+/// Connects to a port of the member on a host. Other programs may run on the hosts too.
+pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
+    machines: &Arc<machines::Machines<P>>,
+    at: &str,
+    address: &str,
+) -> Option<DuplexStream> {
+    let address: SocketAddr = address.parse().ok()?;
+    let mut all = machines.programs();
+    let programs: &Programs = all.as_mut();
+    let own = programs.on(at).map(|it| it.flags.metrics);
+    let (near, mut far) = tokio::io::duplex(PIPE);
+    if Some(address) == own {
+        let health = programs.health(at)?.to_owned();
+        let metrics = programs.metrics(at)?;
+        tokio::spawn(async move {
+            let mut request = [0; 1024];
+            if far.read(&mut request).await.is_ok() {
+                let is_health = request.starts_with(b"GET /health ");
+                let text = if is_health { health } else { metrics };
+                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", text.len());
+                let _ = far.write_all((head + &text).as_bytes()).await;
+            }
+        });
+        return Some(near);
+    }
+    // An agent forwards to addresses of its own host alone.
+    if programs.on(at)?.flags.client != address {
+        return None;
+    }
+    let identity = programs.identity(machines.host(at), at)?;
+    let member_process = MemberProcess { machines: Arc::downgrade(machines), at: at.to_owned() };
+    tokio::spawn(serve(far, identity, member_process));
+    Some(near)
 }
 
 /// Plays the member on one host.
 #[derive(Clone)]
-struct MemberProcess {
-    machines: Weak<Machines>,
+struct MemberProcess<P> {
+    machines: Weak<machines::Machines<P>>,
     at: String,
 }
 
 #[tonic::async_trait]
-impl Player for MemberProcess {
+impl<P: SimulatedPrograms + AsMut<Programs>> Player for MemberProcess<P> {
     async fn answer(&self, question: Question) -> Result<Answer, Status> {
         let lost = || Status::unavailable("the connection is lost");
         let machines = self.machines.upgrade().ok_or_else(lost)?;
@@ -132,7 +148,7 @@ impl Player for MemberProcess {
             | Question::Alarms
             | Question::Count
             | Question::Hash => false,
-            Question::Pass => machines.is_first_of_many(),
+            Question::Pass => machines.programs().as_mut().is_first_of_many(),
             _ => true,
         };
         let failure = if is_change {
@@ -147,7 +163,7 @@ impl Player for MemberProcess {
         }
         let answer = {
             let mut programs = machines.programs();
-            programs.answer(&machines.hosts, &self.at, question, Instant::now())
+            programs.as_mut().answer(&machines.hosts, &self.at, question, Instant::now())
         };
         match answer {
             _ if failure.is_some() => Err(lost()),

@@ -35,6 +35,8 @@ pub(crate) struct Programs {
     pub(super) asked: usize,
     /// Hosts whose members report another hash than the others.
     pub(crate) differing: BTreeSet<String>,
+    /// Whether a control plane has written objects.
+    pub(crate) has_objects: bool,
 }
 
 #[derive(Clone)]
@@ -72,7 +74,9 @@ impl Programs {
     pub(super) fn catch_up(&mut self, hosts: &Hosts, now: Instant) {
         let mut begun = Vec::new();
         for (at, host) in hosts {
-            let found = host.processes().into_iter().find(|it| it.0.starts_with("etcd-"));
+            let is_member =
+                |unit: &str| unit.starts_with("etcd-") && !unit.starts_with("etcd-backup-");
+            let found = host.processes().into_iter().find(|it| is_member(&it.0));
             let known = self.running.get(at).map(|it| it.number);
             if found.as_ref().map(|it| it.1) == known {
                 continue;
@@ -274,6 +278,13 @@ impl Programs {
         self.running.get(at)
     }
 
+    /// Returns the id of the cluster that the member on a host serves. None: it is down, a learner, or without quorum.
+    pub(crate) fn served_cluster(&self, at: &str) -> Option<u64> {
+        let process = self.running.get(at)?;
+        let cluster = self.clusters.get(&process.cluster)?;
+        (cluster.has_quorum && cluster.is_voter(process.member)).then_some(process.cluster)
+    }
+
     /// What the process shows to clients: it reads its files again for each connection.
     pub(super) fn identity(&self, host: &FakeHost, at: &str) -> Option<Arc<ServerConfig>> {
         let Flags { ca, certificate, key, .. } = &self.on(at)?.flags;
@@ -351,9 +362,8 @@ impl Programs {
                 self.disarm(&mut cluster, id, alarm);
                 Ok(())
             }
-            // There are no keys here. The client that asks learns that there is a quorum.
             Question::Hash => return Ok(Answer::Hash(self.differing.contains(at).into())),
-            Question::Count => return Ok(Answer::Count(0)),
+            Question::Count => return Ok(Answer::Count(self.has_objects.into())),
             Question::Pass => {
                 self.pass(id, &mut cluster, &present);
                 Ok(())

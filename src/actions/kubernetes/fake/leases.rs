@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use planner::kubernetes::Component;
-
 /// Until a lease that no component renews has run out.
 const LASTS: Duration = Duration::from_secs(15);
 
@@ -20,14 +18,12 @@ pub(super) struct Lease {
 impl Lease {
     /// The component that holds it renews it as long as it can. Otherwise it runs out, and the first that can takes it: `able` are hosts
     /// with a process each.
-    pub(super) fn catch_up(&mut self, component: Component, able: &[(String, u32)], now: Instant) {
+    pub(super) fn catch_up(&mut self, able: &[(String, u32)], is_released: bool, now: Instant) {
         if self.holder.as_ref().is_some_and(|it| able.contains(it)) {
             self.renewed = Some(now);
             return;
         }
-        // A scheduler that ends gives it back, and a controller manager does not.
-        let is_held = component == Component::ControllerManager
-            && self.renewed.is_some_and(|it| now < it + LASTS);
+        let is_held = !is_released && self.renewed.is_some_and(|it| now < it + LASTS);
         if !is_held {
             self.holder = able.first().cloned();
             self.renewed = self.holder.is_some().then_some(now);

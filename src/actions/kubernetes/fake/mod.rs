@@ -6,6 +6,7 @@
 //! [what must never happen](Machines::violations) is noted.
 
 mod leases;
+mod objects;
 mod process;
 mod programs;
 
@@ -21,6 +22,7 @@ use tokio::io::DuplexStream;
 use tokio::time::Instant;
 use tonic::Status;
 
+pub(crate) use self::objects::Objects;
 pub(crate) use self::programs::Programs;
 use crate::actions::etcd;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
@@ -100,10 +102,9 @@ impl SimulatedPrograms for Programs {
     }
 
     fn connect(machines: &Arc<Machines>, at: &str, address: &str) -> Option<DuplexStream> {
-        let (near, far) = tokio::io::duplex(PIPE);
-        let host = machines.host(at);
-        let read = |path: &str| host.file(path).unwrap_or_default();
         if (at, address) == (ETCD, CLIENTS) {
+            let (near, far) = tokio::io::duplex(PIPE);
+            let read = |path: &str| machines.host(at).file(path).unwrap_or_default();
             let home = etcd::ca("store");
             let own = identity(
                 &read(&format!("{home}/ca.crt")),
@@ -113,25 +114,43 @@ impl SimulatedPrograms for Programs {
             tokio::spawn(member::serve(far, own, Member(Arc::downgrade(machines))));
             return Some(near);
         }
-        let address: SocketAddr = address.parse().ok()?;
-        let programs = machines.programs();
-        let component = programs.listens(at, address, Instant::now())?;
-        let identity = if component == Component::ApiServer {
-            let [ca, chain, key] = ["client-ca-file", "tls-cert-file", "tls-private-key-file"]
-                .map(|it| read(&programs.flag(at, component, it)));
-            identity(&ca, &chain, &key)?
-        } else {
-            own_identity()?
-        };
-        drop(programs);
-        let (machines, at) = (Arc::downgrade(machines), at.to_owned());
-        let answer = move |path: &str| match machines.upgrade() {
-            Some(machines) => machines.programs().answer(&at, component, path),
-            None => (503, String::new()),
-        };
-        tokio::spawn(serve(far, identity, Box::new(answer)));
-        Some(near)
+        connect(machines, at, address)
     }
+}
+
+impl AsMut<Self> for Programs {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
+}
+
+/// Connects to a port of a component on a host. Other programs may run on the hosts too.
+pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
+    machines: &Arc<machines::Machines<P>>,
+    at: &str,
+    address: &str,
+) -> Option<DuplexStream> {
+    let (near, far) = tokio::io::duplex(PIPE);
+    let read = |path: &str| machines.host(at).file(path).unwrap_or_default();
+    let address: SocketAddr = address.parse().ok()?;
+    let mut all = machines.programs();
+    let programs: &Programs = all.as_mut();
+    let component = programs.listens(at, address, Instant::now())?;
+    let identity = if component == Component::ApiServer {
+        let [ca, chain, key] = ["client-ca-file", "tls-cert-file", "tls-private-key-file"]
+            .map(|it| read(&programs.flag(at, component, it)));
+        identity(&ca, &chain, &key)?
+    } else {
+        own_identity()?
+    };
+    drop(all);
+    let (machines, at) = (Arc::downgrade(machines), at.to_owned());
+    let answer = move |path: &str| match machines.upgrade() {
+        Some(machines) => machines.programs().as_mut().answer(&at, component, path),
+        None => (503, String::new()),
+    };
+    tokio::spawn(serve(far, identity, Box::new(answer)));
+    Some(near)
 }
 
 /// The member of etcd.

@@ -21,9 +21,10 @@ const LISTENS_FOR: Duration = Duration::from_millis(150);
 
 /// What runs, and what is in etcd.
 #[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Programs {
     /// By the hosts that they are on.
-    running: BTreeMap<(String, Component), Process>,
+    pub(super) running: BTreeMap<(String, Component), Process>,
     /// Whose objects lie in etcd: the keys that they were written with.
     pub(super) data: Option<String>,
     pub(super) has_admins: bool,
@@ -33,6 +34,12 @@ pub(crate) struct Programs {
     plaintext_writers: BTreeSet<(String, u32)>,
     /// Whether etcd has unencrypted Secrets.
     has_plaintext: bool,
+    /// The key that each Secret of a test is encrypted with, by the name of the Secret.
+    pub(super) stored_secrets: BTreeMap<String, String>,
+    /// Hosts whose API servers cannot use etcd.
+    pub(crate) cut_off: BTreeSet<String>,
+    /// Servers are ready at once and leases end at once, which saves most observations of an apply.
+    pub(crate) skips_delays: bool,
     leases: [Lease; 2],
     /// A component has led since the first of those that are established.
     was_led: bool,
@@ -198,14 +205,20 @@ impl Programs {
                 .filter(|((at, it), _)| *it == component && is_able(at))
                 .map(|((at, _), it)| (at.clone(), it.number))
                 .collect();
-            self.leases[number].catch_up(component, &able, now);
+            // A scheduler that ends gives its lease back, and a controller manager does not.
+            let is_released = component == Component::Scheduler || self.skips_delays;
+            self.leases[number].catch_up(&able, is_released, now);
         }
     }
 
     /// Whether the API server of a host serves.
-    fn is_ready(&self, at: &str, now: Instant) -> bool {
+    pub(crate) fn is_ready(&self, at: &str, now: Instant) -> bool {
+        self.has_started(at, now) && !self.cut_off.contains(at) && self.can_decrypt(at)
+    }
+
+    fn has_started(&self, at: &str, now: Instant) -> bool {
         let server = self.running.get(&(at.to_owned(), Component::ApiServer));
-        server.is_some_and(|it| it.since + WARMS_UP <= now)
+        server.is_some_and(|it| self.skips_delays || it.since + WARMS_UP <= now)
     }
 
     /// It will not be ready for longer than any test runs.
@@ -220,7 +233,7 @@ impl Programs {
         let own = self.running.iter().filter(|((host, _), _)| host == at);
         let later = now + LISTENS_FOR;
         let own = own.filter(|((_, it), _)| {
-            self.is_ready(at, if *it == Component::ApiServer { later } else { now })
+            self.has_started(at, if *it == Component::ApiServer { later } else { now })
         });
         let mut there = own.filter(|((_, component), it)| it.socket(*component) == Some(address));
         there.next().map(|((_, component), _)| *component)
@@ -246,6 +259,9 @@ impl Programs {
             );
         }
         if path == "/api/v1/namespaces/a/secrets/b" {
+            if !self.rewrite_secrets(at) {
+                return (500, "{}".to_owned());
+            }
             self.has_plaintext = self.plaintext_writers.iter().any(|(at, number)| {
                 let server = self.running.get(&(at.clone(), Component::ApiServer));
                 server.is_some_and(|it| it.number == *number)

@@ -1,0 +1,77 @@
+//! The operator's reading of a refusal. A refusal that is not listed here fails the sequence.
+
+use super::operator::Operator;
+use super::{Config, Error, Key, Machine, Resource, System};
+
+/// Returns the first number after `words` in a text.
+fn number_after(text: &str, words: &str) -> Option<u32> {
+    let (_, rest) = text.split_once(words)?;
+    rest.split(|it: char| !it.is_ascii_digit()).find(|it| !it.is_empty())?.parse().ok()
+}
+
+impl<S: System> Operator<S> {
+    /// Does what an error says: edits the last of the `pending` configurations, adds one to apply before it, or imports.
+    pub(super) fn follow_advice(
+        &mut self,
+        error: &Error,
+        pending: &mut Vec<Config>,
+    ) -> Result<(), String> {
+        let Error { resource, text } = error;
+        let config = pending.last_mut().unwrap();
+        let ca = if *resource == Resource::Etcd { Key::EtcdCa } else { Key::Ca };
+        let last_applied = self.history.last().unwrap_or(&self.config);
+
+        if text.contains("`terraform import ") {
+            return self.import(*resource);
+        } else if let Some((key, number)) = Self::rotation_number(error) {
+            config.rotations.insert(key, number);
+        } else if text.contains("Set it to true for this apply") {
+            let is_of_tokens = text.contains("service_account_key");
+            config.ended.remove(&if is_of_tokens { Key::ServiceAccount } else { ca });
+        } else if text.contains("a rotation is not finished") {
+            let mut first = config.clone();
+            for key in Key::ALL.into_iter().filter(|it| it.ended_with() == Some(ca)) {
+                first.rotations.insert(key, last_applied.generation(key));
+            }
+            first.ended.insert(ca);
+            pending.push(first);
+        } else if text.contains("apply both etcd and the control plane, then set it to false") {
+            let mut first = config.clone();
+            first.ended.remove(&ca);
+            pending.push(first);
+        } else if text.contains("keep one, apply, and remove it then") {
+            let mut earlier = self.history.iter().rev().flat_map(|it| it.hosts(*resource));
+            let is_new = |it: &Machine| config.hosts(*resource).values().any(|new| new == it);
+            let present = earlier.find(|it| !is_new(it.1) && self.has_keys(*it.1, *resource));
+            let (key, present) = present.ok_or("no earlier host can be kept")?;
+            let mut first = config.clone();
+            // The present host keeps its key meanwhile, so its successor needs another one at first.
+            if let Some(successor) = first.hosts_mut(*resource).remove(key) {
+                first.hosts_mut(*resource).insert('z', successor);
+                pending.push(first.clone());
+            }
+            first.hosts_mut(*resource).insert(*key, *present);
+            pending.push(first);
+        } else if let Some(generation) = number_after(text, "a restore of generation ") {
+            config.restore = self.restores.get(&generation).cloned();
+        } else if text.contains("`generation` cannot be lowered") {
+            config.restore = None;
+        } else if text.contains("set clients_stopped") {
+            config.restore.iter_mut().for_each(|it| it.clients_stopped = true);
+        } else {
+            return Err("the operator cannot follow this error".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Returns the rotation number that an error asks for.
+    fn rotation_number(Error { resource, text }: &Error) -> Option<(Key, u32)> {
+        Key::ALL.into_iter().filter(|it| it.resource() == *resource).find_map(|key| {
+            let name = key.attribute();
+            // The bundle is the latest one, so a target has kept this number from being applied.
+            let unapplied = number_after(text, &format!("sealed before `rotations.{name}` was "));
+            let number = number_after(text, &format!("`rotations.{name}` to "));
+            Some((key, number.or(unapplied.map(|it| it - 1))?))
+        })
+    }
+}

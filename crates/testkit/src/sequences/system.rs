@@ -1,0 +1,92 @@
+//! The interface to Terraform, the hosts and the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use super::{Config, Credential, Interrupt, Machine, Resource};
+
+/// An error diagnostic.
+#[derive(Clone, Debug)]
+pub struct Error {
+    /// The resource that reported it.
+    pub resource: Resource,
+    /// Its title and detail.
+    pub text: String,
+}
+
+/// The result of an apply.
+#[derive(Clone, Debug)]
+pub enum Outcome {
+    /// It succeeded.
+    Done,
+    /// The requested interrupt happened before it had finished.
+    Interrupted,
+    /// The plan or the apply reported errors.
+    Failed(Vec<Error>),
+}
+
+/// Terraform with its state, and the machines that it manages.
+///
+/// A `Result` fails with a description of what was observed.
+#[expect(clippy::missing_errors_doc, reason = "the trait describes them")]
+pub trait System {
+    /// The largest number of control plane nodes.
+    const MAX_NODES: usize;
+    /// False if a key of `members` or `nodes` cannot be moved to another machine.
+    const MOVES_KEYS: bool;
+
+    /// Runs `terraform apply`, with `-target` if there is a target.
+    fn apply(
+        &mut self,
+        config: &Config,
+        target: Option<Resource>,
+        interrupt: Option<Interrupt>,
+    ) -> Outcome;
+
+    /// Runs `terraform plan`, and fails unless it is empty.
+    fn plan_is_empty(&mut self, config: &Config, target: Option<Resource>) -> Result<(), String>;
+
+    /// Runs `terraform import` with one of the resource's machines.
+    fn import(&mut self, config: &Config, resource: Resource, from: Machine) -> Result<(), String>;
+
+    /// Deletes the state.
+    fn lose_state(&mut self);
+
+    /// Returns `recovery_bundle` from the state.
+    fn recovery_bundle(&self) -> Option<String>;
+
+    /// Switches a machine off for good.
+    fn destroy(&mut self, machine: Machine);
+
+    /// Replaces a machine by an empty one at the same address.
+    fn reinstall(&mut self, machine: Machine);
+
+    /// Returns the files below a directory of a machine, by their relative paths.
+    fn files(&self, machine: Machine, directory: &str) -> BTreeMap<String, Vec<u8>>;
+
+    /// Returns a directory on the machine that runs Terraform, for copies of snapshots.
+    fn safe_place(&self) -> PathBuf;
+
+    /// Reads all Secrets through the API server on a machine, as a client that trusts `ca_certificate`.
+    fn secrets(&mut self, node: Machine) -> Result<BTreeSet<String>, String>;
+
+    /// Creates a Secret through the API server on a machine.
+    fn write_secret(&mut self, node: Machine, name: &str) -> Result<(), String>;
+
+    /// Has the API server on a machine issue a service account token.
+    fn token(&mut self, node: Machine) -> Result<String, String>;
+
+    /// Returns whether the API server or etcd member on a machine authenticates a credential.
+    fn accepts(&mut self, machine: Machine, credential: &Credential) -> bool;
+
+    /// Returns whether any server has accepted a credential at some time since the last Secret was written. A system that
+    /// cannot observe that returns false.
+    fn accepted_meanwhile(&mut self, _credential: &Credential) -> bool {
+        false
+    }
+
+    /// Fails if the system itself has noticed a violation, such as a lost quorum.
+    fn has_no_violations(&mut self) -> Result<(), String> {
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! Simulated etcd and Kubernetes on the same hosts in memory.
+//!
+//! An API server is ready only while it and a serving member trust each other's certificates. Its objects are in snapshots, and
+//! return with a restore.
+
+mod server;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use formats::backup::{Manifest, Settings, stamp};
+use formats::consumers::Consumers;
+use testkit::hosts::FakeHost;
+use testkit::sequences::{Credential, Key};
+use tokio::io::DuplexStream;
+use tokio::time::Instant;
+
+use self::server::{Server, is_trusted};
+use super::etcd::fake as etcd;
+use super::kubernetes::fake as kubernetes;
+use super::machines::{self, Hosts, SimulatedPrograms};
+
+pub(crate) type Machines = machines::Machines<Stack>;
+
+/// The processes on all hosts.
+#[derive(Clone, Default)]
+pub(crate) struct Stack {
+    etcd: etcd::Programs,
+    pub(crate) kubernetes: kubernetes::Programs,
+    /// By their hosts.
+    members: BTreeMap<String, Arc<Server>>,
+    api_servers: BTreeMap<String, Arc<Server>>,
+    /// API servers that have started since a test last cleared this list.
+    pub(crate) started: Vec<Arc<Server>>,
+    /// The id of the etcd cluster that has the objects of `kubernetes`.
+    cluster: Option<u64>,
+    /// The host that was just asked for a snapshot, and the path of its settings.
+    requested_snapshot: Option<(String, String)>,
+    /// The time of the last snapshot. Each one is at least a second later, as its name has the time.
+    last_snapshot: i64,
+    /// The time of the last update, and the number of updates since the last change.
+    updated: Option<(Instant, usize)>,
+}
+
+impl AsMut<etcd::Programs> for Stack {
+    fn as_mut(&mut self) -> &mut etcd::Programs {
+        &mut self.etcd
+    }
+}
+
+impl AsMut<kubernetes::Programs> for Stack {
+    fn as_mut(&mut self) -> &mut kubernetes::Programs {
+        &mut self.kubernetes
+    }
+}
+
+impl SimulatedPrograms for Stack {
+    fn advance(&mut self, hosts: &Hosts, now: Instant) {
+        // Most calls change nothing. A change of etcd's members takes effect only after the first update that follows it.
+        match &mut self.updated {
+            Some((at, 2..)) if *at == now => return,
+            Some((at, count)) => (*at, *count) = (now, *count + 1),
+            None => self.updated = Some((now, 1)),
+        }
+        self.etcd.advance(hosts, now);
+        for (at, host) in hosts {
+            Server::follow(&mut self.members, (at, host), "etcd-prod");
+            let started = Server::follow(&mut self.api_servers, (at, host), "kube-apiserver-prod");
+            self.started.extend(started);
+        }
+        self.follow_data(hosts);
+        let cut_off = self.api_servers.keys().filter(|at| !self.reaches_etcd(hosts, at));
+        self.kubernetes.cut_off = cut_off.cloned().collect();
+        self.kubernetes.advance(hosts, now);
+        if let Some((at, settings)) = self.requested_snapshot.take() {
+            self.take_snapshot(&hosts[&at], &settings);
+        }
+    }
+
+    fn picture(&self) -> String {
+        self.etcd.picture() + &self.kubernetes.picture()
+    }
+
+    /// Returns only the violations of etcd. Those of Kubernetes assume that etcd always answers.
+    fn violations(&mut self) -> &mut Vec<String> {
+        self.etcd.violations()
+    }
+
+    fn ends(&self) -> &[String] {
+        self.kubernetes.ends()
+    }
+
+    fn connect(machines: &Arc<Machines>, at: &str, address: &str) -> Option<DuplexStream> {
+        etcd::connect(machines, at, address).or_else(|| kubernetes::connect(machines, at, address))
+    }
+
+    fn done(&mut self, what: &str) {
+        self.updated = None;
+        self.kubernetes.done(what);
+        self.etcd.has_objects = !self.kubernetes.objects().is_empty();
+        if let Some((at, settings)) = what.split_once(": take a snapshot with ") {
+            self.requested_snapshot = Some((at.to_owned(), settings.to_owned()));
+        }
+    }
+}
+
+impl Stack {
+    /// Replaces the objects when another cluster begins to serve: by those of its snapshot, or by none.
+    fn follow_data(&mut self, hosts: &Hosts) {
+        let served = hosts.iter().find_map(|(at, it)| Some((self.etcd.served_cluster(at)?, it)));
+        let Some((cluster, host)) = served.filter(|it| Some(it.0) != self.cluster) else { return };
+        self.cluster = Some(cluster);
+        let objects = match host.file("/var/lib/etcd/prod/member/snapshot") {
+            // The snapshot of a surviving member has no objects in it, and stands for the current ones.
+            Some(snapshot) => {
+                serde_json::from_slice(&snapshot).unwrap_or(self.kubernetes.objects())
+            }
+            None => kubernetes::Objects::default(),
+        };
+        self.etcd.has_objects = !objects.is_empty();
+        self.kubernetes.restore(objects);
+    }
+
+    fn take_snapshot(&mut self, host: &FakeHost, settings: &str) {
+        let (settings, _) = Settings::parse(&host.file(settings).unwrap()).unwrap();
+        let now = time::OffsetDateTime::from(SystemTime::now()).unix_timestamp();
+        self.last_snapshot = now.max(self.last_snapshot + 1);
+        let consumers = host.record(&Consumers::record(&settings.cluster.name));
+        let consumers: Consumers =
+            consumers.map(|it| serde_json::from_slice(&it).unwrap()).unwrap_or_default();
+        let manifest = Manifest {
+            name: settings.prefix() + &stamp(self.last_snapshot),
+            cluster: settings.cluster.name,
+            cluster_resource: settings.cluster.resource,
+            cluster_id: format!("{:x}", self.cluster.unwrap_or_default()),
+            backup: settings.name,
+            taken: self.last_snapshot,
+            revision: 7,
+            etcd_version: "3.6.16".to_owned(),
+            encryption_keys: consumers.encryption_keys(),
+            ..Manifest::empty()
+        };
+        let path = |file: String| format!("{}/{file}", settings.directory);
+        host.edit(&path(manifest.file()), &serde_json::to_vec(&self.kubernetes.objects()).unwrap());
+        let text = manifest.print().unwrap();
+        host.edit(&path(Manifest::file_name_of(&manifest.name)), text.as_bytes());
+    }
+
+    /// Returns whether the API server of a host could open a new connection to one of its etcd endpoints.
+    fn reaches_etcd(&self, hosts: &Hosts, at: &str) -> bool {
+        let server = &self.api_servers[at];
+        let client = server.current(&hosts[at], "etcd-certfile");
+        self.members.iter().any(|(on, member)| {
+            server.flag("etcd-servers").contains(&format!("//{on}:"))
+                && self.etcd.served_cluster(on).is_some()
+                && is_trusted(&client, member.loaded("trusted-ca-file"))
+                && is_trusted(
+                    &member.current(&hosts[on], "cert-file"),
+                    server.loaded("etcd-cafile"),
+                )
+        })
+    }
+
+    /// Fails unless a client that trusts `ca` gets answers from the API server of a host.
+    pub(crate) fn answers(&self, hosts: &Hosts, at: &str, ca: &str) -> Result<(), String> {
+        let server = self.api_servers.get(at).ok_or("it does not run")?;
+        let members = || self.members.iter();
+        let peers_agree = members().all(|(on, member)| {
+            let certificate = member.current(&hosts[on], "peer-cert-file");
+            members().all(|it| is_trusted(&certificate, it.1.loaded("peer-trusted-ca-file")))
+        });
+        let certificate = server.current(&hosts[at], "tls-cert-file");
+        let conditions = [
+            (is_trusted(&certificate, ca.as_bytes()), "its certificate is not of `ca_certificate`"),
+            (peers_agree, "the members of etcd do not trust each other"),
+            (self.reaches_etcd(hosts, at), "it cannot use etcd"),
+            (self.kubernetes.can_decrypt(at), "it cannot decrypt all Secrets"),
+            (self.kubernetes.is_ready(at, Instant::now()), "it is not ready"),
+        ];
+        conditions.iter().find(|it| !it.0).map_or(Ok(()), |it| Err(it.1.to_owned()))
+    }
+
+    /// Returns a token of the API server of a host. It is the public half of the key that would sign a real one.
+    pub(crate) fn token(&self, at: &str) -> Option<String> {
+        let key = self.api_servers.get(at)?.loaded("service-account-signing-key-file");
+        Some(rcgen::KeyPair::from_pem(str::from_utf8(key).ok()?).ok()?.public_key_pem())
+    }
+
+    /// Returns whether the member or the API server of a host accepts a credential.
+    pub(crate) fn accepts(&self, at: &str, credential: &Credential) -> bool {
+        let servers =
+            if credential.signer == Key::EtcdCa { &self.members } else { &self.api_servers };
+        servers.get(at).is_some_and(|it| it.accepts(credential))
+    }
+}
