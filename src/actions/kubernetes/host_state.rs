@@ -55,12 +55,6 @@ impl HostState {
         }
     }
 
-    /// Returns true if a component was last started with the files that a rollback would put back.
-    pub(super) fn runs_previous(&self, component: Component) -> bool {
-        let previous = self.previous.as_ref().and_then(|it| it.parts.get(component.program()));
-        previous.is_some() && previous == self.started(component)
-    }
-
     /// The version that could be put back.
     pub(super) fn previous(&self) -> Option<Version> {
         self.previous.as_ref()?.version.parse().ok()

@@ -146,10 +146,10 @@ impl<'a> ControlPlane<'a> {
             Some(observation) => {
                 let mut facts = observation.facts.clone();
                 self.round.judge(key, &mut facts);
-                // An earlier run was killed before it restarted this API server, so a rollback would change nothing. The new
-                // settings may be the remedy, such as the keys for a restored snapshot.
+                // An interrupted run left files to roll back to, but this API server does not run the wanted settings yet. They
+                // may be the remedy, such as the keys for a restored snapshot, so they are tried first.
                 if self.round.is_stuck(key, Component::ApiServer)
-                    && observation.host_state.runs_previous(Component::ApiServer)
+                    && facts.part(Component::ApiServer).running.is_some_and(|it| !it.is_current)
                     && !self.reconfigured.contains(key)
                 {
                     facts.previous = None;

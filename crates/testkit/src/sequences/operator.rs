@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::config::Restore;
 use super::credentials::Held;
 use super::step::{AfterInterrupt, Layout, Manner, Operation, Step};
-use super::{Config, Counts, Error, Interrupt, Kind, Machine, Outcome, Resource, System};
+use super::{Config, Counts, Error, Interrupt, Key, Kind, Machine, Outcome, Resource, System};
 
 /// The largest number of refusals in one step. More means that the advice leads in a circle.
 const MAX_REFUSALS: usize = 10;
@@ -203,7 +203,7 @@ impl<S: System> Operator<S> {
             if !matches!(outcome, Outcome::Failed(_)) || has_changed(Resource::Etcd) {
                 let is_complete = matches!(outcome, Outcome::Done);
                 self.credentials.iter_mut().for_each(|it| it.follow(&config, target, is_complete));
-                self.history.push(config.clone());
+                self.remember(config.clone(), target);
             }
             match outcome {
                 Outcome::Done => self.config = pending.pop().unwrap(),
@@ -223,6 +223,14 @@ impl<S: System> Operator<S> {
             }
         }
         Ok(true)
+    }
+
+    /// Adds a configuration to the history, without the rotations that a target has left out.
+    fn remember(&mut self, mut config: Config, target: Option<Resource>) {
+        for key in Key::ALL.into_iter().filter(|it| !it.resource().is_included_in(target)) {
+            config.rotations.insert(key, self.history.last().map_or(1, |it| it.generation(key)));
+        }
+        self.history.push(config);
     }
 
     pub(super) fn has_keys(&self, machine: Machine, resource: Resource) -> bool {
