@@ -139,7 +139,7 @@ impl Real {
         fs::write(self.on.path("main.tf.json"), text).unwrap();
     }
 
-    /// Runs `kubectl` with the kubeconfig that Terraform has written, until it succeeds.
+    /// Runs `kubectl` with the kubeconfig that Terraform has written. Retries a failure for up to [`RECONNECT`].
     fn kubectl(&self, node: Machine, arguments: &[&str]) -> Result<String, String> {
         let deadline = Instant::now() + RECONNECT;
         loop {

@@ -26,7 +26,7 @@ fn read(machines: &Machines, name: &str) -> Option<String> {
     String::from_utf8(machines.host(HOSTS[0]).file(&format!("{PKI}/{name}"))?).ok()
 }
 
-/// Seals the present files of the node. The simulated agent only returns a digest of them.
+/// Seals the files that the node has now, whether or not the provider has sealed them.
 fn bundle(machines: &Machines) -> String {
     let names = [
         "ca/ca.key",
