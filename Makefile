@@ -1,4 +1,4 @@
-# What there is to run. The work is in scripts/, so that it can be read and run on its own.
+# Entry points for development. The logic is in scripts/, where each script can be read and run on its own.
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help install test check lab soak demo undemo demo-plugin docs fuzz bench dist clean
@@ -6,54 +6,59 @@ SHELL := bash
 help:
 	@sed -n 's/^## //p' Makefile
 
-## make install  the provider where Terraform and OpenTofu find it without configuration; AGENTS='amd64 arm64' for hosts of both
+## make install      Build the provider and install it where Terraform and OpenTofu find it
+##                     AGENTS='amd64 arm64'  build the agent for hosts of both architectures
 install:
 	@scripts/install
 
-## make test    everything that must pass before a merge; sets up what it needs
+## make test         Run all checks required before a merge; installs the tools that they need
 test:
 	@scripts/stages setup fmt shell deny advisories build agents tfplugindocs nextest lab doctest go-plugin
 
-## make check   the quick part of it, for while you work
+## make check        Run the quick checks: formatting, lints and unit tests
 check:
 	@scripts/stages setup fmt fast
 
-## make lab     tests on real hosts, made on this machine by systemd-nspawn; needs root
+## make lab          Run the tests on systemd-nspawn hosts on this machine (needs root)
 lab:
 	@scripts/stages setup agents lab
 
-## make soak    the long ones of them: every step of every operation is the last of a provider
+## make soak         Run the long tests, such as killing the provider after every step (needs root)
 soak:
 	@scripts/stages setup build agents soak
 
-## make demo    a control plane behind a balancer on this machine: brought up, hurt, repaired, restored, taken down; ENGINE=tofu for OpenTofu, KEEP=1 leaves it running, POD=1 ends with a pod
+## make demo         Create, break, repair, restore and destroy a control plane on this machine
+##                     ENGINE=tofu           use OpenTofu instead of Terraform
+##                     KEEP=1                leave the control plane running
+##                     POD=1                 finish with a cluster that runs a pod (needs root)
 demo:
 	@scripts/demo
 
-## make undemo  removes what a demo has left, be it on purpose or as it was killed
+## make undemo       Stop and remove a demo that was kept with KEEP=1 or was killed
 undemo:
 	@scripts/undemo
 
-## make demo-plugin  the plugin layer at work with a test provider
+## make demo-plugin  Demonstrate the plugin library with a test provider
 demo-plugin:
 	@scripts/demo-plugin
 
-## make docs    writes the generated pages under docs/ again
+## make docs         Regenerate the reference pages in docs/ and the tables in the module's README
 docs:
 	@UPDATE=1 cargo test --locked --test docs
 
-## make fuzz    every fuzz target for 60 s (FUZZ_SECONDS)
+## make fuzz         Run every fuzz target
+##                     FUZZ_SECONDS=60       time per target
 fuzz:
 	@scripts/fuzz
 
-## make bench   side-by-side measurements
+## make bench        Run the benchmarks against other tools and write docs/benchmarks.md
 bench:
 	@scripts/bench
 
-## make dist    the release files for Linux on this machine's architecture, under target/dist
+## make dist         Build the release files for Linux on this machine's architecture in target/dist
 dist:
 	@scripts/dist
 
-## make clean   removes what was built here; tools stay in the cache
+## make clean        Remove the build output; downloaded tools stay in the cache
 clean:
 	@cargo clean

@@ -1,6 +1,6 @@
-//! A load balancer of ours next to one with the values of kubeadm's guide for high availability
-//! (<https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md>), before the same three API servers: what
-//! fifty requests a second through each of them notice of the same fault. Writes its table into docs/benchmarks.md.
+//! Benchmark of the provider's load balancer against one configured as in kubeadm's high availability guide
+//! (<https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md>), in front of the same three API servers. It measures
+//! how the same fault affects fifty requests a second through each. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench balancer` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
 //! directory with the agents that `scripts/agents` builds.
@@ -33,13 +33,13 @@ use rustix::process::Signal;
 use self::comparison::{Aim, Row, load, table};
 use self::report::{Result, outcome, report};
 
-/// The nodes with the values of the guide.
+/// The hosts of the load balancer that is configured as in the guide.
 const GUIDED: [usize; 2] = [5, 6];
 const ALL: [usize; 4] = [3, 4, 5, 6];
-/// How often each fault is made: once for each API server.
+/// Number of repetitions of each fault: one for each API server.
 const ROUNDS: usize = SERVERS.len();
-/// Three checks that take 10 s each, with 2 s between them, are the longest of what is waited for.
-const LONG: Duration = Duration::from_mins(2);
+/// Timeout of waits. The longest is for three health checks of 10 s each, with 2 s between them.
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -68,7 +68,7 @@ fn compare() -> Result<()> {
 
 struct Bench {
     endpoint_env: EndpointEnv,
-    /// Ours, and that of the guide.
+    /// The clients of the provider's load balancer, and those of the guide's.
     loads: [Load; 2],
 }
 
@@ -94,11 +94,11 @@ impl Bench {
         self.loads.iter().for_each(Load::runs_on);
     }
 
-    /// What the clients of both see of a fault. Until `is_over`.
+    /// Injects a fault, and returns what the clients of both load balancers saw until `is_over`.
     fn during(&self, what: &str, fault: impl FnOnce(), is_over: impl Fn() -> bool) -> [Lap; 2] {
         let began = self.loads.each_ref().map(Load::begin);
         fault();
-        until_within(LONG, what, || is_over().then_some(()));
+        until_within(TIMEOUT, what, || is_over().then_some(()));
         self.runs_on();
         self.runs_on();
         let [ours, guided] = [0, 1].map(|it| self.loads[it].lap(&began[it]));
@@ -106,7 +106,7 @@ impl Bench {
         [ours, guided]
     }
 
-    /// An API server each, one at a time, until both load balancers that carry the load have seen it.
+    /// Injects a fault into each API server in turn, until all load balancers have detected it, and then undoes it by `end`.
     fn of_servers(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
         let lap = |(name, host): (&str, usize)| {
             let is_seen = || ALL.iter().all(|it| self.endpoint_env.up(*it) < SERVERS.len());
@@ -129,7 +129,7 @@ impl Bench {
         ]
     }
 
-    /// It stays away: a start within two seconds is something that no check of the guide sees.
+    /// Kills each API server and keeps it down, because the guide's checks would miss a restart within two seconds.
     fn killed(&self) -> [Row; 2] {
         let endpoint_env = &self.endpoint_env;
         let kill = |host| {
@@ -162,14 +162,14 @@ impl Bench {
         ]
     }
 
-    /// The power of the nodes that have the addresses.
+    /// Cuts the power of the nodes that hold the virtual IPs.
     fn lost(&self) -> Row {
         let lab = self.endpoint_env.lab();
         let laps = self.of_holders("lost", |host| lab.cut_power(host), |host| lab.start(host));
         outage("balancer lost: no answer for", Aim::AtMost(1000.0), &laps)
     }
 
-    /// As for maintenance.
+    /// Stops keepalived on the nodes that hold the virtual IPs, as for maintenance.
     fn moved(&self) -> Row {
         let lab = self.endpoint_env.lab();
         let unit = |host| if BOTH.contains(&host) { "keepalived-api" } else { "keepalived" };
@@ -212,7 +212,7 @@ fn guided_ip(endpoint_env: &EndpointEnv) -> String {
     ours.strip_suffix("200").map(|it| format!("{it}201")).expect("an address of the lab")
 }
 
-/// The files of the guide, filled in, and the services of the distribution.
+/// Installs the guide's configuration files on a host, and starts the distribution's services.
 fn guided(endpoint_env: &EndpointEnv, host: usize, at: usize) {
     let lab = endpoint_env.lab();
     let server = |(name, host): (&str, usize)| {

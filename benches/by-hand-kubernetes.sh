@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# by-hand-kubernetes.sh ROOT PROGRAMS NAME ADDRESS…: a control plane as an administrator would start it by hand with all commands at
-# hand, on the hosts of by-hand.sh with the same ROOT and addresses: the same keys, binaries copied, verified and written
-# through, the same arguments as ours, all hosts at the same time, each component as soon as its host has what it needs.
-# NAME is what the endpoint is called. Returns when every API server is ready, and a controller manager and a scheduler lead.
+# by-hand-kubernetes.sh ROOT PROGRAMS NAME ADDRESS…: starts a control plane as an administrator would with a prepared script, on the
+# hosts of by-hand.sh with the same ROOT and addresses. It uses the same keys and arguments as the provider, and copies, verifies and
+# syncs the binaries. All hosts work at the same time, and each component starts as soon as its host has what it needs.
+# NAME is the DNS name of the endpoint. Returns when every API server is ready, and a controller manager and a scheduler lead.
 set -euo pipefail
 
 root=$1 programs=$2 name=$3
@@ -10,7 +10,7 @@ shift 3
 addresses=("$@")
 ca=$root/kubernetes
 mkdir -p "$ca"
-# Nothing of what the system would add to certificates.
+# Keep the system's OpenSSL defaults out of the certificates.
 printf '[req]\ndistinguished_name=name\n[name]\n' >"$ca/openssl.cnf"
 
 # authority FILE NAME
@@ -84,7 +84,7 @@ stage() {
     cp "$programs/$2" "$1/"
     sha256sum --check --quiet --strict <<<"$(<"$programs/$2.sha256")  $1/$2"
     chmod 0755 "$1/$2"
-    # As a crash would find it.
+    # Sync to disk, as the provider does.
     sync "$1/$2" "$1"
 }
 
@@ -113,7 +113,7 @@ host() {
     certify "$root/ca/ca" "$at/apiserver-etcd-client" /CN=kube-apiserver-etcd-client clientAuth
     kubeconfig "$at" controller-manager system:kube-controller-manager "$address"
     kubeconfig "$at" scheduler system:kube-scheduler "$address"
-    # That of this host first.
+    # The etcd member of this host comes first.
     servers=https://$address:2379
     for it in "${addresses[@]}"; do [[ $it == "$address" ]] || servers+=,https://$it:2379; done
     for it in "${working[@]}"; do wait "$it"; done
@@ -155,7 +155,7 @@ for address in "${addresses[@]}"; do
     host $number "$address" &
     working+=($!)
 done
-# One by one, so that a failure is one.
+# Wait for each job separately, so that a failure ends the script.
 for process in "${working[@]}"; do wait "$process"; done
 wait
 
@@ -163,7 +163,7 @@ ask() { curl -sf -m 5 -o /dev/null --cacert "$ca/ca.crt" --cert "$ca/admin.crt" 
 for address in "${addresses[@]}"; do
     until ask "$address" /readyz; do sleep 0.05; done
 done
-# No one makes a lease but who holds it.
+# Only a leader creates its lease.
 for it in kube-controller-manager kube-scheduler; do
     until ask "$address" "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/$it"; do sleep 0.05; done
 done

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# by-hand-restore.sh ROOT SNAPSHOT ADDRESS…: the data of SNAPSHOT, as ours has stored it, in the place of that of by-hand.sh
-# with the same ROOT and addresses, as an administrator would do it by hand with all commands at hand: copied, unpacked and made data
-# of on all hosts at the same time while the cluster continues; API servers stopped first, if by-hand-kubernetes.sh has started
-# any; and everything started again as it was. Returns when a write went through and every API server is ready.
+# by-hand-restore.sh ROOT SNAPSHOT ADDRESS…: restores SNAPSHOT, in the provider's format, into the cluster of by-hand.sh with the
+# same ROOT and addresses, as an administrator would with a prepared script. It creates the data on all hosts at the same time while
+# the cluster still runs. It then stops the API servers of by-hand-kubernetes.sh, if any, and etcd, and starts everything again with
+# the same arguments. Returns when a write has succeeded and every API server is ready.
 set -euo pipefail
 
 root=$1 snapshot=$2
@@ -14,7 +14,7 @@ for address in "${addresses[@]}"; do
     cluster+=${cluster:+,}m$number=https://$address:2380
 done
 
-# each FUNCTION: with the number and the address of each host, at the same time.
+# each FUNCTION: calls it for all hosts at the same time, with the number and the address of the host.
 each() {
     local number=0 working=() process
     for address in "${addresses[@]}"; do
@@ -22,7 +22,7 @@ each() {
         "$1" $number "$address" &
         working+=($!)
     done
-    # One by one, so that a failure is one.
+    # Wait for each job separately, so that a failure ends the script.
     for process in "${working[@]}"; do wait "$process"; done
 }
 
@@ -31,15 +31,15 @@ prepare() {
     rm -rf "$at/data.restored"
     cp "$snapshot" "$at/snapshot.zst"
     zstd -dqf "$at/snapshot.zst" -o "$at/snapshot.db"
-    # It proves the digest at the end of the snapshot.
+    # This verifies the digest at the end of the snapshot.
     "$at/lib/etcdutl" snapshot restore "$at/snapshot.db" --name="m$1" --initial-cluster="$cluster" --initial-cluster-token="hand-$$" \
         --initial-advertise-peer-urls="https://$2:2380" --data-dir="$at/data.restored" --bump-revision=1000000000 --mark-compacted \
         >"$at/restore.log" 2>&1
-    # As a crash would find it.
+    # Sync to disk, as the provider does.
     find "$at/data.restored" -exec sync {} +
 }
 
-# stop HOST PROGRAM: and keeps how it was started.
+# stop HOST PROGRAM: stops the program, and saves its command line.
 stop() {
     local process
     process=$(pgrep -f "^$root/$1/(lib|kubernetes/bin)/$2 ") || return 0

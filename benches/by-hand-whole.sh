@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# by-hand-whole.sh ROOT PROGRAMS VERSION ZONE SERVER PORT SECRET FRONT,FRONT ADDRESS…: all five parts as an administrator would start
-# them by hand: by-hand.sh and by-hand-kubernetes.sh on the same hosts; and, while the API servers start, HAProxy at each FRONT,
-# the name api.ZONE for them by the name server, and a first snapshot that is checked. Returns when all of that is there.
+# by-hand-whole.sh ROOT PROGRAMS VERSION ZONE SERVER PORT SECRET FRONT,FRONT ADDRESS…: builds what the module builds, by script.
+# It runs by-hand.sh and by-hand-kubernetes.sh on the same hosts. While the API servers start, it starts HAProxy at each FRONT,
+# creates the record api.ZONE on the name server, and takes and checks a first snapshot. Returns when all of that is done.
 set -euo pipefail
 
 root=$1 programs=$2 version=$3 zone=$4 server=$5 port=$6 secret=$7 fronts=$8
@@ -78,5 +78,5 @@ name &
 working+=($!)
 snapshot &
 working+=($!)
-# One by one, so that a failure is one.
+# Wait for each job separately, so that a failure ends the script.
 for process in "${working[@]}"; do wait "$process"; done

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# by-hand.sh ROOT PROGRAMS VERSION ADDRESS…: a TLS etcd cluster as an administrator would start it by hand with all commands at
-# hand: the same keys, the same archive copied, verified and unpacked for each host, all hosts at the same time.
-# Returns when every member takes writes. The members run on; each names its directory below ROOT in its arguments.
+# by-hand.sh ROOT PROGRAMS VERSION ADDRESS…: starts a TLS etcd cluster as an administrator would with a prepared script. It uses
+# the same keys as the provider, and copies, verifies and unpacks the same archive, on all hosts at the same time.
+# Returns when every member accepts writes. The members keep running; each names its directory below ROOT in its arguments.
 set -euo pipefail
 
 root=$1 programs=$2 version=$3
@@ -35,7 +35,7 @@ host() {
     cp "$programs/$folder.tar.gz" "$at/"
     (cd "$at" && grep -F "  $folder.tar.gz" "$programs/SHA256SUMS" | sha256sum --check --quiet --strict -)
     tar -xzf "$at/$folder.tar.gz" -C "$at/lib" --strip-components=1 --no-same-owner
-    # As a crash would find it.
+    # Sync to disk, as the provider does.
     sync "$at/lib/etcd" "$at/lib/etcdctl" "$at/lib/etcdutl" "$at/lib"
     wait
     setsid "$at/lib/etcd" --name="$1" --data-dir="$at/data" \
@@ -57,5 +57,5 @@ for address in "${addresses[@]}"; do
     host "m$number" "$address" &
     hosts+=($!)
 done
-# One by one, so that a failure is one.
+# Wait for each job separately, so that a failure ends the script.
 for process in "${hosts[@]}"; do wait "$process"; done

@@ -1,11 +1,11 @@
-//! Sides that are measured in turns, so that what else the machine does hits them alike; and the table of it.
+//! Comparisons and their result table. The sides are measured in turns, so that other load on the machine affects them equally.
 
 use std::fmt::Write as _;
 use std::time::Instant;
 
 use crate::report::{Result, median, verdict};
 
-/// One line of the table, with what each round gave. The peer may have nothing like it.
+/// A table row, with the measurement of each round. `peer` is empty if the peer has no equivalent.
 pub(crate) struct Row {
     pub(crate) what: &'static str,
     pub(crate) unit: &'static str,
@@ -14,20 +14,20 @@ pub(crate) struct Row {
     pub(crate) peer: Vec<f64>,
 }
 
-/// What a figure of ours has to be: so much at most, or so many times the peer's.
+/// The target for the provider's figure: an absolute maximum, or a maximum ratio to the peer's figure.
 #[derive(Clone, Copy)]
 pub(crate) enum Aim {
     AtMost(f64),
     TimesPeer(f64),
-    /// The one and the other.
+    /// An absolute maximum and a maximum ratio.
     Both(f64, f64),
     None,
 }
 
-/// One round of one side: milliseconds.
+/// A function that runs one round of one side, and returns its milliseconds.
 pub(crate) type Side<'a> = &'a mut dyn FnMut() -> Result<f64>;
 
-/// All sides in turns, after a first round that does not count.
+/// Runs all sides in turns, after a warm-up round that is not counted.
 pub(crate) fn alternate<const N: usize>(
     rounds: usize,
     mut sides: [Side<'_>; N],
@@ -62,7 +62,7 @@ pub(crate) fn table(peer: &str, rows: &[Row]) -> Result<String> {
     );
     for Row { what, unit, aim, ours, peer } in rows {
         let (a, b) = (median(ours.iter().copied()), median(peer.iter().copied()));
-        // Where the peer has nothing like it, or none of it.
+        // There is no ratio if the peer has no figure, or a figure of zero.
         let ratio = if b.is_nan() || b == 0.0 { String::new() } else { format!("{:.2}", a / b) };
         let (aim, met) = match *aim {
             Aim::AtMost(most) => (format!("≤ {most} {unit}"), verdict(a <= most)),
@@ -78,7 +78,7 @@ pub(crate) fn table(peer: &str, rows: &[Row]) -> Result<String> {
     Ok(text)
 }
 
-/// The median and, of several, the smallest and the largest.
+/// Formats the median and, if there are several figures, their range.
 fn figures(all: &[f64], unit: &str) -> String {
     let figure = |it: f64| format!("{it:.*}", if it < 100.0 { 2 } else { 0 });
     let (least, most) =
@@ -93,7 +93,7 @@ fn figures(all: &[f64], unit: &str) -> String {
     }
 }
 
-/// How busy the machine is, as the kernel averages it over a minute.
+/// Returns the load average of the last minute.
 pub(crate) fn load() -> Result<String> {
     let load = std::fs::read_to_string("/proc/loadavg")?;
     Ok(load.split(' ').next().unwrap_or_default().to_owned())

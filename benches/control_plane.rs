@@ -1,5 +1,5 @@
-//! A control plane of three nodes on local hosts, next to one that is started by hand; plans; and what clients notice while
-//! another Kubernetes is installed. Writes its table into docs/benchmarks.md.
+//! Benchmark of a control plane of three nodes on local hosts: its creation against a script, plans, and the effect of a Kubernetes
+//! upgrade on clients. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench control_plane` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, and etcd and two
 //! versions of Kubernetes by `scripts/lab-binaries`.
@@ -14,7 +14,7 @@
     reason = "a program of its own, which uses a part of what benchmarks share"
 )]
 
-// These two use the provider as a library. In `harness` they would make each of its unit tests wait for that crate.
+// `load` and `local` use the provider as a library. In `harness`, they would make the provider's unit tests wait for that crate.
 mod comparison;
 mod floor;
 #[path = "../tests/kubernetes/load.rs"]
@@ -37,7 +37,7 @@ use self::local::Local;
 use self::report::{Result, outcome, report};
 use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 
-/// How often control planes are made, and changed to the next minor.
+/// Number of control planes that are created. `UPGRADES` is the number of upgrades to the next minor.
 const PLANES: usize = 3;
 const UPGRADES: usize = 3;
 const LATER: &str = "1.35.4";
@@ -61,7 +61,7 @@ fn compare() -> Result<()> {
     report("control_plane", &table)
 }
 
-/// From members of etcd to API servers that are ready, and leaders.
+/// Measures the time from a running etcd until the API servers are ready and leaders are elected.
 fn creations() -> Result<Vec<Row>> {
     let [ours, engine, hand] = alternate(
         PLANES,
@@ -100,7 +100,7 @@ fn unchanged() -> Result<Row> {
     plans(what, Aim::AtMost(1500.0), || on.plan_is_empty())
 }
 
-/// What clients notice behind a load balancer that follows `/readyz`.
+/// Measures the effect of an upgrade on clients, behind a load balancer that checks `/readyz`.
 fn upgrades() -> Result<Vec<Row>> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let all = (0..UPGRADES).map(|_| runtime.block_on(upgrade())).collect::<Result<Vec<_>>>()?;
@@ -140,9 +140,9 @@ fn upgrades() -> Result<Vec<Row>> {
 async fn upgrade() -> Result<(Duration, Reported)> {
     let mut at = Local::new(&NODES).await.ok_or("there are no programs to measure with")?;
     let later = binaries("kubernetes", LATER).ok_or("there is no Kubernetes to change to")?;
-    // Clients hold certificates against it.
+    // Clients verify the certificates against this address.
     at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse()?;
-    // As users have it: more than twice what a load balancer needs to notice.
+    // The default for users: more than twice the time that a load balancer needs to notice a shutdown.
     at.spec.shutdown_delay = Duration::from_secs(5);
     Local::steps(&at.converge(false).await);
     at.is_ready().await;

@@ -1,5 +1,5 @@
-//! A thousand DNS records of ours, next to the provider of HashiCorp for DNS: the same engine, the same BIND, in turns. Writes
-//! its table into docs/benchmarks.md.
+//! Benchmark of a thousand DNS records against HashiCorp's DNS provider, in turns, with the same engine and the same BIND. Writes its
+//! table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench dns` needs BIND, a real engine (`TERRAFORM`, or `terraform`), and the binary of the other provider,
 //! which `DNS_PEER` names.
@@ -38,13 +38,13 @@ use self::report::{Result, done, outcome, report};
 const RECORDS: usize = 1000;
 const ROUNDS: usize = 3;
 
-/// Between two questions of the client that asks all the time.
+/// Interval between two queries of the client that runs during the TTL change.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The version of the peer.
 const PEER: &str = "3.6.1";
 
-/// What one round does, in this order.
+/// The commands of one round, in order.
 const COMMANDS: [&str; 4] = ["create", "plan without a change", "change of the TTL", "destroy"];
 
 fn main() -> ExitCode {
@@ -105,28 +105,28 @@ const FIGURES: [Figure; 3] = [
     ("memory at most", "MB", Aim::None, |it| it.memory),
 ];
 
-/// One of a dozen names that live as long as this binary.
+/// Returns a row label. Only a dozen are created, so leaking them is harmless.
 fn leak(name: &str, what: &str) -> &'static str {
     Box::leak(format!("{name}: {what}").into_boxed_str())
 }
 
-/// One command of the engine: its duration, and what all its providers used, in seconds; and the memory of the largest of
-/// them, in megabytes.
+/// The measurements of one engine command: its duration and the CPU time of all provider processes in seconds, and the peak memory of
+/// the largest process in megabytes.
 struct Run {
     wall: f64,
     cpu: f64,
     memory: f64,
 }
 
-/// One of the two providers, and all that was measured of it.
+/// One of the two providers, with its measurements.
 struct Side {
-    /// What its records are called, with a number behind.
+    /// The prefix of the record names, which is followed by a number.
     name: &'static str,
     directory: PathBuf,
     provider: PathBuf,
-    /// By the place of the command in [`COMMANDS`].
+    /// The runs of each command, in the order of [`COMMANDS`].
     runs: [Vec<Run>; 4],
-    /// Questions that were asked while the TTL changed, and how many of them got no answer.
+    /// The number of queries during each TTL change. `failed` counts those that did not return the record.
     asked: Vec<f64>,
     failed: Vec<f64>,
 }
@@ -237,8 +237,8 @@ impl Side {
     }
 }
 
-/// A client asks for one record after the other meanwhile, each once, by UDP. How many questions, and how many of them got
-/// no answer or one without the record.
+/// Runs `work` while a client queries one record after another by UDP, without retries. Returns the run, the number of queries, and the
+/// number that got no answer or one without the record.
 fn while_asked(
     bind: &Bind,
     name: &str,

@@ -1,5 +1,5 @@
-//! An etcd cluster of three members on local hosts, next to one that is started by hand; plans; and what a client that
-//! writes notices. Writes its table into docs/benchmarks.md.
+//! Benchmark of an etcd cluster of three members on local hosts: its creation against a script, plans, and the waits of writing clients.
+//! Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench etcd` needs a real engine (TERRAFORM, or `terraform`), `openssl`, and etcd by `scripts/lab-binaries`.
 #![cfg(target_os = "linux")]
@@ -35,7 +35,7 @@ use self::report::{Result, done, outcome, report};
 use self::writer::Writers;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
-/// How often clusters are made; planned and unplanned losses of a member.
+/// Number of clusters that are created. `LOSSES` is the number of rolling restarts, and of killed leaders.
 const CLUSTERS: usize = 7;
 const LOSSES: usize = 7;
 
@@ -65,7 +65,7 @@ fn new_environment() -> Result<Local> {
     Local::new(Engine::Terraform).ok_or_else(|| "there is no etcd to measure with".into())
 }
 
-/// From bare hosts to a cluster that takes writes on every member.
+/// Measures the time from bare hosts until every member accepts writes.
 fn creations() -> Result<Vec<Row>> {
     let [ours, engine, hand] = alternate(
         CLUSTERS,
@@ -108,7 +108,7 @@ fn by_hand() -> Result<f64> {
     timed(|| done(&mut command))
 }
 
-/// What clients notice when every member is restarted as planned, and when the leader is killed.
+/// Measures the waits of clients during a rolling restart, and after the leader is killed.
 fn losses(on: &Local) -> Result<Vec<Row>> {
     let members = NODES.map(|it| on.address(it).parse::<IpAddr>());
     let members = members.into_iter().collect::<std::result::Result<Vec<_>, _>>()?;
@@ -137,7 +137,7 @@ fn losses(on: &Local) -> Result<Vec<Row>> {
                     kill_process(process, Signal::KILL)?;
                 }
                 thread::sleep(Duration::from_secs(5));
-                apply_until_clean(on)?;
+                wait_for_members(on)?;
                 Ok(writers.longest_wait())
             },
         ],
@@ -160,7 +160,7 @@ fn losses(on: &Local) -> Result<Vec<Row>> {
     ])
 }
 
-/// The member that leads, by its own report.
+/// Returns the member that reports itself as the leader.
 fn leader(on: &Local) -> Result<&'static str> {
     for node in NODES {
         let reported = on.etcdctl(node, &["endpoint", "status", "--write-out=json"]);
@@ -173,8 +173,8 @@ fn leader(on: &Local) -> Result<&'static str> {
     Err("no member leads".into())
 }
 
-/// Until every member serves: its supervisor has started the killed one again.
-fn apply_until_clean(on: &Local) -> Result<()> {
+/// Waits until every member serves, which means that the supervisor has restarted the killed one.
+fn wait_for_members(on: &Local) -> Result<()> {
     let began = Instant::now();
     while !NODES.iter().all(|it| on.serves(it)) {
         if Duration::from_mins(1) < began.elapsed() {

@@ -1,4 +1,4 @@
-//! What an engine takes for nothing, which is not ours.
+//! The engine's own overhead, which the benchmarks subtract from the provider's durations.
 
 use std::fs;
 use std::thread;
@@ -9,13 +9,13 @@ use harness::engine::Engine;
 use crate::comparison::{Aim, Row, alternate, timed};
 use crate::report::Result;
 
-/// A configuration that is nothing but the work of the engine.
+/// A configuration that needs no provider.
 const NOTHING: &str = "resource \"terraform_data\" \"this\" {\n  input = \"x\"\n}\n";
 
-/// How often a plan is made.
+/// Number of plans that are measured.
 pub(crate) const PLANS: usize = 15;
 
-/// Where nothing but the engine works.
+/// Returns a directory with the configuration that needs no provider.
 pub(crate) fn idle() -> Result<Directory> {
     let on = Directory::with_ha(Engine::Terraform);
     fs::write(on.path("main.tf"), NOTHING)?;
@@ -28,7 +28,7 @@ pub(crate) fn apply(on: &Directory) -> Result<()> {
     Ok(())
 }
 
-/// An apply of nothing, in milliseconds.
+/// Returns the milliseconds of an apply without a provider.
 pub(crate) fn apply_of_nothing() -> Result<f64> {
     let on = idle()?;
     timed(|| apply(&on))
@@ -38,7 +38,7 @@ pub(crate) fn less(ours: &[f64], engine: &[f64]) -> Vec<f64> {
     ours.iter().zip(engine).map(|(ours, engine)| ours - engine).collect()
 }
 
-/// A plan of what is as planned, less one of nothing.
+/// Measures plans without a change, minus the duration of a plan without a provider.
 pub(crate) fn plans(what: &'static str, aim: Aim, plan: impl Fn()) -> Result<Row> {
     let nothing = idle()?;
     nothing.apply();
@@ -53,7 +53,7 @@ pub(crate) fn plans(what: &'static str, aim: Aim, plan: impl Fn()) -> Result<Row
     Ok(Row::ms(what, aim, less(&ours, &engine), Vec::new()))
 }
 
-/// What measured it, and on what.
+/// Describes the engine and the machine.
 pub(crate) fn machine() -> Result<String> {
     let version = Engine::Terraform.command().arg("version").output()?.stdout;
     let version = String::from_utf8(version)?;

@@ -1,4 +1,4 @@
-//! The host layer next to OpenSSH with ControlMaster: the same five hosts, in turns. Writes its table into
+//! Benchmark of the host layer against OpenSSH with ControlMaster, in turns on the same five hosts. Writes its table into
 //! docs/benchmarks.md.
 //!
 //! `cargo bench --bench hosts` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
@@ -40,18 +40,18 @@ use self::openssh::OpenSsh;
 use self::report::{Result, memory, outcome, report};
 
 const HOSTS: usize = 5;
-/// How often everything is measured that begins with a handshake; calls; uploads.
+/// Number of rounds for measurements that include a handshake. `CALLS` and `UPLOADS` are those for calls and uploads.
 const COLD: usize = 15;
 const CALLS: usize = 200;
 const UPLOADS: usize = 9;
-/// Bytes of what is uploaded.
+/// Size of the uploaded artifact, in bytes.
 const SIZE: u64 = 100_000_000;
-/// Bytes of what is put.
+/// Size of the written file, in bytes.
 const FILE: usize = 4096;
 
 const AGENTS: &str = "/usr/local/lib/ha-agent";
 const PUT: &str = "/etc/ha-bench";
-/// In the file system that artifacts are installed in.
+/// The target of OpenSSH's uploads, on the file system where artifacts are installed.
 const UPLOADED: &str = "/usr/local/lib/ha-bench";
 const PROJECT: &str = "bench";
 const VERSION: &str = "1";
@@ -134,7 +134,7 @@ impl<'a> Bench<'a> {
         self.now(hosts.connect(&self.targets[host], WaitPolicy::Once))
     }
 
-    /// From nothing to a host that answers, and from nothing to the end of the first command.
+    /// Measures a new connection up to the first answer, with and without the installation of the agent.
     fn beginnings(&self) -> Result<Vec<Row>> {
         let connect = || timed(|| self.connect(&no_connections(), 0));
         let peer = |command: &str, input| {
@@ -160,7 +160,7 @@ impl<'a> Bench<'a> {
         Ok(vec![first, Row::ms("connection to a known host", Aim::None, ours, theirs)])
     }
 
-    /// On a connection that is open.
+    /// Measures calls on an open connection.
     fn calls(&self) -> Result<Vec<Row>> {
         let host = self.connect(&no_connections(), 0)?;
         let locked = self.now(host.lock("bench", 0))?;
@@ -207,7 +207,7 @@ impl<'a> Bench<'a> {
         )?;
         rows.push(Row::ms("call: put, changed", Aim::AtMost(2.0), ours, theirs));
 
-        // The disk of the hosts is that of this machine, so this is what each write-through costs there.
+        // The hosts use the disk of this machine, so this is also the cost of each fsync there.
         let mut journal = File::create(self.lab.directory().join("journal"))?;
         let mut append = || {
             timed(|| {
@@ -250,7 +250,7 @@ impl<'a> Bench<'a> {
         Ok(vec![cold, Row::ms("facts of five hosts, connected", Aim::None, ours, theirs)])
     }
 
-    /// An upload, and what the agent takes for it.
+    /// Measures uploads, and the agent's memory usage.
     fn uploads(&self) -> Result<Vec<Row>> {
         let host = self.connect(&no_connections(), 0)?;
         let before = self.agent_memory("VmRSS")?;
@@ -258,13 +258,13 @@ impl<'a> Bench<'a> {
         let file = self.lab.directory().join("artifact");
         io::copy(&mut File::open("/dev/urandom")?.take(SIZE), &mut File::create(&file)?)?;
         let digest = Sha256::digest(fs::read(&file)?).to_vec();
-        // What was written before would be written through at the expense of the run that comes next.
-        let apply_until_clean = || program::run("sync", &[]).map(drop);
+        // Sync before each upload, so that it does not pay for flushing the previous one.
+        let sync_disks = || program::run("sync", &[]).map(drop);
 
         let aes = OpenSsh::new(self.lab, HOSTS, Some("aes256-gcm@openssh.com"));
         let upload = |by: &OpenSsh<'_>, and: &str| {
             by.run(0, &format!("rm -f {UPLOADED}"), None)?;
-            apply_until_clean()?;
+            sync_disks()?;
             timed(|| by.run(0, &format!("cat >{UPLOADED}{and}"), Some(&file)))
         };
         let verify = format!(" && sha256sum {UPLOADED} && sync {UPLOADED}");
@@ -273,7 +273,7 @@ impl<'a> Bench<'a> {
             [
                 &mut || {
                     self.now(locked.uninstall(PROJECT, VERSION))?;
-                    apply_until_clean()?;
+                    sync_disks()?;
                     timed(|| self.install(&locked, &digest, &file))
                 },
                 &mut || upload(&self.peer, ""),
@@ -320,11 +320,11 @@ impl<'a> Bench<'a> {
         if is_new { Ok(()) } else { Err("it was there already".into()) }
     }
 
-    /// Megabytes of the largest agent on the first host.
+    /// Returns the megabytes in a line of `/proc/PID/status` for the largest agent on the first host.
     fn agent_memory(&self, line: &str) -> Result<f64> {
         let mut most = 0.0_f64;
         for process in cgroup::processes(&self.lab.hosts[0].machine) {
-            // It may be the agent of an earlier connection, which ends.
+            // The process may be the agent of an earlier connection, and may have exited.
             let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
             if status.starts_with("Name:\tha-agent\n") && status.contains(line) {
                 most = most.max(memory(&status, line)?);
@@ -338,7 +338,7 @@ fn no_connections() -> Hosts {
     Hosts::new("bench".to_owned(), None)
 }
 
-/// As much as a cluster asks each of its hosts for.
+/// Returns a request of the size that a cluster sends to each host.
 fn request() -> FactsRequest {
     FactsRequest {
         disks: vec!["/".into()],

@@ -1,5 +1,5 @@
-//! Stands in a provider's place. An engine starts and ends providers automatically, and keeps to itself what they used: as a
-//! launcher, a benchmark starts the real one and notes what the kernel reports of it.
+//! A wrapper that measures a provider's resource usage. An engine starts and stops providers without reporting their usage, so the
+//! benchmark binary is installed in the provider's place. It starts the real provider, and records the usage that the kernel reports.
 
 use std::env;
 use std::ffi::OsString;
@@ -12,17 +12,17 @@ use nix::sys::resource::{UsageWho, getrusage};
 
 use crate::report::{Result, megabytes};
 
-/// For the launcher: the provider to start, and the file for what it used.
+/// Environment variables of the launcher: the provider to start, and the file for its usage.
 const PROVIDER: &str = "BENCH_PROVIDER";
 const RECORD: &str = "BENCH_RECORD";
 
-/// If this process is a launcher: all that it does.
+/// Runs the launcher and returns its exit code, if this process was started as one.
 pub(crate) fn launched() -> Option<ExitCode> {
     let (provider, record) = (env::var_os(PROVIDER)?, env::var_os(RECORD)?);
     Some(launch(&provider, Path::new(&record)))
 }
 
-/// The real one inherits everything, and is waited for.
+/// Runs the real provider with the inherited arguments, environment and stdio, and records its usage.
 fn launch(provider: &OsString, record: &Path) -> ExitCode {
     let status = Command::new(provider).args(env::args_os().skip(1)).status();
     match (status, note(record)) {
@@ -31,7 +31,7 @@ fn launch(provider: &OsString, record: &Path) -> ExitCode {
     }
 }
 
-/// Adds what the child used: microseconds of the processor, and the most memory it ever had.
+/// Appends the child's CPU time in microseconds and its peak memory in KiB to `record`.
 fn note(record: &Path) -> Result<()> {
     let used = getrusage(UsageWho::RUSAGE_CHILDREN)?;
     let micros: i64 = [used.user_time(), used.system_time()]
@@ -43,7 +43,7 @@ fn note(record: &Path) -> Result<()> {
     Ok(file.write_all(format!("{micros} {}\n", used.max_rss()).as_bytes())?)
 }
 
-/// This binary in the place of a provider in a mirror below this directory, for the engine to find.
+/// Installs this binary as the provider `name` in a file system mirror below `directory`.
 pub(crate) fn install(directory: &Path, name: &str, version: &str) -> Result<()> {
     let os = if cfg!(target_os = "macos") { "darwin" } else { env::consts::OS };
     let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
@@ -59,12 +59,12 @@ pub(crate) fn install(directory: &Path, name: &str, version: &str) -> Result<()>
     Ok(fs::write(directory.join("cli.tfrc"), config)?)
 }
 
-/// An engine in a directory with [`install`], not started, which will start this provider.
+/// Returns the engine's command for a directory that [`install`] has prepared. The launcher will start `provider`.
 pub(crate) fn engine(directory: &Path, provider: &Path) -> Result<Command> {
     fs::write(record(directory), "")?;
     let engine = env::var_os("TERRAFORM").unwrap_or_else(|| "terraform".into());
     let mut command = Command::new(engine);
-    // Neither the caller's logging nor their habits are part of this.
+    // The caller's `TF_*` settings, such as logging, must not affect the measurement.
     for (name, _) in env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"TF_"))
     {
         command.env_remove(name);
@@ -78,8 +78,7 @@ pub(crate) fn engine(directory: &Path, provider: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// What all processes of the provider used that the engine has started there: seconds of the processor, and megabytes of
-/// the largest.
+/// Returns the CPU seconds of all provider processes of the last command, and the peak megabytes of the largest.
 pub(crate) fn used(directory: &Path) -> Result<(f64, f64)> {
     let (mut cpu, mut memory) = (0.0, 0.0_f64);
     for line in fs::read_to_string(record(directory))?.lines() {
@@ -94,7 +93,7 @@ fn record(directory: &Path) -> PathBuf {
     directory.join("record")
 }
 
-/// The first line of what the engine prints of its version.
+/// Returns the first line of the engine's `version` output.
 pub(crate) fn engine_version() -> Result<String> {
     let engine = env::var_os("TERRAFORM").unwrap_or_else(|| "terraform".into());
     let output = Command::new(engine).arg("version").env("CHECKPOINT_DISABLE", "1").output()?;

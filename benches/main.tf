@@ -1,4 +1,4 @@
-# What scripts/bench applies with each provider: items that touch nothing, so that the plugin library is measured.
+# The configuration that scripts/bench applies with each provider. Its items touch nothing, so only the plugin library is measured.
 
 terraform {
   required_providers {

@@ -1,4 +1,4 @@
-//! OpenSSH with ControlMaster, as a user uses it who knows it well.
+//! The OpenSSH client with ControlMaster, configured as an experienced user would.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use harness::lab::program::within;
 
 use crate::report::{Result, done};
 
-/// Commands on hosts of a lab. The first on a host makes a connection, which the next ones share.
+/// A runner of commands on lab hosts. The first command on a host opens a connection, which later commands share.
 pub(crate) struct OpenSsh<'a> {
     lab: &'a Lab,
     hosts: usize,
@@ -18,7 +18,7 @@ pub(crate) struct OpenSsh<'a> {
 }
 
 impl<'a> OpenSsh<'a> {
-    /// Without a cipher it takes the one that it likes best.
+    /// Creates a runner. Without `cipher`, OpenSSH uses its preferred one.
     pub(crate) fn new(lab: &'a Lab, hosts: usize, cipher: Option<&'static str>) -> Self {
         Self { lab, hosts, cipher }
     }
@@ -29,7 +29,7 @@ impl<'a> OpenSsh<'a> {
         if let Some(input) = input {
             ssh.stdin(File::open(input)?);
         }
-        // No pipes: the process that keeps the connection would hold their other ends.
+        // Use no pipes: the ControlMaster process would keep their other ends open.
         let status = ssh.status()?;
         if status.success() { Ok(()) } else { Err(format!("{ssh:?}: {status}").into()) }
     }
@@ -98,7 +98,7 @@ impl Drop for OpenSsh<'_> {
     }
 }
 
-/// What it reports of itself.
+/// Returns the version of OpenSSH.
 pub(crate) fn version() -> Result<String> {
     let printed = Command::new("ssh").arg("-V").output()?.stderr;
     Ok(String::from_utf8(printed)?.split([' ', ',']).next().unwrap_or_default().replace('_', " "))

@@ -1,5 +1,5 @@
-//! Our plugin library next to the Go plugin framework: the same provider (`benches/item`,
-//! `benches/peer`), the same engine, in turns. Writes its table into docs/benchmarks.md.
+//! Benchmark of `tfplugin` against the Go plugin framework, in turns, with the same provider (`benches/item`, `benches/peer`) and the
+//! same engine. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench plugin` builds both providers. `TERRAFORM` names the engine (`terraform`).
 #![allow(clippy::disallowed_methods, clippy::print_stderr, reason = "a program of its own")]
@@ -63,14 +63,14 @@ fn compare() -> Result<()> {
     report("plugin", &table)
 }
 
-/// One of the two providers, and all that was measured of it.
+/// One of the two providers, with its measurements.
 struct Side {
     name: &'static str,
     provider: PathBuf,
-    /// Milliseconds from start to handshake, and megabytes then.
+    /// Milliseconds from the start to the handshake. `rss` has the resident megabytes at that time.
     start: Vec<f64>,
     rss: Vec<f64>,
-    /// Most megabytes of a process that served its schema.
+    /// Peak megabytes of a process that served its schema.
     schema: Vec<f64>,
     plan: Vec<Run>,
     apply: Vec<Run>,
@@ -85,15 +85,15 @@ impl Side {
     }
 }
 
-/// One command of the engine: its duration, and what all its providers used, in seconds; and the
-/// memory of the largest of them, in megabytes.
+/// The measurements of one engine command: its duration and the CPU time of all provider processes in seconds, and the peak memory of
+/// the largest process in megabytes.
 struct Run {
     wall: f64,
     cpu: f64,
     memory: f64,
 }
 
-/// Finds the runs of one command.
+/// A function that selects the runs of one command.
 type Runs = fn(&Side) -> &[Run];
 
 struct Bench {
@@ -111,7 +111,7 @@ impl Bench {
         let target = root.join(target);
         let work = env::temp_dir().join(format!("bench-{}", std::process::id()));
         fs::create_dir_all(&work)?;
-        // Of the kind that go-plugin's client makes for itself.
+        // The same kind of certificate as go-plugin's client generates.
         let key = KeyPair::generate_for(&PKCS_ECDSA_P521_SHA512)?;
         let certificate =
             CertificateParams::new(["localhost".to_owned()])?.self_signed(&key)?.pem();
@@ -138,7 +138,7 @@ impl Bench {
         Ok(path)
     }
 
-    /// Starts a provider as an engine does, up to the line that shows where it listens.
+    /// Starts a provider as an engine does. Returns the time until its handshake line, and its resident megabytes.
     fn start(&self, provider: &Path) -> Result<(Duration, f64)> {
         let mut command = Command::new(provider);
         command
@@ -166,7 +166,7 @@ impl Bench {
         Ok((took, memory(&status?, "VmRSS")?))
     }
 
-    /// For the engine to find.
+    /// Installs the launcher and the configuration for one side, and runs `init`.
     fn install(&self, side: &Side) -> Result<()> {
         let dir = self.dir(side);
         launcher::install(&dir, "terraform-ha/probe", "1.0.0")?;
@@ -209,12 +209,12 @@ impl Bench {
 
 impl Drop for Bench {
     fn drop(&mut self) {
-        // At worst something stays behind in the directory for such things.
+        // A failure only leaves files in the temporary directory.
         let _ = fs::remove_dir_all(&self.work);
     }
 }
 
-/// What a figure of ours has to be: so much at most, or so large a part of the peer's at most.
+/// The target for the figure of `tfplugin`: an absolute maximum, or a maximum ratio to the peer's figure.
 #[derive(Clone, Copy)]
 enum Aim {
     AtMost(f64),

@@ -1,4 +1,4 @@
-//! What the benchmarks share: commands that must succeed, medians, and their places in docs/benchmarks.md.
+//! Helpers of all benchmarks: commands that must succeed, medians, and the update of docs/benchmarks.md.
 
 use std::error::Error;
 use std::fs;
@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 
 pub(crate) type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
-/// Relative to the root of the repository.
+/// The page with the results, relative to the root of the repository.
 const REPORT: &str = "docs/benchmarks.md";
 
 /// Replaces the table that an earlier run of this binary wrote, and nothing else.
@@ -23,7 +23,7 @@ pub(crate) fn report(program: &str, table: &str) -> Result<()> {
     Ok(fs::write(path, format!("{before}\n{table}{after}"))?)
 }
 
-/// The end of a benchmark, for the shell.
+/// Prints the error of a benchmark, if any, and returns its exit code.
 pub(crate) fn outcome(measured: Result<()>) -> ExitCode {
     match measured {
         Ok(()) => ExitCode::SUCCESS,
@@ -44,13 +44,13 @@ pub(crate) fn done(command: &mut Command) -> Result<()> {
     Err(format!("{command:?}: {}\n{}", output.status, String::from_utf8_lossy(&text)).into())
 }
 
-/// Megabytes, by the name of a line in `/proc/PID/status`.
+/// Returns the value of a line in `/proc/PID/status`, in megabytes.
 pub(crate) fn memory(status: &str, line: &str) -> Result<f64> {
     let value = status.lines().find_map(|it| it.strip_prefix(line)?.strip_prefix(':'));
     megabytes(value.ok_or(format!("no {line}"))?.trim().trim_end_matches(" kB"))
 }
 
-/// The kernel counts in units of 1024 bytes.
+/// Converts the kernel's unit of 1024 bytes to megabytes.
 pub(crate) fn megabytes(kibibytes: &str) -> Result<f64> {
     Ok(kibibytes.parse::<f64>()? * 1024.0 / 1e6)
 }

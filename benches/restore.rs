@@ -1,4 +1,4 @@
-//! Snapshots of etcd next to those of `etcdctl`, and restores next to those by hand. Writes its table into docs/benchmarks.md.
+//! Benchmark of etcd snapshots against `etcdctl`, and of restores against a script. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench restore` needs a real engine (TERRAFORM, or `terraform`), `openssl`, `curl`, `zstd`, and etcd and
 //! Kubernetes by `scripts/lab-binaries`. It takes several gigabytes of the directory for temporary files.
@@ -39,12 +39,12 @@ use self::stack::{
 };
 use self::writer::fill;
 
-/// How often data is restored: without API servers, and with them.
+/// Number of restores without API servers. `WITH_SERVERS` is the number with them.
 const RESTORES: usize = 3;
 const WITH_SERVERS: usize = 3;
 const RESTORED: u64 = 256 << 20;
-/// Between two checks of the API servers.
-const OBSERVATION_LIMIT: Duration = Duration::from_millis(200);
+/// Interval between two checks of the API servers.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -64,7 +64,7 @@ fn compare() -> Result<()> {
     report("restore", &table)
 }
 
-/// Until the database of the first member of ours has so many bytes, by its own report.
+/// Writes keys until the first member of the provider's cluster reports a database of at least `least` bytes.
 fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
     let (node, keys) = (NODES[0], keys(on, NODES[0]));
     for round in 0.. {
@@ -79,26 +79,26 @@ fn grow(on: &ControlPlaneEnv, least: u64) -> Result<()> {
     Ok(())
 }
 
-/// The newest snapshot of the backup, on whichever host it is.
+/// Returns the newest snapshot of the backup on any host.
 fn newest(on: &ControlPlaneEnv) -> Result<PathBuf> {
     let directories = NODES.iter().filter_map(|it| fs::read_dir(on.root(it).join("srv/etcd")).ok());
     let files = directories.flatten().flatten().map(|it| it.path());
-    let all = files.filter(|it| it.extension().is_some_and(|it| it == "zst"));
-    all.max_by_key(|it| it.metadata().and_then(|it| it.modified()).ok())
+    let all = files.filter(|path| path.extension().is_some_and(|it| it == "zst"));
+    all.max_by_key(|path| path.metadata().and_then(|it| it.modified()).ok())
         .ok_or_else(|| "there is no snapshot".into())
 }
 
-/// Ours, and what is started by hand.
+/// The provider's cluster and the one that scripts have started.
 struct Sides {
     on: ControlPlaneEnv,
     hand: Hand,
-    /// What the hand restores.
+    /// The snapshot that the script restores.
     snapshot: PathBuf,
     generation: Cell<u32>,
 }
 
 impl Sides {
-    /// Clusters that run, ours with so much data.
+    /// Starts both clusters, fills the provider's with data, and takes a snapshot of it.
     fn new() -> Result<Self> {
         let on = new_environment()?;
         let (hand, snapshot) = (Hand::new(&on)?, on.path("snapshot.db.zst"));
@@ -118,8 +118,8 @@ impl Sides {
         self.on.config(&[cluster.as_str(), &backup, rest].concat());
     }
 
-    /// Specs a restore from the newest snapshot.
-    fn spec_back(&self, trigger: &str, rest: &str) {
+    /// Configures a restore from the newest snapshot, with the next generation.
+    fn spec_restore(&self, trigger: &str, rest: &str) {
         self.generation.set(self.generation.get() + 1);
         let generation = self.generation.get();
         let restore = format!(
@@ -128,9 +128,9 @@ impl Sides {
         self.spec(&restore, trigger, rest);
     }
 
-    /// Milliseconds of an apply, with the engine, and of a write.
+    /// Returns the milliseconds of a restoring apply, including the engine, and of the first write after it.
     fn data(&self) -> Result<f64> {
-        self.spec_back("1", "");
+        self.spec_restore("1", "");
         let took = timed(|| {
             apply(&self.on)?;
             write(&self.on, NODES[0])
@@ -139,10 +139,10 @@ impl Sides {
         took
     }
 
-    /// Milliseconds from the beginning of an apply: until every API server was ready again after none was, and until it
-    /// had ended.
+    /// Restores with a control plane. Returns the milliseconds from the start of the apply until all API servers are ready again after
+    /// their outage, and until the apply has ended.
     fn servers(&self, rest: &str) -> Result<[f64; 2]> {
-        self.spec_back("2", rest);
+        self.spec_restore("2", rest);
         let (on, began) = (&self.on, Instant::now());
         let (back, ended) = thread::scope(|scope| {
             let applied = scope.spawn(|| {
@@ -156,7 +156,7 @@ impl Sides {
                 if is_down && ready == NODES.len() {
                     back = back.or_else(|| Some(began.elapsed()));
                 }
-                thread::sleep(OBSERVATION_LIMIT);
+                thread::sleep(POLL_INTERVAL);
             }
             (back, applied.join().unwrap())
         });
@@ -182,13 +182,13 @@ impl Sides {
     }
 }
 
-/// From the start of an apply, or of the script, to a write; and with API servers until all are ready.
+/// Measures restores from the start of the apply or script until the first write, and with API servers until all are ready.
 fn restores() -> Result<[Row; 3]> {
     let at = Sides::new()?;
     let what = "restore of 256 MiB to the first write";
     let data = at.measured(what, RESTORES, &mut || at.data())?;
 
-    // Each has data of its own now: another's Secrets have another's key.
+    // From here on each side restores its own snapshot, because the control planes encrypt Secrets with different keys.
     let servers = control_plane(&at.on);
     at.spec("", "1", &servers);
     at.on.apply();
@@ -210,7 +210,7 @@ fn restores() -> Result<[Row; 3]> {
     Ok([data, back, Row::ms(what, Aim::None, ends, Vec::new())])
 }
 
-/// What a restore keeps next to: the next one is not to find a full disk.
+/// Deletes the data that restores have moved aside, so that the disk does not fill up.
 fn clear(on: &ControlPlaneEnv) -> Result<()> {
     for node in NODES {
         for entry in fs::read_dir(on.root(node).join("var/lib/etcd"))? {

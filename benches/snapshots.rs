@@ -1,4 +1,4 @@
-//! Snapshots that an agent takes of a member on its host, next to `etcdctl snapshot save`.
+//! Benchmark of the snapshots that an agent takes of the member on its host, against `etcdctl snapshot save`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -22,14 +22,14 @@ use crate::grow;
 use crate::report::{Result, done, memory};
 use crate::stack::{backup, etcd, etcdctl, new_environment};
 
-/// How often one is taken.
+/// Number of snapshots that are measured.
 pub(crate) const SNAPSHOTS: usize = 5;
 const TAKEN: u64 = 512 << 20;
-/// 64 MiB.
-const MOST_MEMORY: f64 = 67.1;
-/// Behind the pages.
+/// The target for the agent's peak memory: 64 MiB, in megabytes.
+const MAX_MEMORY: f64 = 67.1;
+/// Size of the digest that follows the pages of a snapshot, in bytes.
 const DIGEST: u64 = 32;
-/// Below it snapshots of the agent lie, as the host sees it.
+/// The directory of the agent's snapshots, as the host sees it.
 const DIRECTORY: &str = "/srv/bench";
 
 /// One member, and this process as the client of the agent on its host.
@@ -83,7 +83,7 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
         Row {
             what: "memory of the agent at most",
             unit: "MB",
-            aim: Aim::AtMost(MOST_MEMORY),
+            aim: Aim::AtMost(MAX_MEMORY),
             ours: vec![memory],
             peer: Vec::new(),
         },
@@ -110,14 +110,14 @@ impl Taker {
         Ok(Self { on, fleet, runtime })
     }
 
-    /// As the service of the backup does it.
+    /// Takes a snapshot as the backup service does, and returns the milliseconds.
     fn back_up(&mut self) -> Result<f64> {
         let settings = "/etc/etcd-backup/store_x.json";
         let taken = self.fleet.one(NODES[0], async |_, host| host.back_up(settings).await);
         timed(|| Ok(self.runtime.block_on(taken)?))
     }
 
-    /// Of the process that serves this one.
+    /// Returns the peak megabytes of the agent that serves this process.
     fn memory(&self) -> Result<f64> {
         let root = self.on.root(NODES[0]);
         let mut all = processes_of(&root.display().to_string()).into_iter();
@@ -145,7 +145,7 @@ async fn take(on: &ControlPlaneEnv, fleet: &mut Fleet) -> Result<()> {
     Ok(())
 }
 
-/// What the agent does once all has come.
+/// Checks the pages of a snapshot, as the agent does after receiving it.
 fn read(file: &Path) -> Result<()> {
     let file = File::open(file)?;
     let size = file.metadata()?.len();

@@ -1,4 +1,4 @@
-//! etcd and a control plane on the same three local hosts: as configurations of ours, and started by hand.
+//! etcd and a control plane on the same three local hosts, either configured through the provider or started by scripts.
 
 use std::fs;
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use rustix::process::{Signal, kill_process};
 
 use crate::report::{Result, done};
 
-/// The last numbers of the addresses of what is started by hand.
+/// The last octets of the addresses of the hosts that scripts set up.
 const HAND: [u8; 3] = [31, 32, 33];
 
-/// Where ours runs.
+/// Creates the environment for the provider's side.
 pub(crate) fn new_environment() -> Result<ControlPlaneEnv> {
     ControlPlaneEnv::new(Engine::Terraform)
         .ok_or_else(|| "there are no programs to measure with".into())
@@ -26,7 +26,7 @@ fn elements(on: &ControlPlaneEnv, nodes: &[&str]) -> String {
     nodes.iter().map(|it| on.element(it, on.address(it))).collect()
 }
 
-/// A cluster of these members; `more` are arguments.
+/// Returns the HCL of an etcd cluster of these members. `more` has further arguments of the resource.
 pub(crate) fn etcd(on: &ControlPlaneEnv, nodes: &[&str], more: &str) -> String {
     let members = elements(on, nodes);
     format!(
@@ -35,7 +35,7 @@ pub(crate) fn etcd(on: &ControlPlaneEnv, nodes: &[&str], more: &str) -> String {
     )
 }
 
-/// A backup of it, whose snapshots lie on the hosts.
+/// Returns the HCL of a backup of that cluster, whose snapshots stay on the hosts.
 pub(crate) fn backup(trigger: &str) -> String {
     format!(
         "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
@@ -44,7 +44,7 @@ pub(crate) fn backup(trigger: &str) -> String {
     )
 }
 
-/// A control plane on three hosts.
+/// Returns the HCL of a control plane on three hosts.
 pub(crate) fn control_plane(on: &ControlPlaneEnv) -> String {
     let nodes = elements(on, &NODES);
     format!(
@@ -55,12 +55,12 @@ pub(crate) fn control_plane(on: &ControlPlaneEnv) -> String {
     )
 }
 
-/// Where a member of ours has its keys.
+/// Returns the directory with the keys of a member of the provider's cluster.
 pub(crate) fn keys(on: &ControlPlaneEnv, node: &str) -> PathBuf {
     on.root(node).join("etc/etcd-store")
 }
 
-/// etcdctl, asking a member of ours.
+/// Returns an `etcdctl` command for a member of the provider's cluster.
 pub(crate) fn etcdctl(on: &ControlPlaneEnv, node: &str, arguments: &[&str]) -> Command {
     let keys = keys(on, node);
     let mut command = Command::new(on.path("programs/etcdctl"));
@@ -73,12 +73,12 @@ pub(crate) fn etcdctl(on: &ControlPlaneEnv, node: &str, arguments: &[&str]) -> C
     command
 }
 
-/// A write that a quorum acknowledges, by this member of ours.
+/// Writes a key through a member of the provider's cluster, which needs a quorum.
 pub(crate) fn write(on: &ControlPlaneEnv, node: &str) -> Result<()> {
     done(&mut etcdctl(on, node, &["put", "written", node]))
 }
 
-/// Waits for nothing: every API server of ours reports that it is ready.
+/// Checks once, without waiting, that every API server of the provider's control plane is ready.
 pub(crate) fn is_ready(on: &ControlPlaneEnv) -> Result<()> {
     match NODES.iter().find(|it| on.status(it, "/readyz") != "200") {
         Some(node) => Err(format!("the API server on {node} is not ready").into()),
@@ -86,14 +86,14 @@ pub(crate) fn is_ready(on: &ControlPlaneEnv) -> Result<()> {
     }
 }
 
-/// What scripts have started. It ends when this is dropped.
+/// The cluster that the `by-hand` scripts start. Dropping it kills its processes.
 pub(crate) struct Hand {
     root: PathBuf,
     addresses: [IpAddr; 3],
 }
 
 impl Hand {
-    /// In addition to ours, at other addresses.
+    /// Prepares the directory, and addresses that differ from those of the provider's cluster.
     pub(crate) fn new(on: &ControlPlaneEnv) -> Result<Self> {
         let root = on.path("hosts/hand");
         fs::create_dir_all(&root)?;
@@ -107,19 +107,19 @@ impl Hand {
         done(command.args(self.addresses.map(|it| it.to_string())))
     }
 
-    /// From bare hosts to writes on all members.
+    /// Starts etcd on bare hosts, and waits until all members accept writes.
     pub(crate) fn etcd(&self) -> Result<()> {
         let programs = binaries("etcd", ETCD).ok_or("there is no etcd")?;
         self.run("by-hand.sh", &[&programs, Path::new(ETCD)])
     }
 
-    /// From members to API servers that are ready, and leaders.
+    /// Starts the control plane, and waits until the API servers are ready and leaders are elected.
     pub(crate) fn control_plane(&self) -> Result<()> {
         let programs = binaries("kubernetes", VERSION).ok_or("there is no Kubernetes")?;
         self.run("by-hand-kubernetes.sh", &[&programs, Path::new("api.example.test")])
     }
 
-    /// All data of the first member, stored as ours are.
+    /// Saves a snapshot of the first member, compressed like the provider's.
     pub(crate) fn snapshot(&self, into: &Path) -> Result<()> {
         let (host, plain) = (self.root.join("m1"), into.with_extension(""));
         let pki = host.join("pki");
@@ -135,12 +135,12 @@ impl Hand {
         done(Command::new("zstd").args(["-qf", "--rm"]).arg(&plain).arg("-o").arg(into))
     }
 
-    /// The data of a stored snapshot in the place of what is there.
+    /// Replaces the cluster's data by a snapshot.
     pub(crate) fn restore(&self, snapshot: &Path) -> Result<()> {
         self.run("by-hand-restore.sh", &[snapshot])
     }
 
-    /// All five parts, on bare hosts.
+    /// Sets up etcd, the control plane, load balancers, the DNS name and a snapshot on bare hosts.
     pub(crate) fn whole(&self, programs: &Path, rest: &[&str]) -> Result<()> {
         let rest: Vec<_> = rest.iter().map(|it| Path::new(*it)).collect();
         self.run("by-hand-whole.sh", &[&[programs, Path::new(ETCD)], &rest[..]].concat())
@@ -150,7 +150,7 @@ impl Hand {
 impl Drop for Hand {
     fn drop(&mut self) {
         for (pid, _) in processes_of(&format!("{}/", self.root.display())) {
-            // It may have ended on its own.
+            // The process may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }

@@ -1,4 +1,4 @@
-//! The module on five local hosts, next to all of it by hand; and a plan of it without a change. Writes its table into
+//! Benchmark of the module on five local hosts: its creation against a script, and plans without a change. Writes its table into
 //! docs/benchmarks.md.
 //!
 //! `cargo bench --bench whole` needs a real engine (TERRAFORM, or `terraform`), BIND, HAProxy, `openssl`, `curl`, `dig`,
@@ -32,9 +32,9 @@ use self::floor::{PLANS, apply_of_nothing, less, machine, plans};
 use self::report::{Result, done, outcome, report};
 use self::stack::{Hand, is_ready, new_environment};
 
-/// How often all of it is made.
+/// Number of complete control planes that are created.
 const WHOLES: usize = 3;
-/// The last numbers of the addresses of the load balancers.
+/// The last octets of the load balancers' addresses.
 const FRONTS: [u8; 2] = [41, 42];
 
 fn main() -> ExitCode {
@@ -55,7 +55,7 @@ fn compare() -> Result<()> {
     report("whole", &table)
 }
 
-/// A name server with nothing but its zone.
+/// Starts a name server with only its zone.
 fn bind() -> Result<Bind> {
     Bind::start().ok_or_else(|| "BIND is not installed".into())
 }
@@ -64,7 +64,7 @@ fn fronts(on: &ControlPlaneEnv) -> [String; 2] {
     FRONTS.map(|it| on.number(it).to_string())
 }
 
-/// The configuration next to this binary, on hosts that are bare.
+/// Returns the configuration `benches/whole`, set up for bare hosts.
 fn module<'a>(on: &'a ControlPlaneEnv, bind: &Bind) -> Published<'a> {
     let mut module = Published::new(on, "benches/whole", &on.path("programs"));
     let members = NODES.map(|it| (it, on.address(it)));
@@ -79,7 +79,7 @@ fn module<'a>(on: &'a ControlPlaneEnv, bind: &Bind) -> Published<'a> {
     module
 }
 
-/// A load balancer answers, with the name as clients ask for it.
+/// Checks that a load balancer answers a request for the API's DNS name.
 fn answers(on: &ControlPlaneEnv, front: &str) -> Result<()> {
     let mut asked = Command::new("curl");
     asked.args(["-sf", "-m", "5", "--cacert"]);
@@ -88,7 +88,7 @@ fn answers(on: &ControlPlaneEnv, front: &str) -> Result<()> {
     done(asked.arg(format!("https://api.example.test:{PORT}/readyz")))
 }
 
-/// From bare hosts to an API behind two load balancers and a name, and a first snapshot.
+/// Measures the time from bare hosts to an API behind two load balancers and a DNS name, with a first snapshot.
 fn creations() -> Result<Vec<Row>> {
     let [ours, engine, hand] = alternate(
         WHOLES,

@@ -1,4 +1,4 @@
-//! Clients that write to etcd all the time, over gRPC and TLS on connections that they keep, and how long they had to wait.
+//! Clients that write to etcd continuously over persistent connections, and measure their longest wait.
 
 use std::error::Error;
 use std::fs;
@@ -16,14 +16,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::report::Result;
 
-/// Without an answer for so long, another member is asked.
+/// Timeout of a write, after which the client switches to the next member.
 const WAIT_LIMIT: Duration = Duration::from_millis(200);
-/// Between two writes of one client.
+/// Pause between two writes of one client.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Writes of [`fill`] that are on their way at the same time.
+/// Number of concurrent writes in [`fill`].
 const FILLERS: usize = 32;
 
-/// Clients that write until they are ended.
+/// Clients that write until this value is dropped.
 pub(crate) struct Writers {
     shared: Arc<Mutex<Shared>>,
     workers: Vec<JoinHandle<()>>,
@@ -31,15 +31,15 @@ pub(crate) struct Writers {
 
 struct Shared {
     is_ended: bool,
-    /// When each client last had a write acknowledged.
+    /// The time of each client's last acknowledged write.
     last: Vec<Instant>,
     longest: Duration,
     writes: u64,
 }
 
 impl Writers {
-    /// One client for each member, which begins there and continues elsewhere when that one does not answer. `keys` is a
-    /// directory with `ca.crt`, `server.crt` and `server.key`.
+    /// Starts one client for each member. A client switches to the next member when its own does not answer. `keys` is a directory with
+    /// `ca.crt`, `server.crt` and `server.key`.
     pub(crate) fn start(members: &[IpAddr], keys: &Path) -> Result<Self> {
         let credentials = credentials(keys)?;
         let last = vec![Instant::now(); members.len()];
@@ -70,7 +70,7 @@ impl Writers {
         self.shared.lock().unwrap().writes
     }
 
-    /// Milliseconds: the longest time, since the last call, in which one of the clients had nothing acknowledged.
+    /// Returns the longest time since the last call in which a client had no write acknowledged, in milliseconds.
     pub(crate) fn longest_wait(&self) -> f64 {
         let mut shared = self.shared.lock().unwrap();
         let open = shared.last.iter().map(Instant::elapsed).max().unwrap_or_default();
@@ -84,7 +84,7 @@ impl Drop for Writers {
     fn drop(&mut self) {
         self.shared.lock().unwrap().is_ended = true;
         for worker in self.workers.drain(..) {
-            // Its panic was reported already.
+            // A panic of the worker has been printed already.
             let _ = worker.join();
         }
     }
@@ -148,7 +148,7 @@ impl Worker {
     }
 }
 
-/// Puts so many keys below `dir` by a member, each with 8 KiB that nothing can compress.
+/// Writes `count` keys below `dir` through a member, each with 8 KiB of incompressible data.
 pub(crate) fn fill(member: IpAddr, keys: &Path, dir: &str, count: usize) -> Result<()> {
     let credentials = credentials(keys)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

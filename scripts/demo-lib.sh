@@ -1,24 +1,24 @@
-# Shared by the demos: an engine in a directory of its own, and commands that are shown, run and checked.
-# Sourced after lib.sh, never run.
+# Helpers for the demos: they set up the engine (Terraform or OpenTofu) in a temporary directory, and print, run and check commands.
+# Source this file after lib.sh; do not execute it.
 # shellcheck shell=bash
 
 engine_name=${ENGINE:-terraform}
 case $engine_name in
 terraform | tofu) ;;
-*) fail "ENGINE is terraform or tofu, not $engine_name" ;;
+*) fail "ENGINE must be terraform or tofu, not $engine_name" ;;
 esac
 
-# Points to the directory of a demo that has left something running, or is about to: one at a time, for its addresses are
-# fixed.
-# shellcheck disable=SC2034,SC2154 # the scripts that source this file use it; lib.sh has the cache
+# Symlink to the directory of the demo that is running or has left processes behind. Only one demo can exist at a time, because its
+# addresses are fixed.
+# shellcheck disable=SC2034,SC2154 # the scripts that source this file use it; lib.sh sets $cache
 demo_mark=$cache/demo
 
-# demo_begin: everything happens below $work, which is removed at the end, after `demo_end` if there is one.
+# demo_begin: creates the demo's directory $work. On exit, runs `demo_end` if it is defined, and removes the directory.
 demo_begin() {
     local name
     engine=$(scripts/setup-engine "$engine_name")
     work=$(mktemp -d)
-    # The paths of local hosts are passed to binaries, so they are plain.
+    # The paths of local hosts are passed to binaries as arguments, so they must not contain special characters.
     if [[ ! $work =~ ^[A-Za-z0-9/._-]+$ ]]; then
         rmdir "$work"
         work=$(mktemp -d /tmp/demo.XXXXXX)
@@ -26,16 +26,16 @@ demo_begin() {
     trap 'demo_leave' EXIT
     trap 'exit 130' INT TERM
     mkdir "$work/bin"
-    # So that a command reads as one would type it.
+    # Put the engine on PATH, so that the printed commands look as a user would type them.
     ln -s "$engine" "$work/bin/$engine_name"
     cat >"$work/cli.tfrc" <<END
 provider_installation {
   filesystem_mirror { path = "$work/mirror" }
 }
 END
-    # By it undemo knows what the demo has started, whatever has become of the demo.
+    # undemo finds the demo's processes by this variable, even after the demo script was killed.
     export DEMO_DIRECTORY=$work
-    # Habits of the caller would change what is shown.
+    # The caller's settings would change the output.
     for name in $(compgen -e | grep -E '^(TF|HA|PROBE|ETCDCTL)_' || true); do unset "$name"; done
     export PATH=$work/bin:$PATH TF_CLI_CONFIG_FILE=$work/cli.tfrc CHECKPOINT_DISABLE=1
     [[ -t 1 ]] || export TF_CLI_ARGS=-no-color
@@ -46,14 +46,15 @@ demo_leave() {
     rm -rf "$work"
 }
 
-# demo_offer TYPE VERSION PROGRAM FILE…: the engine finds this provider, with files next to it; each as NAME=PATH or PATH.
+# demo_offer TYPE VERSION PROGRAM FILE…: installs a provider in the demo's mirror, with the FILEs next to it. Each FILE is NAME=PATH
+# or PATH.
 demo_offer() {
     local type=$1 version=$2 program=$3 file host place
     shift 3
     for host in registry.terraform.io registry.opentofu.org; do
         place=$work/mirror/$host/terraform-ha/$type/$version/$(platform)
         mkdir -p "$place"
-        # Without what only a debugger reads: an engine hashes all of it.
+        # Strip the debug information, because the engine hashes the whole binary.
         install -s -m 0755 "$program" "$place/terraform-provider-${type}_v$version"
         for file in "$@"; do
             install -s -m 0755 "${file#*=}" "$place/$(basename "${file%%=*}")"
@@ -69,13 +70,13 @@ narrate() {
     printf '\n%s%s. %s%s\n' "$bold" "$step" "$*" "$plain"
 }
 
-# run STATUS COMMAND…: shows the command, runs it, and insists on its exit status.
+# run STATUS COMMAND…: prints and runs the command, and fails unless it exits with STATUS.
 run() {
     local expected=$1 status=0
     shift
     printf '%s$ %s%s\n' "$bold" "$*" "$plain"
     if [[ -t 1 ]] && have script; then
-        # A terminal of its own, so that the engine keeps its colours while its words are kept for the checks.
+        # Use a pseudo-terminal, so that the engine prints colours while its output is captured for the checks.
         script -qec "$(printf '%q ' "$@")" "$work/raw.txt" </dev/null || status=$?
     else
         "$@" >"$work/raw.txt" 2>&1 </dev/null || status=$?
@@ -83,11 +84,11 @@ run() {
     fi
     # The output of the last command, without colours.
     sed -e 's/\x1b\[[0-9;]*m//g' -e 's/\r$//' "$work/raw.txt" >"$work/last.txt"
-    [[ $status -eq $expected ]] || fail "step $step: the exit status is $status and should be $expected"
+    [[ $status -eq $expected ]] || fail "step $step: expected exit status $expected, got $status"
 }
 
-# prints PATTERN: the last output has a line like this.
-prints() { grep -qE -- "$1" "$work/last.txt" || fail "step $step: the output should contain: $1"; }
+# prints PATTERN: fails unless a line of the last command's output matches PATTERN.
+prints() { grep -qE -- "$1" "$work/last.txt" || fail "step $step: no line of the output matches: $1"; }
 
 tf() {
     local expected=$1
@@ -96,5 +97,5 @@ tf() {
 }
 
 demo_went_well() {
-    printf '\n%sThe demo went as described: %s steps, %s s.%s\n' "$bold" "$step" "$SECONDS" "$plain"
+    printf '\n%sThe demo succeeded: %s steps in %s s.%s\n' "$bold" "$step" "$SECONDS" "$plain"
 }

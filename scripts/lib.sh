@@ -1,4 +1,4 @@
-# Shared by the scripts: where things are, and how they speak. Sourced, never run.
+# Paths and helper functions shared by the scripts. Source this file; do not execute it.
 # shellcheck shell=bash
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -17,10 +17,10 @@ fail() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# at_least WANTED FOUND: FOUND is the same version or a newer one.
+# at_least WANTED FOUND: succeeds if version FOUND is WANTED or newer.
 at_least() { [[ $(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]; }
 
-# platform: the system and architecture, named as Go names them.
+# platform: prints the operating system and architecture with Go's names, such as linux_amd64.
 platform() {
     local os arch
     os=$(uname -s | tr '[:upper:]' '[:lower:]')
@@ -32,11 +32,11 @@ platform() {
     say "${os}_${arch}"
 }
 
-# processes PATH…: the ids of processes that have one of these in their command line.
+# processes PATH…: prints the IDs of the processes whose command line contains one of the paths.
 processes() {
     local process line path
     for process in /proc/[0-9]*; do
-        # It may have ended meanwhile.
+        # The process may have exited in the meantime.
         line=$({ tr '\0' '\n' <"$process/cmdline"; } 2>/dev/null) || continue
         for path in "$@"; do
             [[ $line != *"$path"* ]] || printf '%s ' "${process#/proc/}"
@@ -44,14 +44,15 @@ processes() {
     done
 }
 
-# provider_version: the one in Cargo.toml.
+# provider_version: prints the version from Cargo.toml.
 provider_version() {
     local id
     id=$(cargo pkgid)
     say "${id##*[@#]}"
 }
 
-# image_entry NAME ENTRYPOINT [ARGUMENTS]: adds an image whose one layer is ./layer.tar. The last two are strings of JSON.
+# image_entry NAME ENTRYPOINT [ARGUMENTS]: adds a container image whose only layer is ./layer.tar. ENTRYPOINT and ARGUMENTS are
+# comma-separated JSON strings.
 images=()
 image_entry() {
     local config=config-${#images[@]}.json system layer
@@ -62,7 +63,7 @@ image_entry() {
     images+=("{\"Config\":\"$config\",\"RepoTags\":[\"$1\"],\"Layers\":[\"layer.tar\"]}")
 }
 
-# pack_images FILE: those images, in the format of `docker save`.
+# pack_images FILE: writes the images added by image_entry to FILE, in the format of `docker save`.
 pack_images() {
     (IFS=, && say "[${images[*]}]") >manifest.json
     tar -cf "$1" -- *.json layer.tar

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-use terraform_provider_ha::resources::{registry, status, support};
+use terraform_provider_ha::commands::{status, support};
+use terraform_provider_ha::resources::registry;
 use tfplugin::serve::{About, Command, run_with_commands};
 use tfplugin::service::Service;
 

@@ -1,4 +1,4 @@
-//! Keys, CAs and certificates on real agents, asked for and judged as the provider does it.
+//! Keys, CAs and certificates on real agents, requested and checked with the provider's own code.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -18,7 +18,7 @@ use time::{Duration, OffsetDateTime};
 const CA: &str = "/pki/ca";
 const NAMES: [&str; 3] = ["etcd-a.example.test", "10.0.0.1", "fd00::1"];
 
-/// A host that is a directory, and a lock on it.
+/// A local host in a temporary directory, with its lock held.
 struct Lab {
     root: TempDir,
     locked: Locked,
@@ -41,7 +41,7 @@ impl Lab {
         Certificate::parse(made.certificate.as_bytes()).unwrap()
     }
 
-    /// A key at a path and a certificate for it, signed here.
+    /// Generates a key at the path `key` if there is none, and signs a certificate for it with this host's CA.
     async fn issue_certificates(
         &self,
         key: &str,
@@ -118,16 +118,16 @@ async fn creates_key_once() {
     let made = lab.locked.make_key("/pki/a.key", ("", "")).await.unwrap();
     assert!(made.changed && made.public_key.len() == 32);
     let file = lab.path("/pki/a.key");
-    let (born, node) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap().ino());
+    let (content, inode) = (fs::read(&file).unwrap(), fs::metadata(&file).unwrap().ino());
     assert_eq!(mode(&file), 0o600);
     let again = lab.locked.make_key("/pki/a.key", ("", "")).await.unwrap();
     assert!(!again.changed && again.public_key == made.public_key);
-    assert_eq!(fs::metadata(&file).unwrap().ino(), node);
+    assert_eq!(fs::metadata(&file).unwrap().ino(), inode);
     assert_eq!(key_of(&lab.locked, "/pki/a.key").await, (Kind::Key, made.public_key.to_vec()));
 
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
     assert!(lab.locked.make_key("/pki/a.key", ("", "")).await.unwrap().changed);
-    assert_eq!((mode(&file), fs::read(&file).unwrap()), (0o600, born));
+    assert_eq!((mode(&file), fs::read(&file).unwrap()), (0o600, content));
     let other = lab.locked.make_key("/pki/b.key", ("", "")).await.unwrap();
     assert_ne!(other.public_key, made.public_key);
 }
@@ -139,13 +139,13 @@ async fn keeps_invalid_key_secret() {
     for text in ["", "canary", rsa] {
         fs::write(lab.path("/pki/a.key"), text).unwrap();
         let printed = refusal(lab.locked.make_key("/pki/a.key", ("", "")).await);
-        assert_eq!(printed, "/pki/a.key is not a private key, ECDSA P-256 in PKCS#8 PEM");
+        assert_eq!(printed, "/pki/a.key is not an ECDSA P-256 private key in PKCS#8 PEM format");
         refusal(lab.locked.make_csr("/pki/a.key", subject()).await);
         assert_eq!(key_of(&lab.locked, "/pki/a.key").await.0, Kind::StateUnknown);
         assert_eq!(fs::read_to_string(lab.path("/pki/a.key")).unwrap(), text);
     }
     let printed = refusal(lab.locked.make_csr("/pki/none.key", subject()).await);
-    assert_eq!(printed, "there is no key /pki/none.key");
+    assert_eq!(printed, "the key /pki/none.key does not exist");
 }
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn creates_complete_ca() {
         fs::read_dir(lab.path("/pki")).unwrap().map(|it| it.unwrap().file_name()).collect();
     assert_eq!(names, ["ca"]);
 
-    // An empty directory in the way is taken.
+    // An existing empty directory is replaced by the new CA.
     fs::remove_dir_all(lab.path("/pki/ca")).unwrap();
     fs::create_dir(lab.path("/pki/ca")).unwrap();
     let second = lab.ca().await;
@@ -186,24 +186,24 @@ async fn refuses_half_or_foreign_ca() {
     };
     for (file, content) in files.iter().zip(&whole) {
         fs::remove_file(file).unwrap();
-        let half = "only half of a CA is in /pki/ca";
+        let half = "the CA in /pki/ca is incomplete: its certificate or its key is missing";
         assert_eq!(printed().await, (half.to_owned(), half.to_owned()));
         fs::write(file, content).unwrap();
     }
-    // A leaf in the place of its CA, and another key next to the certificate.
+    // First a leaf certificate replaces the CA certificate, then an unrelated key replaces the CA key.
     let leaf = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     fs::write(&files[1], leaf.pem()).unwrap();
-    let torn = "/pki/ca/ca.crt is not the certificate of a CA with the key next to it";
-    assert_eq!(printed().await.0, torn);
+    let mismatch = "/pki/ca/ca.crt is not a CA certificate that matches the key in its directory";
+    assert_eq!(printed().await.0, mismatch);
     fs::write(&files[1], &whole[1]).unwrap();
     fs::copy(lab.path("/pki/a.key"), &files[0]).unwrap();
-    assert_eq!(printed().await.1, torn);
+    assert_eq!(printed().await.1, mismatch);
 
     for file in &files {
         fs::remove_file(file).unwrap();
     }
     fs::write(lab.path("/pki/ca/precious"), "precious").unwrap();
-    assert_eq!(printed().await.0, "/pki/ca holds something that is not a CA");
+    assert_eq!(printed().await.0, "/pki/ca already exists and does not contain a CA");
     assert!(lab.path("/pki/ca/precious").exists());
     let mut names: Vec<_> =
         fs::read_dir(lab.path("/pki")).unwrap().map(|it| it.unwrap().file_name()).collect();
@@ -219,14 +219,14 @@ async fn signs_requested_certificate() {
     let key = key_of(&lab.locked, "/pki/a.key").await.1.try_into().unwrap();
     assert_eq!(due(&profile(), Some(&first), &ca, &key, now()), None);
     assert_eq!(first.authority_key_id, ca.subject_key_id);
-    // A renewal keeps the key and not the serial number.
+    // A renewal keeps the key, but gets a new serial number.
     let second = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     assert!(second.public_key == first.public_key && second.serial != first.serial);
 
     let other = lab.issue_certificates("/pki/b.key", |_| ()).await.unwrap();
     let reason = due(&profile(), Some(&other), &ca, &key, now());
     assert_eq!(reason, Some(Reason::OtherKey));
-    // The requests of the CSR do not count.
+    // The subject comes from the signing request; the one in the CSR is ignored.
     let change = |it: &mut SignRequest| {
         it.subject = Some(Subject { common_name: "x".to_owned(), ..Subject::default() });
         it.client = false;
@@ -253,18 +253,18 @@ async fn refuses_unsafe_request() {
         |change: fn(&mut Subject)| move |it: &mut SignRequest| change(it.subject.as_mut().unwrap());
     check(
         &|it| (it.client, it.server) = (false, false),
-        "a certificate is for a server, a client or both",
+        "a certificate must be for a server, a client or both",
     )
     .await;
-    check(&|it| it.lifetime = 0, "a certificate lives for a second at least").await;
-    check(&|it| it.subject = None, "there is no subject in the request").await;
+    check(&|it| it.lifetime = 0, "the lifetime of a certificate must be at least one second").await;
+    check(&|it| it.subject = None, "the request has no subject").await;
     check(&|it| it.ca = "/none".into(), "there is no CA in /none").await;
     check(&named(|it| it.dns_names = vec!["a b".to_owned()]), "\"a b\" is not a DNS name").await;
     check(&named(|it| it.addresses = vec!["a".to_owned()]), "\"a\" is not an IP address").await;
-    let no_csr = "the CSR is none for a key of ECDSA P-256";
+    let no_csr = "the CSR is not a valid request for an ECDSA P-256 key";
     check(&|it| it.csr = String::new(), no_csr).await;
     check(&|it| it.csr = it.csr.replacen("\nM", "\nX", 1), no_csr).await;
-    // The last byte of the signature.
+    // Corrupts the end of the CSR's signature.
     let forge = |it: &mut SignRequest| {
         let end = it.csr.find("-----END").unwrap() - 6;
         let sign = if it.csr.as_bytes()[end] == b'A' { "B" } else { "A" };
@@ -296,21 +296,24 @@ async fn issues_day_certificate_without_lock() {
         |it| it.server = true,
         |it| (it.client, it.server) = (false, true),
     ] {
-        assert_eq!(refusal(asked(change).await), "a call that changes something shows a lock");
+        assert_eq!(
+            refusal(asked(change).await),
+            "a call that changes the host must name the lock that it holds"
+        );
     }
     assert!(tree(lab.root.path()) == before);
 }
 
-/// Every file below, with its content and when it was written.
+/// Lists every entry under the directory, recursively, with its content and modification time.
 fn tree(at: &Path) -> Vec<(std::path::PathBuf, Vec<u8>, SystemTime)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(at).unwrap() {
-        let (path, of) = entry.map(|it| (it.path(), it.metadata().unwrap())).unwrap();
-        let content = if of.is_file() { fs::read(&path).unwrap() } else { Vec::new() };
-        if of.is_dir() {
+        let (path, metadata) = entry.map(|it| (it.path(), it.metadata().unwrap())).unwrap();
+        let content = if metadata.is_file() { fs::read(&path).unwrap() } else { Vec::new() };
+        if metadata.is_dir() {
             found.extend(tree(&path));
         }
-        found.push((path, content, of.modified().unwrap()));
+        found.push((path, content, metadata.modified().unwrap()));
     }
     found.sort();
     found
@@ -352,7 +355,7 @@ async fn copies_ca_to_other_host() {
     assert!(there.issue_certificates("/pki/a.key", |_| ()).await.unwrap().is_signed_by(&ca));
 }
 
-/// What tests of planners with their actions rely on.
+/// Checks that the fake host handles keys and certificates like the real agent. The tests of planners and actions rely on that.
 #[tokio::test]
 async fn matches_fake_host() {
     let hosts = Hosts::new("anna@desk".to_owned(), None);
@@ -376,16 +379,16 @@ async fn matches_fake_host() {
     assert_eq!(key_of(&locked, "/pki/ca/ca.crt").await.0, Kind::StateUnknown);
 }
 
-/// A judge that shares no code with us.
+/// Verifies the certificates with OpenSSL, as an independent implementation.
 #[tokio::test]
 async fn matches_openssl() {
     let Ok(version) = Command::new("openssl").arg("version").output() else {
-        eprintln!("left out: there is no openssl here");
+        eprintln!("skipped: openssl is not installed");
         return;
     };
     eprintln!("{}", String::from_utf8_lossy(&version.stdout).trim());
-    let (lab, unmanaged) = (Lab::new().await, Lab::new().await);
-    let [ca, other] = [lab.ca().await, unmanaged.ca().await];
+    let (lab, other_lab) = (Lab::new().await, Lab::new().await);
+    let [ca, other] = [lab.ca().await, other_lab.ca().await];
     let leaf = lab.issue_certificates("/pki/a.key", |_| ()).await.unwrap();
     let client = lab.issue_certificates("/pki/a.key", |it| it.server = false).await.unwrap();
     for (name, certificate) in
@@ -407,7 +410,7 @@ async fn matches_openssl() {
     assert!(!verify("ca", &["-purpose", "sslserver"], "client"));
     assert!(!verify("ca", &["-verify_hostname", "b.example.test"], "leaf"));
     assert!(!verify("other", &[], "leaf"));
-    // It reads the key, and finds the same public half in it.
+    // OpenSSL can read the private key, and derives the certificate's public key from it.
     let public = |arguments: &[&str], file: &Path| {
         let command = Command::new("openssl").args(arguments).arg("-in").arg(file).output();
         String::from_utf8(command.unwrap().stdout).unwrap()

@@ -31,7 +31,7 @@ fn facts(path: &str) -> FactsRequest {
     FactsRequest { files: vec![path.to_owned().into()], ..FactsRequest::default() }
 }
 
-/// The agents whose root this is.
+/// Lists the agent processes that serve this root directory.
 fn agents(root: &Path) -> Vec<Pid> {
     let is_ours = |pid: &Pid| {
         let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).unwrap_or_default();
@@ -58,7 +58,7 @@ async fn uses_directory_as_host() {
     let seen = host.facts(facts("/hello")).await.unwrap();
     assert_eq!((seen.files[0].kind(), seen.files[0].size, seen.ahead), (Kind::Regular, 2, 0));
     assert_eq!(seen.machine_id.len(), 32);
-    // One agent, no matter who asks.
+    // A second connection reuses the running agent.
     hosts.connect(&target(&root), WaitPolicy::Once).await.unwrap();
     assert_eq!(agents(&root).len(), 1);
 
@@ -71,7 +71,7 @@ async fn uses_directory_as_host() {
     assert_eq!(host.records(&[]).await.unwrap(), []);
 
     let error = host.put(file("relative", b"")).await.unwrap_err();
-    assert_eq!(error.to_string(), "a: cannot put relative: the path relative is not absolute");
+    assert_eq!(error.to_string(), "a: cannot write relative: the path relative is not absolute");
 }
 
 #[tokio::test]
@@ -134,7 +134,8 @@ async fn refuses_second_process() {
     let second = hosts("bob@bench, process 2");
     let mut other = Lease::new(second, target(dir.path()), "x".to_owned());
     let text = other.locked(WaitPolicy::Once).await.unwrap_err().to_string();
-    let expected = "a: cannot lock x: anna@desk, process 1 holds it (run 1, agent process ";
+    let expected =
+        "a: cannot lock x: the lock is held by anna@desk, process 1 (run 1, agent process ";
     assert!(text.starts_with(expected), "{text}");
     drop((lease, first));
     let began = Instant::now();
@@ -166,7 +167,7 @@ async fn forwards_to_socket() {
     back.reverse();
     assert!(back == sent);
 
-    // A server that speaks and leaves is heard to the end, though we have sent nothing.
+    // All data arrives from a server that writes and disconnects, although the client has sent nothing.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move { listener.accept().await.unwrap().0.write_all(b"hello").await });
@@ -194,7 +195,7 @@ async fn reports_last_words_of_agent() {
     check("/bin/ls", "unrecognized option").await;
 }
 
-/// When the last connection is dropped the agent ends on its own.
+/// Checks that the agent exits by itself when the last connection is dropped.
 #[tokio::test]
 async fn leaves_nothing_running() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,9 +1,9 @@
-//! Whatever needs no hosts of its own: one binary, for each would link the provider once more. `docs` has the quick rules of
-//! the sources and pages, `lab` what needs real hosts.
+//! The integration tests that need no separate hosts. They share one binary, because each test binary links the provider again. The test
+//! `docs` checks the sources and the documentation, and `lab` has the tests that need real hosts.
 //!
-//! What a test starts may be missing: etcd and Kubernetes (`scripts/lab-binaries`), HAProxy and BIND (`scripts/setup-debian`).
-//! The test is then left out with a word about it; where the environment variable CI is set, it fails. The engines are named by
-//! TERRAFORM and TOFU, by default `terraform` and `tofu` on PATH.
+//! Some tests need programs that may be missing: etcd and Kubernetes (`scripts/lab-binaries`), HAProxy and BIND
+//! (`scripts/setup-debian`). Such a test is then skipped with a note, or fails if the environment variable CI is set. TERRAFORM and TOFU
+//! name the engines; the defaults are `terraform` and `tofu` on PATH.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -11,7 +11,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a test drives processes, fails by panicking, and reports what it leaves out"
+    reason = "a test drives processes, fails by panicking, and reports when it is skipped"
 )]
 
 mod support;
@@ -19,7 +19,6 @@ mod support;
 mod agent;
 mod agent_pki;
 mod agent_services;
-mod balancer;
 mod cli;
 mod control_plane;
 mod cty;
@@ -27,5 +26,6 @@ mod dns;
 mod etcd;
 mod gate;
 mod kubernetes;
+mod load_balancer;
 mod local_host;
 mod process;

@@ -44,14 +44,14 @@ async fn read(
         .map(tonic::Response::into_inner)
 }
 
-async fn apply(connection: Connection, diary: &Path) -> Result<(), Status> {
-    let planned_private = diary.to_str().unwrap().to_owned().into();
+async fn apply(connection: Connection, progress: &Path) -> Result<(), Status> {
+    let planned_private = progress.to_str().unwrap().to_owned().into();
     let request = apply_resource_change::Request { planned_private, ..Default::default() };
     connection.provider().apply_resource_change(request).await.map(drop)
 }
 
-async fn written(diary: &Path, entry: &str) {
-    until(entry, || diary.join(entry).exists()).await;
+async fn written(progress: &Path, entry: &str) {
+    until(entry, || progress.join(entry).exists()).await;
 }
 
 async fn stop(connection: &Connection) {
@@ -147,9 +147,9 @@ async fn serves_plaintext_without_certificate() {
 #[tokio::test]
 async fn ignores_idle_and_invalid_connections() {
     let plugin = bare().start().await;
-    let mut unreachable = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..20 {
-        unreachable.push(UnixStream::connect(&plugin.handshake.socket).await.unwrap());
+        idle.push(UnixStream::connect(&plugin.handshake.socket).await.unwrap());
     }
     let mut rubbish = UnixStream::connect(&plugin.handshake.socket).await.unwrap();
     rubbish.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
@@ -208,21 +208,21 @@ async fn ends_at_shutdown_without_leftovers() {
     assert!(!plugin.handshake.socket.parent().unwrap().exists());
     assert_eq!(plugin.process.rest().await, "", "stdout after the handshake");
     assert_eq!(plugin.process.stderr(), "", "stderr without TF_LOG");
-    assert!(!matches!(stdio.message().await, Ok(Some(_))), "output that is not wanted");
+    assert!(!matches!(stdio.message().await, Ok(Some(_))), "unexpected output on the stdio stream");
 }
 
 #[tokio::test]
 async fn finishes_mutation_before_shutdown() {
-    let diary = tempfile::tempdir().unwrap();
+    let progress = tempfile::tempdir().unwrap();
     let mut plugin = bare().start().await;
     let running = tokio::spawn({
-        let (connection, diary) = (plugin.connect().await, diary.path().to_owned());
-        async move { apply(connection, &diary).await }
+        let (connection, progress) = (plugin.connect().await, progress.path().to_owned());
+        async move { apply(connection, &progress).await }
     });
-    written(diary.path(), "started").await;
+    written(progress.path(), "started").await;
     let time = plugin.shut_down().await;
     assert!(time < Duration::from_secs(2), "{time:?}");
-    assert!(diary.path().join("cancelled").exists());
+    assert!(progress.path().join("cancelled").exists());
     running.await.unwrap().unwrap();
 }
 
@@ -240,32 +240,32 @@ async fn ignores_ctrl_c() {
 
 #[tokio::test]
 async fn finishes_mutation_after_sigterm() {
-    let diary = tempfile::tempdir().unwrap();
+    let progress = tempfile::tempdir().unwrap();
     let mut plugin = bare().start().await;
     let running = tokio::spawn({
-        let (connection, diary) = (plugin.connect().await, diary.path().to_owned());
-        async move { apply(connection, &diary).await }
+        let (connection, progress) = (plugin.connect().await, progress.path().to_owned());
+        async move { apply(connection, &progress).await }
     });
-    written(diary.path(), "started").await;
+    written(progress.path(), "started").await;
     plugin.process.signal(Signal::TERM);
     within("the answer", running).await.unwrap().unwrap();
     assert!(plugin.process.exit().await.success());
-    assert!(diary.path().join("cancelled").exists());
+    assert!(progress.path().join("cancelled").exists());
 }
 
 #[tokio::test]
 async fn ends_with_its_parent() {
-    let diary = tempfile::tempdir().unwrap();
+    let progress = tempfile::tempdir().unwrap();
     let mut plugin = bare().through_a_shell().start().await;
     let connection = plugin.connect().await;
-    let path = diary.path().to_owned();
+    let path = progress.path().to_owned();
     tokio::spawn(async move { apply(connection, &path).await });
-    written(diary.path(), "started").await;
+    written(progress.path(), "started").await;
     plugin.process.signal(Signal::KILL);
     let killed = Instant::now();
     assert_eq!(plugin.process.rest().await, "");
     eprintln!("exit {:?} after the death of the parent", killed.elapsed());
-    assert!(diary.path().join("cancelled").exists());
+    assert!(progress.path().join("cancelled").exists());
     assert!(!plugin.handshake.socket.parent().unwrap().exists());
 }
 
@@ -287,7 +287,8 @@ async fn writes_hclog_lines() {
     read(&plugin.connect().await, "loud", Vec::new()).await.unwrap();
     plugin.shut_down().await;
     plugin.process.rest().await;
-    until("the last line", || plugin.process.stderr().contains("the provider ends")).await;
+    until("the last line", || plugin.process.stderr().contains("the provider is shutting down"))
+        .await;
     for line in plugin.process.stderr().lines() {
         let line: serde_json::Value = serde_json::from_str(line).unwrap();
         assert!(line["@message"].is_string() && line["@level"].is_string(), "{line}");
@@ -296,17 +297,17 @@ async fn writes_hclog_lines() {
 
 #[tokio::test]
 async fn finishes_dropped_call() {
-    let diary = tempfile::tempdir().unwrap();
+    let progress = tempfile::tempdir().unwrap();
     let plugin = bare().start().await;
     let connection = plugin.connect().await;
     tokio::select! {
-        _ = apply(connection.clone(), diary.path()) => panic!("it was not released yet"),
-        () = written(diary.path(), "started") => (),
+        _ = apply(connection.clone(), progress.path()) => panic!("it was not released yet"),
+        () = written(progress.path(), "started") => (),
     }
     // The call is dropped here. An answer on the same connection proves that the server has seen it.
     health(&connection, "plugin").await.unwrap();
-    fs::write(diary.path().join("release"), "").unwrap();
-    written(diary.path(), "finished").await;
+    fs::write(progress.path().join("release"), "").unwrap();
+    written(progress.path(), "finished").await;
 }
 
 #[tokio::test]
@@ -347,17 +348,20 @@ async fn serves_many_runs_in_debug_mode() {
     let mut plugin = bare().debug().await;
     assert!(plugin.handshake.line.starts_with("{\"example.com/terraform-ha/bare\":"));
     for _ in 0..2 {
-        let diary = tempfile::tempdir().unwrap();
+        let progress = tempfile::tempdir().unwrap();
         let connection = plugin.connect().await;
         let running = tokio::spawn({
-            let (connection, diary) = (connection.clone(), diary.path().to_owned());
-            async move { apply(connection, &diary).await }
+            let (connection, progress) = (connection.clone(), progress.path().to_owned());
+            async move { apply(connection, &progress).await }
         });
-        written(diary.path(), "started").await;
-        assert!(!diary.path().join("cancelled").exists(), "an earlier stop cancelled a later call");
+        written(progress.path(), "started").await;
+        assert!(
+            !progress.path().join("cancelled").exists(),
+            "an earlier stop cancelled a later call"
+        );
         stop(&connection).await;
         within("the cancelled call", running).await.unwrap().unwrap();
-        assert!(diary.path().join("cancelled").exists());
+        assert!(progress.path().join("cancelled").exists());
     }
     plugin.process.signal(Signal::INT);
     assert!(plugin.process.exit().await.success());
@@ -375,7 +379,7 @@ async fn keeps_calls_after_cancelled_ones() {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     bytes.extend(frame(4, 0, 0, &[]));
     for stream in (1..2000).step_by(2) {
-        // POST, http, /: from the table that every client knows. The stream is left open, then reset.
+        // POST, http and `/` from the HPACK static table. The stream is left open, then reset.
         bytes.extend(frame(1, 4, stream, &[0x83, 0x86, 0x84]));
         bytes.extend(frame(3, 0, stream, &8_u32.to_be_bytes()));
     }

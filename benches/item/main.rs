@@ -1,5 +1,5 @@
-//! The provider of the benchmarks: one small resource, kept nowhere. `benches/peer` is the same on
-//! the Go plugin framework.
+//! The provider of the plugin benchmark, with one small resource that is stored nowhere. `benches/peer` is the same provider on the Go
+//! plugin framework.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

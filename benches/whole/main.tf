@@ -1,4 +1,4 @@
-# All five parts on five hosts of this machine: three with etcd and API servers, two with a balancer.
+# The module on five hosts of this machine: three with etcd and API servers, two with a load balancer.
 
 terraform {
   required_providers {

@@ -1,4 +1,5 @@
-# flannel with host-gw: each node routes the pod ranges of the others to them. `Network` is `pod_cidrs` of the control plane.
+# flannel with the host-gw backend: each node has a direct route to the pod range of every other node. `Network` must match
+# `pod_cidrs` of the control plane.
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: flannel, namespace: kube-system }
@@ -50,7 +51,7 @@ spec:
       containers:
         - name: flannel
           image: ghcr.io/flannel-io/flannel:v0.28.4
-          # By its address, so that it does not take the virtual IP for that of its node.
+          # --iface keeps flannel from mistaking the virtual IP for the node's address.
           command: [/opt/bin/flanneld, --kube-subnet-mgr, --ip-masq, --iface=$(NODE_IP)]
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }

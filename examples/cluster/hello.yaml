@@ -14,7 +14,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
           labelSelector: { matchLabels: { app: hello } }
-      # The default is five minutes on a node that has died.
+      # Evict the pods from a dead node after 10 seconds instead of the default five minutes.
       tolerations:
         - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
       containers:
@@ -22,7 +22,7 @@ spec:
           image: registry.k8s.io/e2e-test-images/agnhost:2.56
           args: [netexec]
           readinessProbe: { httpGet: { port: 8080 }, periodSeconds: 2, timeoutSeconds: 5 }
-          # It serves until kube-proxy on each node has taken it out.
+          # Keep serving until kube-proxy on every node has removed the pod from the Service.
           lifecycle: { preStop: { sleep: { seconds: 5 } } }
 ---
 apiVersion: policy/v1

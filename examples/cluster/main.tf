@@ -1,5 +1,5 @@
-# A whole cluster: a control plane with a virtual IP, nodes, flannel as the pod network, and an application. All hosts are on one
-# layer 2 network, and this machine has kubectl.
+# A complete cluster: a control plane with a virtual IP, worker nodes, flannel as the pod network, and an application. All hosts
+# must be on one layer 2 network, and kubectl must be installed on this machine.
 #
 #     terraform init
 #     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \
@@ -27,7 +27,7 @@ provider "ha" {
 }
 
 locals {
-  # One host is enough to try it, without a load balancer.
+  # For a trial, a single host without a load balancer is enough.
   is_single = length(var.hosts) == 1
 }
 
@@ -58,13 +58,13 @@ module "control_plane" {
   deletion_protection = var.deletion_protection
 }
 
-# For kubectl on this machine. The credentials are valid for a day; an apply renews them.
+# A kubeconfig for kubectl on this machine. Its credentials are valid for a day, and an apply renews them.
 resource "ha_kubeconfig_file" "admin" {
   control_plane = module.control_plane.control_plane
   path          = coalesce(var.kubeconfig, abspath("${path.root}/kubeconfig"))
 }
 
-# The providers for Helm or Kubernetes do the same, with the ephemeral resource ha_kubeconfig.
+# Deploys the workloads with kubectl. The Helm or Kubernetes provider can do the same, using the ephemeral resource ha_kubeconfig.
 resource "terraform_data" "workloads" {
   triggers_replace = [for name in ["flannel.yaml", "hello.yaml"] : filesha256("${path.module}/${name}")]
 
@@ -84,6 +84,6 @@ resource "terraform_data" "workloads" {
 }
 
 output "kubeconfig" {
-  description = "File for kubectl: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
+  description = "Path of the kubeconfig file. Usage: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
   value       = ha_kubeconfig_file.admin.path
 }

@@ -1,15 +1,15 @@
 variable "hosts" {
-  description = "IP address of each host of the control plane, by a stable name. Three tolerate the loss of one."
+  description = "IP address of each control plane host, keyed by a stable name. Three hosts tolerate the loss of one."
   type        = map(string)
 }
 
 variable "nodes" {
-  description = "IP address of each host that runs pods, by its name in Kubernetes. Two at least."
+  description = "IP address of each worker node, keyed by its Kubernetes node name. At least two are needed."
   type        = map(string)
 }
 
 variable "virtual_ip" {
-  description = "A free IP address in the network of the hosts, with its prefix length. One of them holds it. Needed for more than one."
+  description = "Unused IP address in the hosts' network, with its prefix length. One host at a time holds it. Required if `hosts` has more than one entry."
   type        = string
   default     = null
 }
@@ -21,55 +21,55 @@ variable "router_id" {
 }
 
 variable "kubernetes_version" {
-  description = "Raise it one minor at a time: the control plane is upgraded, then the nodes."
+  description = "Version of Kubernetes. Upgrade by one minor version at a time. The control plane is upgraded first, then the nodes."
   type        = string
   default     = "1.34.4"
 }
 
 variable "node_pool" {
-  description = "`node_pool` of the module, such as `image_archives` for hosts that reach no registry."
+  description = "Passed to `node_pool` of the module. For example, set `image_archives` for hosts that cannot reach a registry."
   type        = any
   default     = {}
 }
 
 variable "maintenance" {
-  description = "`maintenance` of the module."
+  description = "Passed to `maintenance` of the module."
   type        = any
   default     = null
 }
 
 variable "key_generation" {
-  description = "Raise it to replace all CAs, and the keys of Secrets and service accounts."
+  description = "Increase this number to rotate all CAs, the encryption key for Secrets and the service account key."
   type        = number
   default     = 1
 }
 
 variable "trust_previous_ca" {
-  description = "Set it to `false` when all clients have the new CA."
+  description = "Set to `false` to finish a CA rotation, once all clients trust the new CA."
   type        = bool
   default     = true
 }
 
 variable "ssh_user" {
-  description = "SSH user: root, or one with sudo."
+  description = "SSH user: root, or a user who can run sudo."
   type        = string
   default     = "root"
 }
 
 variable "ssh_private_key_file" {
-  description = "Private key file. Default: the keys of the SSH agent."
+  description = "Path of the SSH private key. Default: the keys in the SSH agent."
   type        = string
   default     = null
 }
 
 variable "ssh_known_hosts_file" {
-  description = "File with the host keys. Default: `~/.ssh/known_hosts`."
+  description = "Path of the SSH known hosts file. Default: `~/.ssh/known_hosts`."
   type        = string
   default     = null
 }
 
 variable "artifacts_directory" {
-  description = "Directory with the releases and their checksum files, uploaded from this machine. Default: hosts download them."
+  description = "Directory on this machine with the release files and their checksums, which are uploaded to the hosts. Default: the hosts download them."
   type        = string
   default     = null
 }
@@ -81,7 +81,7 @@ variable "kubeconfig" {
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster, the control plane and the node pools."
+  description = "If `true`, the etcd cluster, the control plane and the node pools cannot be destroyed."
   type        = bool
   default     = true
 }

@@ -1,8 +1,8 @@
-# A control plane on three hosts behind a floating IP: an address of the hoster, whose API has to learn which server gets its
-# packets. keepalived decides which host has the address, and `move-ip` informs the API of Hetzner Cloud; for another hoster, change that
-# script. The address needs no common network: the hosts only have to reach each other, also by VRRP (protocol 112 of IP).
+# A control plane on three hosts behind a floating IP, which the hosting provider routes to one server at a time. keepalived decides
+# which host holds the address, and the script `move-ip` reports that host to the Hetzner Cloud API. For another hosting provider,
+# adapt the script. The hosts do not need a shared network, but must reach each other, including over VRRP (IP protocol 112).
 #
-# First, put the script on each host, and next to it a file with the token of the API, which only root reads:
+# First, copy the script to each host, and store the API token there in a file that only root can read:
 #
 #     scp move-ip root@10.0.0.11:/usr/local/sbin/
 #     echo 'header = "Authorization: Bearer TOKEN"' | ssh root@10.0.0.11 'umask 077; cat >/etc/move-ip.conf'
@@ -12,7 +12,7 @@
 #     terraform init
 #     terraform apply -var-file=hosts.tfvars
 #
-# where hosts.tfvars has at least
+# where hosts.tfvars contains at least
 #
 #     hosts = {
 #       a = { address = "10.0.0.11", server_id = 4711 }
@@ -23,7 +23,7 @@
 #     floating_ip    = "198.51.100.7"
 #     floating_ip_id = 815
 #
-# `journalctl -u address-change-floating` on a host shows what the script did.
+# To see the script's output, run `journalctl -u address-change-floating` on a host.
 
 terraform {
   required_version = ">= 1.11"
@@ -58,7 +58,7 @@ module "control_plane" {
   virtual_ip = {
     address   = "${var.floating_ip}/32"
     router_id = var.router_id
-    # The address is in no network of the hosts, so nothing else shows where it belongs.
+    # The floating IP is outside the hosts' subnets, so name its interface explicitly.
     interface = var.interface
 
     on_change = {
@@ -72,13 +72,13 @@ module "control_plane" {
   deletion_protection = var.deletion_protection
 }
 
-# For kubectl on this machine. The credentials are valid for a day; an apply renews them.
+# A kubeconfig for kubectl on this machine. Its credentials are valid for a day, and an apply renews them.
 resource "ha_kubeconfig_file" "admin" {
   control_plane = module.control_plane.control_plane
   path          = coalesce(var.kubeconfig, abspath("${path.root}/kubeconfig"))
 }
 
 output "kubeconfig" {
-  description = "File for kubectl: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
+  description = "Path of the kubeconfig file. Usage: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
   value       = ha_kubeconfig_file.admin.path
 }

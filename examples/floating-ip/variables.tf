@@ -1,15 +1,15 @@
 variable "hosts" {
-  description = "IP address of each host and the ID of its server at the hoster, by a stable name."
+  description = "IP address of each host and its server ID at the hosting provider, keyed by a stable name."
   type        = map(object({ address = string, server_id = number }))
 
   validation {
     condition     = contains([3, 5, 7], length(var.hosts))
-    error_message = "`hosts` needs an odd number of hosts, three or more, to tolerate the loss of one."
+    error_message = "`hosts` must contain 3, 5 or 7 hosts, so that the cluster tolerates the loss of a host."
   }
 }
 
 variable "interface" {
-  description = "Network interface of the hosts that has the addresses in `hosts`. The floating IP is added to it."
+  description = "Network interface that has the address in `hosts` on each host. The floating IP is added to this interface."
   type        = string
 }
 
@@ -19,7 +19,7 @@ variable "floating_ip" {
 }
 
 variable "floating_ip_id" {
-  description = "ID of the floating IP at the hoster."
+  description = "ID of the floating IP at the hosting provider."
   type        = number
 }
 
@@ -30,19 +30,19 @@ variable "router_id" {
 }
 
 variable "ssh_user" {
-  description = "SSH user: root, or one with sudo."
+  description = "SSH user: root, or a user who can run sudo."
   type        = string
   default     = "root"
 }
 
 variable "ssh_private_key_file" {
-  description = "Private key file. Default: the keys of the SSH agent."
+  description = "Path of the SSH private key. Default: the keys in the SSH agent."
   type        = string
   default     = null
 }
 
 variable "ssh_known_hosts_file" {
-  description = "File with the host keys. Default: `~/.ssh/known_hosts`."
+  description = "Path of the SSH known hosts file. Default: `~/.ssh/known_hosts`."
   type        = string
   default     = null
 }
@@ -54,7 +54,7 @@ variable "kubeconfig" {
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster and the control plane."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed."
   type        = bool
   default     = true
 }

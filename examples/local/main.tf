@@ -1,5 +1,5 @@
-# A control plane on this machine, to try it out: each host is a directory and a loopback address. It needs Linux and HAProxy,
-# and neither root nor systemd.
+# A trial control plane on this machine, where each host is a directory with its own loopback address. It needs Linux and HAProxy,
+# but neither root nor systemd.
 #
 #     terraform init
 #     terraform apply
@@ -18,14 +18,14 @@ terraform {
 provider "ha" {
   artifacts = { directory = var.artifacts_directory }
 
-  # The environment variable HA_TSIG_SECRET has the TSIG secret.
+  # The provider reads the TSIG secret from the environment variable HA_TSIG_SECRET.
   dns = var.dns_zone == null ? null : { rfc2136 = { servers = [var.dns_server], key_name = var.dns_key_name } }
 }
 
 locals {
   directory = coalesce(var.directory, abspath("${path.root}/hosts"))
 
-  # The load balancer has its own address, as it would have a virtual IP on hosts with systemd.
+  # The load balancer gets its own address, in place of the virtual IP that it would have on hosts with systemd.
   load_balancer = "front"
   addresses     = merge(var.hosts, { (local.load_balancer) = var.load_balancer_address })
 }
@@ -53,7 +53,7 @@ module "control_plane" {
 
   etcd_quota_backend_bytes = var.etcd_quota_backend_bytes
 
-  # Below the directory of each host.
+  # `directory` is inside each host's root directory.
   backup = {
     schedule  = "0 2 * * *"
     directory = "/srv/etcd-backups"
@@ -62,12 +62,12 @@ module "control_plane" {
   }
   restore = var.restore
 
-  # This is a trial: a destroy deletes all data, except what a restore has replaced.
+  # This is only a trial, so a destroy deletes all data, except for old data that a restore has set aside.
   deletion_protection = false
   on_destroy          = "purge"
 }
 
-# For kubectl on this machine. The credentials are valid for a day; an apply renews them.
+# A kubeconfig for kubectl on this machine. Its credentials are valid for a day, and an apply renews them.
 resource "ha_kubeconfig_file" "admin" {
   control_plane = module.control_plane.control_plane
   path          = "${local.directory}/kubeconfig"

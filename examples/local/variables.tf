@@ -1,11 +1,11 @@
 variable "directory" {
-  description = "Absolute path of the directory in which each host gets its own. Default: `hosts` next to this file."
+  description = "Absolute path of the directory in which each host gets a subdirectory. Default: `hosts` next to this file."
   type        = string
   default     = null
 }
 
 variable "hosts" {
-  description = "Loopback address of each host, by name; each runs an etcd member and an API server. Three take 1 GB of memory."
+  description = "Loopback address of each host, keyed by name. Each host runs an etcd member and an API server. Three hosts need 1 GB of memory."
   type        = map(string)
   default = {
     a = "127.0.0.11"
@@ -21,25 +21,25 @@ variable "load_balancer_address" {
 }
 
 variable "dns_zone" {
-  description = "DNS zone in which `api` becomes the name of the control plane. Default: no DNS record. It needs a name server of your own."
+  description = "DNS zone in which to create the record `api` for the control plane. Requires your own name server. Default: no DNS record."
   type        = string
   default     = null
 }
 
 variable "dns_server" {
-  description = "Name server that accepts updates of the zone: an IP address with an optional port."
+  description = "Name server that accepts dynamic updates for the zone, as an IP address with an optional port."
   type        = string
   default     = "127.0.0.1"
 }
 
 variable "dns_key_name" {
-  description = "Name of the TSIG key for updates. The environment variable `HA_TSIG_SECRET` has its secret."
+  description = "Name of the TSIG key that signs DNS updates. Put its secret in the environment variable `HA_TSIG_SECRET`."
   type        = string
   default     = "ha"
 }
 
 variable "artifacts_directory" {
-  description = "Directory with the releases and their checksum files, for a machine without internet. Default: they are downloaded."
+  description = "Directory with the release files and their checksums, for a machine without internet access. Default: the releases are downloaded."
   type        = string
   default     = null
 }
@@ -63,13 +63,13 @@ variable "etcd_quota_backend_bytes" {
 }
 
 variable "take_snapshot" {
-  description = "Any change takes a snapshot of etcd: `-var take_snapshot=before-the-upgrade`."
+  description = "Change this value to take an etcd snapshot, for example with `-var take_snapshot=before-the-upgrade`."
   type        = string
   default     = ""
 }
 
 variable "restore" {
-  description = "Restores etcd from a snapshot, as `restore` of the module: `{ generation = 1, directory = \"/srv/etcd-backups\", discard_current_data = true }`."
+  description = "Restores etcd from a snapshot. Passed to `restore` of the module, for example `{ generation = 1, directory = \"/srv/etcd-backups\", discard_current_data = true }`."
   type        = any
   default     = null
 }

@@ -1,5 +1,5 @@
 # promtool test rules alerts.test.yml
-# Each series is made up: healthy for 20 minutes, then faulty for 20.
+# Each series is synthetic: healthy for 20 minutes, then faulty for 20.
 rule_files: [alerts.yml]
 
 tests:
@@ -18,9 +18,9 @@ tests:
       - { series: 'leader_election_master_status{job="kube-scheduler",instance="b"}', values: 0x40 }
       - { series: 'haproxy_server_status{state="UP"}', values: 1x19 0x20 }
       - { series: 'process_start_time_seconds{job="etcd"}', values: 0x19 1200+60x20 }
-      # Time begins at 0, so an API server that is 1,007 days old started before that.
+      # Test time begins at 0, so an API server that has run for 1,007 days has a negative start time.
       - { series: 'process_start_time_seconds{job="kube-apiserver"}', values: -86832000x19 -87004800x20 }
-      # 91 days, then 89.
+      # The certificate expires in 91 days at first, then in 89 days.
       - { series: 'probe_ssl_last_chain_expiry_timestamp_seconds', values: 7862400x19 7689600x20 }
       - { series: 'probe_success{job="certificates"}', values: 1x19 0x20 }
     promql_expr_test:

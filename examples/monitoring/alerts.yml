@@ -6,7 +6,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer. `terraform plan` names the cause."
+          summary: "{{ $labels.job }} on {{ $labels.instance }} is not responding. Run `terraform plan` to see the cause."
 
       - alert: ControlPlaneComponentRestarts
         expr: changes(process_start_time_seconds{job=~"kube-(apiserver|controller-manager|scheduler)|etcd"}[15m]) > 3
@@ -33,7 +33,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "etcd on {{ $labels.instance }} waits over 0.5 s for its disk. Give it a faster disk of its own."
+          summary: "etcd on {{ $labels.instance }} takes over 0.5 s to sync its write-ahead log. Move it to a faster, dedicated disk."
 
       - alert: ApiServerErrors
         expr: sum(rate(apiserver_request_total{code=~"5.."}[5m])) / sum(rate(apiserver_request_total[5m])) > 0.05
@@ -47,23 +47,23 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "No {{ $labels.job }} holds the lease. Read its journal on a node."
+          summary: "No {{ $labels.job }} instance holds the leader lease. Read its journal on a node."
 
       - alert: LoadBalancerNoBackend
         expr: sum by (instance) (haproxy_server_status{state="UP"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "HAProxy on {{ $labels.instance }} reaches no API server. `ha_load_balancer_status` has the last checks."
+          summary: "HAProxy on {{ $labels.instance }} has no healthy API server. `ha_load_balancer_status` shows the latest health checks."
 
-      # The first expiry in the chain from the certificate to its CA. With the default `validity`, the certificate of a host is
-      # renewed 121 days before it expires. Lower the threshold if your certificates are renewed later than it.
+      # Uses the earliest expiry in the certificate chain. With the default `validity`, a host's certificate is renewed 121 days
+      # before it expires. Lower the threshold if your certificates are renewed with less than 90 days left.
       - alert: CertificateExpires
         expr: probe_ssl_last_chain_expiry_timestamp_seconds - time() < 90 * 86400
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} or its CA expires within 90 days. `terraform plan` names it."
+          summary: "The certificate of {{ $labels.instance }} or its CA expires within 90 days. Run `terraform plan` to see which."
 
       # Without a verified chain, the alert above has no data.
       - alert: CertificateNotVerified
@@ -73,9 +73,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down, or its certificate is not valid. After a CA rotation, give Blackbox the new CA."
 
-      # An API server makes its loopback certificate when it starts. It lasts 1,096 days.
+      # An API server generates its loopback certificate at startup, and the certificate is valid for 1,096 days.
       - alert: ApiServerLoopbackExpires
         expr: time() - process_start_time_seconds{job="kube-apiserver"} > (1096 - 90) * 86400
         labels: { severity: warning }
         annotations:
-          summary: "The API server on {{ $labels.instance }} fails within 90 days unless it restarts. Restart one at a time."
+          summary: "The API server on {{ $labels.instance }} has a loopback certificate that expires within 90 days. Restart the API servers one at a time to renew it."

@@ -6,7 +6,7 @@ modules:
       tls: true
       tls_config: { ca_file: ca.crt }
 
-  # In TLS 1.3 a client has verified the server before it is asked for a certificate of its own, so this needs no access to etcd.
+  # In TLS 1.3, the client verifies the server before it has to send its own certificate, so this probe needs no etcd credentials.
   etcd:
     prober: tcp
     tcp:

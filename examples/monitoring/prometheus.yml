@@ -30,13 +30,13 @@ scrape_configs:
     static_configs:
       - targets: ["10.0.0.11:2381", "10.0.0.12:2381", "10.0.0.13:2381"]
 
-  # A token of its own, as this is plain HTTP.
+  # HAProxy gets a separate token, because it is sent over plain HTTP.
   - job_name: haproxy
     authorization: { credentials_file: haproxy-token }
     static_configs:
       - targets: ["10.0.0.11:8405", "10.0.0.12:8405"]
 
-  # Through a Blackbox exporter with `blackbox.yml`. Each probe leaves a line in the log of etcd, so they are rare.
+  # Probes through a Blackbox exporter with `blackbox.yml`. The interval is long because each probe adds a line to etcd's log.
   - job_name: certificates
     scrape_interval: 2m
     metrics_path: /probe

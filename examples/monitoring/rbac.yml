@@ -1,4 +1,4 @@
-# An account that may read /metrics and the health checks, and no object. Delete the Secret to revoke its token.
+# A service account that can read /metrics and the health checks, but no API objects. Delete the Secret to revoke its token.
 apiVersion: v1
 kind: ServiceAccount
 metadata: { name: prometheus, namespace: kube-system }

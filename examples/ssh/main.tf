@@ -1,10 +1,10 @@
-# A control plane on hosts with SSH: etcd and API servers on three or five of them, behind two load balancers that share a
-# virtual IP. Hosts need Linux with systemd; HAProxy and keepalived are installed by their package manager.
+# A control plane on hosts reached over SSH: etcd and API servers on three or five hosts, behind two load balancers that share a
+# virtual IP. The hosts need Linux with systemd. HAProxy and keepalived are installed with their package manager.
 #
 #     terraform init
 #     terraform apply -var-file=hosts.tfvars
 #
-# where hosts.tfvars has at least
+# where hosts.tfvars contains at least
 #
 #     hosts      = { a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13", lb1 = "10.0.0.21", lb2 = "10.0.0.22" }
 #     virtual_ip = "10.0.0.100/24"
@@ -30,7 +30,7 @@ provider "ha" {
 
   artifacts = { directory = var.artifacts_directory }
 
-  # The environment variable HA_TSIG_SECRET has the TSIG secret.
+  # The provider reads the TSIG secret from the environment variable HA_TSIG_SECRET.
   dns = var.dns_zone == null ? null : { rfc2136 = { servers = [var.dns_server], key_name = var.dns_key_name } }
 }
 
@@ -53,7 +53,7 @@ module "control_plane" {
   load_balancer_nodes = var.load_balancers
   virtual_ip          = { address = var.virtual_ip, router_id = var.router_id }
   dns_zone            = var.dns_zone
-  # Clients that connect to the address instead of the name verify it in the certificates, too.
+  # Add the virtual IP to the certificates, for clients that connect by address instead of by DNS name.
   extra_sans = [local.virtual_address]
 
   backup = {
@@ -68,7 +68,7 @@ module "control_plane" {
   deletion_protection = var.deletion_protection
 }
 
-# For kubectl on this machine. The credentials are valid for a day; an apply renews them.
+# A kubeconfig for kubectl on this machine. Its credentials are valid for a day, and an apply renews them.
 resource "ha_kubeconfig_file" "admin" {
   control_plane = module.control_plane.control_plane
   path          = coalesce(var.kubeconfig, abspath("${path.root}/kubeconfig"))

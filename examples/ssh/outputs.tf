@@ -1,10 +1,10 @@
 output "endpoint" {
-  description = "Where clients find the API."
+  description = "Address at which clients reach the Kubernetes API, as `host:port`."
   value       = module.control_plane.control_plane.endpoint
 }
 
 output "api_servers" {
-  description = "API servers by host name."
+  description = "Addresses of the API servers, keyed by host name."
   value       = module.control_plane.api_servers
 }
 
@@ -14,6 +14,6 @@ output "etcd_endpoints" {
 }
 
 output "kubeconfig" {
-  description = "File for kubectl: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
+  description = "Path of the kubeconfig file. Usage: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
   value       = ha_kubeconfig_file.admin.path
 }

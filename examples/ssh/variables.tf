@@ -1,34 +1,34 @@
 variable "name" {
-  description = "Name of the control plane, part of systemd units and paths on the hosts. It cannot change."
+  description = "Name of the control plane, used in the names of systemd units and in paths on the hosts. Cannot be changed after creation."
   type        = string
   default     = "prod"
 }
 
 variable "hosts" {
-  description = "IP address of each host, by a stable name: for SSH, and for the cluster itself."
+  description = "IP address of each host, keyed by a stable name. It is used both for SSH and for cluster traffic."
   type        = map(string)
 }
 
 variable "host_keys" {
-  description = "SSH host keys, `ssh-ed25519 AAAA…`, by host name. Set one to accept the new key of a reinstalled machine."
+  description = "SSH host keys (`ssh-ed25519 AAAA…`), keyed by host name. Add an entry to accept the new key of a reinstalled machine."
   type        = map(string)
   default     = {}
 }
 
 variable "members" {
-  description = "Names of the hosts that run an etcd member and an API server: one, three or five."
+  description = "Names of the one, three or five hosts that run an etcd member and an API server."
   type        = set(string)
   default     = ["a", "b", "c"]
 }
 
 variable "load_balancers" {
-  description = "Names of the hosts that run a load balancer: two or more in one network. They may be members as well."
+  description = "Names of the hosts that run a load balancer: at least two, in the same network. They can also be in `members`."
   type        = set(string)
   default     = ["lb1", "lb2"]
 }
 
 variable "virtual_ip" {
-  description = "A free IP address in the network of the load balancers, with its prefix length. One of them holds it."
+  description = "Unused IP address in the load balancers' network, with its prefix length. One load balancer at a time holds it."
   type        = string
 }
 
@@ -39,43 +39,43 @@ variable "router_id" {
 }
 
 variable "ssh_user" {
-  description = "SSH user: root, or one with sudo."
+  description = "SSH user: root, or a user who can run sudo."
   type        = string
   default     = "root"
 }
 
 variable "ssh_private_key_file" {
-  description = "Private key file. Default: the keys of the SSH agent."
+  description = "Path of the SSH private key. Default: the keys in the SSH agent."
   type        = string
   default     = null
 }
 
 variable "ssh_known_hosts_file" {
-  description = "File with the host keys. Default: `~/.ssh/known_hosts`."
+  description = "Path of the SSH known hosts file. Default: `~/.ssh/known_hosts`."
   type        = string
   default     = null
 }
 
 variable "dns_zone" {
-  description = "DNS zone in which `api` becomes the name of the control plane. Default: no DNS record, and clients use the virtual IP."
+  description = "DNS zone in which to create the record `api` for the control plane. Default: no DNS record, and clients use the virtual IP."
   type        = string
   default     = null
 }
 
 variable "dns_server" {
-  description = "Name server that accepts updates of the zone: an IP address with an optional port."
+  description = "Name server that accepts dynamic updates for the zone, as an IP address with an optional port."
   type        = string
   default     = null
 }
 
 variable "dns_key_name" {
-  description = "Name of the TSIG key for updates. The environment variable `HA_TSIG_SECRET` has its secret."
+  description = "Name of the TSIG key that signs DNS updates. Put its secret in the environment variable `HA_TSIG_SECRET`."
   type        = string
   default     = "ha"
 }
 
 variable "artifacts_directory" {
-  description = "Directory with the releases and their checksum files, uploaded from this machine. Default: hosts download them."
+  description = "Directory on this machine with the release files and their checksums, which are uploaded to the hosts. Default: the hosts download them."
   type        = string
   default     = null
 }
@@ -99,25 +99,25 @@ variable "kubernetes_version" {
 }
 
 variable "take_snapshot" {
-  description = "Any change takes a snapshot of etcd: `-var take_snapshot=before-the-upgrade`."
+  description = "Change this value to take an etcd snapshot, for example with `-var take_snapshot=before-the-upgrade`."
   type        = string
   default     = ""
 }
 
 variable "restore" {
-  description = "Restores etcd from a snapshot, as `restore` of the module: `{ generation = 1, directory = \"/srv/etcd-backups\", discard_current_data = true }`."
+  description = "Restores etcd from a snapshot. Passed to `restore` of the module, for example `{ generation = 1, directory = \"/srv/etcd-backups\", discard_current_data = true }`."
   type        = any
   default     = null
 }
 
 variable "lost_hosts" {
-  description = "Names of hosts that are gone permanently: neither a destroy nor a restore waits for them."
+  description = "Names of hosts that are permanently lost. A destroy or a restore does not wait for them."
   type        = set(string)
   default     = []
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster and the control plane."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed."
   type        = bool
   default     = true
 }

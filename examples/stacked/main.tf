@@ -43,13 +43,13 @@ module "control_plane" {
   deletion_protection = var.deletion_protection
 }
 
-# For kubectl on this machine. The credentials are valid for a day; an apply renews them.
+# A kubeconfig for kubectl on this machine. Its credentials are valid for a day, and an apply renews them.
 resource "ha_kubeconfig_file" "admin" {
   control_plane = module.control_plane.control_plane
   path          = coalesce(var.kubeconfig, abspath("${path.root}/kubeconfig"))
 }
 
 output "kubeconfig" {
-  description = "File for kubectl: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
+  description = "Path of the kubeconfig file. Usage: `kubectl --kubeconfig $(terraform output -raw kubeconfig) get namespaces`."
   value       = ha_kubeconfig_file.admin.path
 }

@@ -1,15 +1,15 @@
 variable "hosts" {
-  description = "IP address of each host, by a stable name."
+  description = "IP address of each host, keyed by a stable name."
   type        = map(string)
 
   validation {
     condition     = contains([3, 5, 7], length(var.hosts))
-    error_message = "`hosts` needs an odd number of hosts, three or more, to tolerate the loss of one."
+    error_message = "`hosts` must contain 3, 5 or 7 hosts, so that the cluster tolerates the loss of a host."
   }
 }
 
 variable "virtual_ip" {
-  description = "A free IP address in the network of the hosts, with its prefix length. One of them holds it."
+  description = "Unused IP address in the hosts' network, with its prefix length. One host at a time holds it."
   type        = string
 }
 
@@ -20,31 +20,31 @@ variable "router_id" {
 }
 
 variable "load_balancer_engine" {
-  description = "`haproxy` or `nginx`."
+  description = "Load balancer software: `haproxy` or `nginx`."
   type        = string
   default     = "haproxy"
 }
 
 variable "ssh_user" {
-  description = "SSH user: root, or one with sudo."
+  description = "SSH user: root, or a user who can run sudo."
   type        = string
   default     = "root"
 }
 
 variable "ssh_private_key_file" {
-  description = "Private key file. Default: the keys of the SSH agent."
+  description = "Path of the SSH private key. Default: the keys in the SSH agent."
   type        = string
   default     = null
 }
 
 variable "ssh_known_hosts_file" {
-  description = "File with the host keys. Default: `~/.ssh/known_hosts`."
+  description = "Path of the SSH known hosts file. Default: `~/.ssh/known_hosts`."
   type        = string
   default     = null
 }
 
 variable "artifacts_directory" {
-  description = "Directory with the releases and their checksum files, uploaded from this machine. Default: hosts download them."
+  description = "Directory on this machine with the release files and their checksums, which are uploaded to the hosts. Default: the hosts download them."
   type        = string
   default     = null
 }
@@ -56,13 +56,13 @@ variable "kubeconfig" {
 }
 
 variable "lost_hosts" {
-  description = "Names of machines that are gone permanently. Name a dead host here when you replace it."
+  description = "Names of hosts that are permanently lost. Add a dead host here when you replace it."
   type        = set(string)
   default     = []
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster and the control plane."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed."
   type        = bool
   default     = true
 }

@@ -1,6 +1,6 @@
-//! Every decoder of values, on any bytes: the JSON of a type, a line end, and the bytes.
+//! Fuzz target for all value decoders. The input is a type in JSON, a newline, and the bytes to decode.
 //!
-//! Whatever is decoded must be encodable again, and its bytes decode to what encodes to them.
+//! Every decoded value must be encodable, and decoding and encoding the result again must give the same bytes.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -12,29 +12,29 @@ use tfplugin::wire::{decode, decode_state, encode};
 fuzz_target!(|input: &[u8]| {
     let end = input.iter().position(|it| *it == b'\n').unwrap_or(input.len());
     let (json, rest) = input.split_at(end);
-    // Without a type there is still one that fits any value.
+    // Falls back to the dynamic type, which accepts any value.
     let ty = Type::from_json(json).unwrap_or(Type::Dynamic);
     let bytes = rest.get(1..).unwrap_or_default().to_vec();
     let msgpack = DynamicValue { msgpack: bytes.clone().into(), ..DynamicValue::default() };
     let json = DynamicValue { json: bytes.clone().into(), ..DynamicValue::default() };
     for value in [msgpack, json] {
         if let Ok(datum) = decode(Some(&value), &ty) {
-            survives(&datum, &ty);
+            assert_round_trip(&datum, &ty);
         }
     }
     if let Ok(state) = serde_json::from_slice(&bytes)
         && let Ok(datum) = decode_state(&state, &ty)
     {
-        survives(&datum, &ty);
+        assert_round_trip(&datum, &ty);
     }
     if let Ok(ty) = Type::from_json(&bytes) {
         assert_eq!(Type::from_json(&ty.to_json()).ok(), Some(ty));
     }
 });
 
-/// Bytes are compared, as a refinement that is too long is left out.
-fn survives(datum: &Datum, ty: &Type) {
-    let encoded = encode(datum, ty).expect("what was decoded is of its type");
-    let decoded = decode(Some(&encoded), ty).expect("what was encoded is a value");
+/// Asserts that the encoding is stable. Compares bytes instead of values, because the encoder omits refinements that are too long.
+fn assert_round_trip(datum: &Datum, ty: &Type) {
+    let encoded = encode(datum, ty).expect("a decoded value must be encodable");
+    let decoded = decode(Some(&encoded), ty).expect("an encoded value must be decodable");
     assert_eq!(encode(&decoded, ty).as_ref(), Ok(&encoded));
 }

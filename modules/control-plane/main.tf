@@ -1,4 +1,4 @@
-# Resources stand in the order in which an apply creates them, as Terraform prints the steps of a plan by line.
+# The resources are in the order in which an apply creates them, because Terraform sorts the steps of a plan by source line.
 
 # The etcd cluster.
 
@@ -115,7 +115,8 @@ resource "ha_control_plane" "this" {
   ca                = var.ca == null ? null : merge(var.ca, { private_key_wo = var.ca_private_keys_wo.control_plane })
   trust_previous_ca = var.trust_previous_ca
 
-  # Always an object: Terraform makes up all of one that is left out in a test with a mocked provider, also what is write-only.
+  # Always pass an object. If it is omitted in a test with a mocked provider, Terraform invents values for all its attributes,
+  # including the write-only ones.
   audit = merge(var.audit, {
     webhook = try([
       for it in [var.audit.webhook] : merge(it, { kubeconfig_wo = var.webhook_kubeconfigs_wo.audit }) if it != null
@@ -157,14 +158,14 @@ resource "ha_control_plane" "this" {
   timeouts            = var.control_plane_timeouts
 }
 
-# What clients connect to: the load balancer in front of the API servers, and its DNS record.
+# The load balancer in front of the API servers, and its DNS record.
 
 locals {
   endpoint_host = lower(regex("^(.+):[0-9]+$", var.endpoint)[0])
   endpoint_port = tonumber(regex("[0-9]+$", var.endpoint))
   dns_zone      = var.dns_zone == null ? "" : lower(trimsuffix(var.dns_zone, "."))
 
-  # What the DNS record points to.
+  # The addresses for the DNS record.
   addresses = var.dns_addresses == null ? one(ha_load_balancer.this[*].addresses) : tolist(var.dns_addresses)
 }
 
@@ -205,7 +206,7 @@ resource "ha_load_balancer" "this" {
 }
 
 locals {
-  # As /32 or /128, so that each address has one spelling.
+  # Addresses of the load balancer nodes that are not serving. `cidrhost` normalises each address, so that they can be compared.
   failed_addresses = [
     for address in flatten([
       for status in data.ha_load_balancer_status.this : [
@@ -222,7 +223,7 @@ resource "ha_dns_record" "this" {
   name = local.endpoint_host == local.dns_zone ? "@" : trimsuffix(local.endpoint_host, ".${local.dns_zone}")
   type = anytrue([for it in local.addresses : strcontains(it, ":")]) ? "AAAA" : "A"
   ttl  = var.dns_ttl
-  # If none serves, the fault may be on the way from here.
+  # If no node is serving, keep all addresses: the fault may be in the network between this machine and the nodes.
   records = [
     for it in local.addresses : it
     if !contains(local.failed_addresses, it) || length(local.failed_addresses) == length(var.load_balancer_nodes)
@@ -312,7 +313,8 @@ resource "ha_maintenance" "this" {
   depends_on = [ha_node_pool.this, ha_etcd_backup.this]
 }
 
-# The health of the layers that the API depends on. `access` holds no secret: `sensitive` keeps plans from printing it once more.
+# The health of etcd, the control plane and the load balancer. `access` contains no secrets: it is marked `sensitive` only so that
+# plans do not print it a second time.
 
 data "ha_etcd_status" "this" {
   cluster = sensitive(ha_etcd_cluster.this.access)

@@ -1,10 +1,10 @@
 output "etcd" {
-  description = "What other resources and ephemeral credentials need to use etcd. It holds no secret."
+  description = "Connection details of the etcd cluster, to pass to other resources and to `ha_etcd_client`. Contains no secrets."
   value       = ha_etcd_cluster.this.access
 }
 
 output "etcd_endpoints" {
-  description = "Client URLs of etcd, in the order of the member names."
+  description = "Client URLs of etcd, sorted by member name."
   value       = ha_etcd_cluster.this.endpoints
 }
 
@@ -14,12 +14,12 @@ output "etcd_ca_certificate" {
 }
 
 output "control_plane" {
-  description = "What other resources and ephemeral credentials need to use the control plane. It holds no secret."
+  description = "Connection details of the control plane, to pass to other resources such as `ha_kubeconfig`. Contains no secrets."
   value       = ha_control_plane.this.access
 }
 
 output "api_servers" {
-  description = "API servers by host name, each `address:port`."
+  description = "Addresses of the API servers as `address:port`, keyed by host name."
   value       = ha_control_plane.this.api_servers
 }
 
@@ -29,12 +29,12 @@ output "ca_certificate" {
 }
 
 output "ca_signing_requests" {
-  description = "Requests in PEM for the next CAs, where `ca` or `etcd_ca` has no key."
+  description = "PEM certificate signing requests for the next CAs of `control_plane` and `etcd`. A request is null unless the variable `ca` or `etcd_ca` is set without a private key."
   value       = { control_plane = ha_control_plane.this.ca_signing_request, etcd = ha_etcd_cluster.this.ca_signing_request }
 }
 
 output "oidc_kubeconfigs" {
-  description = "A kubeconfig for `kubectl oidc-login` by the URL of each issuer in `authentication.jwt`. It holds no secret."
+  description = "Kubeconfigs for `kubectl oidc-login`, keyed by the URL of each issuer in `authentication.jwt`. They contain no secrets."
   value = {
     for it in try(coalesce(var.authentication.jwt, []), []) : it.issuer.url => yamlencode({
       apiVersion      = "v1"
@@ -67,27 +67,27 @@ output "oidc_kubeconfigs" {
 }
 
 output "recovery_bundle" {
-  description = "The keys of the control plane, encrypted to `recovery_recipients`; null without any. Keep a copy elsewhere."
+  description = "Keys of the control plane, encrypted to `recovery_recipients`. Null if there are no recipients. Keep a copy outside the cluster."
   value       = ha_control_plane.this.recovery_bundle
 }
 
 output "load_balancer" {
-  description = "What other resources need to find the load balancer; null without one. It holds no secret."
+  description = "Connection details of the load balancer, to pass to other resources. Contains no secrets. Null if there is no load balancer."
   value       = one(ha_load_balancer.this[*].access)
 }
 
 output "addresses" {
-  description = "Where clients find the load balancer: the virtual IP, or the address of every node; null without one."
+  description = "IP addresses at which clients reach the load balancer: the virtual IP, or else the address of every node. Null if there is no load balancer."
   value       = one(ha_load_balancer.this[*].addresses)
 }
 
 output "dns_name" {
-  description = "DNS name of the record in `dns_zone`; null without one."
+  description = "Fully qualified name of the DNS record. Null if `dns_zone` is not set."
   value       = one(ha_dns_record.this[*].fqdn)
 }
 
 output "tolerated_failures" {
-  description = "How many hosts can fail now without an outage of the API: the lowest number of etcd, control plane and load balancer."
+  description = "Number of hosts that can currently fail without an API outage: the minimum over etcd, the control plane and the load balancer."
   value = min(
     data.ha_etcd_status.this.tolerated_failures,
     data.ha_control_plane_status.this.tolerated_failures,
@@ -96,7 +96,7 @@ output "tolerated_failures" {
 }
 
 output "problems" {
-  description = "What is wrong with etcd, the control plane and the load balancer now, one sentence each. Empty if all are healthy."
+  description = "Current problems of etcd, the control plane and the load balancer, one sentence each. Empty if all three are healthy."
   value = distinct(concat(
     data.ha_etcd_status.this.problems,
     data.ha_control_plane_status.this.problems,

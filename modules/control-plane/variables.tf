@@ -1,17 +1,19 @@
-# Hosts
+# `make docs` generates the tables in README.md from this file. Each comment that begins with two # signs becomes a heading.
+
+## Hosts
 
 variable "name" {
-  description = "Name of the control plane, part of systemd units and paths on the hosts. It cannot change."
+  description = "Name of the control plane, used in the names of systemd units and in paths on the hosts. Cannot be changed after creation."
   type        = string
 
   validation {
     condition     = can(regex("^[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?$", var.name))
-    error_message = "The name has 1 to 40 lower-case letters, digits and `-`, none of these at the ends."
+    error_message = "`name` must consist of 1 to 40 lower-case letters, digits and hyphens, and must not begin or end with a hyphen."
   }
 }
 
 variable "hosts" {
-  description = "All machines by a stable name, each as the `host` object of the provider: its address, and how SSH connects. Another key for the same machine only renames it; order never matters."
+  description = "Machines for etcd, the API servers and the load balancer, keyed by a stable name. Each value is a `host` object of the provider: the address and the SSH settings. Changing the key of a machine only renames it, and the order does not matter."
   type = map(object({
     address    = string
     port       = optional(number)
@@ -24,42 +26,42 @@ variable "hosts" {
 
   validation {
     condition     = 0 < length(var.hosts)
-    error_message = "`hosts` is empty. Name 1, 3, 5 or 7 hosts for etcd."
+    error_message = "`hosts` must not be empty. etcd needs 1, 3, 5 or 7 hosts."
   }
 }
 
 variable "addresses" {
-  description = "IP address that the cluster uses, by the name of the host, where it differs from `hosts[…].address`. Required where that is a DNS name."
+  description = "IP address that the cluster uses for a host, keyed by host name, if it differs from the SSH address in `hosts`. Required for a host whose SSH address is a DNS name."
   type        = map(string)
   default     = {}
   nullable    = false
 
   validation {
     condition     = length(setsubtract(keys(var.addresses), keys(var.hosts))) == 0
-    error_message = "Each key is a name in `hosts`."
+    error_message = "Every key of `addresses` must be a key of `hosts`."
   }
 }
 
-# etcd
+## etcd
 
 variable "etcd_version" {
-  description = "Version of etcd, such as `3.6.16`. Upgrades go one minor version at a time."
+  description = "Version of etcd, such as `3.6.16`. Upgrade by one minor version at a time."
   type        = string
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+$", var.etcd_version))
-    error_message = "The version has three numbers and no `v`, such as `3.6.16`."
+    error_message = "`etcd_version` must be three numbers without a leading `v`, such as `3.6.16`."
   }
 }
 
 variable "etcd_members" {
-  description = "Names in `hosts` of the machines that run an etcd member. Default: all."
+  description = "Names of the `hosts` that run an etcd member. Default: all hosts."
   type        = set(string)
   default     = null
 
   validation {
     condition     = var.etcd_members == null ? true : length(setsubtract(var.etcd_members, keys(var.hosts))) == 0
-    error_message = "Each member is a name in `hosts`."
+    error_message = "Every name in `etcd_members` must be a key of `hosts`."
   }
 }
 
@@ -70,86 +72,86 @@ variable "etcd_quota_backend_bytes" {
 }
 
 variable "etcd_data_dir" {
-  description = "Data directory of etcd, such as one on a separate disk. Default: `/var/lib/etcd/<name>`. It cannot change."
+  description = "Data directory of etcd, for example on a separate disk. Default: `/var/lib/etcd/<name>`. Cannot be changed after creation."
   type        = string
   default     = null
 }
 
 variable "etcd_wal_dir" {
-  description = "Directory of the write-ahead log, for a separate disk. Default: inside the data directory. It cannot change."
+  description = "Directory for etcd's write-ahead log, for example on a separate disk. Default: inside the data directory. Cannot be changed after creation."
   type        = string
   default     = null
 }
 
 variable "etcd_heartbeat_interval" {
-  description = "Time between two heartbeats of the etcd leader, such as `250ms` for hosts that are far apart. Default: `100ms`."
+  description = "Interval between heartbeats of the etcd leader. Raise it, for example to `250ms`, for hosts that are far apart. Default: `100ms`."
   type        = string
   default     = null
 }
 
 variable "etcd_election_timeout" {
-  description = "Time without a heartbeat until etcd elects another leader: at least five heartbeats. Default: `1s`."
+  description = "Time without a heartbeat after which etcd elects a new leader. Must be at least five heartbeat intervals; raise it for hosts that are far apart. Default: `1s`."
   type        = string
   default     = null
 }
 
 variable "etcd_metrics" {
-  description = "Where etcd serves metrics, without authentication: `loopback`, or `node` for the address of each member too. Default: `loopback`."
+  description = "Addresses on which etcd serves metrics, without authentication: `loopback`, or `node` to serve them on each member's address as well. Default: `loopback`."
   type        = string
   default     = null
 }
 
 variable "etcd_client_port" {
-  description = "Port of etcd for clients. Default: 2379. It cannot change."
+  description = "Port on which etcd serves clients. Default: 2379. Cannot be changed after creation."
   type        = number
   default     = null
 }
 
 variable "etcd_peer_port" {
-  description = "Port of etcd for its members. Default: 2380. It cannot change."
+  description = "Port for traffic between etcd members. Default: 2380. Cannot be changed after creation."
   type        = number
   default     = null
 }
 
 variable "etcd_metrics_port" {
-  description = "Port of etcd for metrics, plain HTTP. Default: 2381. It cannot change."
+  description = "Port on which etcd serves metrics over plain HTTP. Default: 2381. Cannot be changed after creation."
   type        = number
   default     = null
 }
 
 variable "etcd_auto_compaction_retention" {
-  description = "How much history etcd keeps, such as `1h`. Default: `0s`, which leaves compaction to the API servers."
+  description = "Period for which etcd keeps old revisions, such as `1h`. Default: `0s`, which leaves compaction to the API servers."
   type        = string
   default     = null
 }
 
 variable "etcd_extra_args" {
-  description = "More arguments of etcd, each `--flag=value`."
+  description = "Additional command-line arguments for etcd, each in the form `--flag=value`."
   type        = list(string)
   default     = null
 }
 
 variable "etcd_environment" {
-  description = "Environment variables of etcd."
+  description = "Environment variables for etcd."
   type        = map(string)
   default     = null
 }
 
 variable "etcd_environment_wo" {
-  description = "More environment variables of etcd, for secret values, which are in no state."
+  description = "Secret environment variables for etcd. They are not stored in the state. Requires `etcd_environment_wo_version`."
   type        = map(string)
   default     = null
   ephemeral   = true
 }
 
 variable "etcd_environment_wo_version" {
-  description = "1 or more with `etcd_environment_wo`. Raise it to send new values."
+  description = "Version of `etcd_environment_wo`, 1 or higher. Increase it to send new values to the hosts."
   type        = number
   default     = null
 }
 
 variable "etcd_certificates" {
-  description = "Lifetimes, key algorithm and additional names of the certificates of etcd. `ca_validity` and `key_algorithm` cannot change."
+  description = "Lifetimes, automatic renewal, key algorithm and additional subject alternative names of etcd's certificates. `ca_validity` and `key_algorithm` cannot be changed after creation."
   type = object({
     validity      = optional(string)
     extra_sans    = optional(list(string))
@@ -161,82 +163,82 @@ variable "etcd_certificates" {
 }
 
 variable "etcd_timeouts" {
-  description = "How long each operation on the etcd cluster may take, such as `{ update = \"2h\" }`."
+  description = "Timeouts for Terraform's operations on the etcd cluster, such as `{ update = \"2h\" }`."
   type        = object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) })
   default     = null
 }
 
-# Control plane
+## Control plane
 
 variable "kubernetes_version" {
-  description = "Version of Kubernetes, such as `1.34.4`. Upgrades go one minor version at a time."
+  description = "Version of Kubernetes, such as `1.34.4`. Upgrade by one minor version at a time."
   type        = string
 
   validation {
     condition     = can(regex("^[0-9]+\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
-    error_message = "The version has three numbers and no `v`, such as `1.34.4`."
+    error_message = "`kubernetes_version` must be three numbers without a leading `v`, such as `1.34.4`."
   }
 }
 
 variable "endpoint" {
-  description = "Where clients find the API: `host:port`, known before the first apply. The host becomes a name in the certificates; it need not resolve yet."
+  description = "Address at which clients reach the Kubernetes API, as `host:port`. It must be known before the first apply. The host is added to the API servers' certificates and does not have to resolve yet."
   type        = string
 
   validation {
     condition     = can(regex("^.+:[0-9]+$", var.endpoint))
-    error_message = "The endpoint has a host and a port, such as `api.example.test:6443`."
+    error_message = "`endpoint` must have the form `host:port`, such as `api.example.test:6443`."
   }
 }
 
 variable "control_plane_nodes" {
-  description = "Names in `hosts` of the machines that run an API server, controller manager and scheduler. Default: all."
+  description = "Names of the `hosts` that run an API server, a controller manager and a scheduler. Default: all hosts."
   type        = set(string)
   default     = null
 
   validation {
     condition     = var.control_plane_nodes == null ? true : length(setsubtract(var.control_plane_nodes, keys(var.hosts))) == 0
-    error_message = "Each node is a name in `hosts`."
+    error_message = "Every name in `control_plane_nodes` must be a key of `hosts`."
   }
 }
 
 variable "api_server_port" {
-  description = "Port of the API servers. Default: 6443. It cannot change."
+  description = "Port on which the API servers listen. Default: 6443. Cannot be changed after creation."
   type        = number
   default     = null
 }
 
 variable "service_cidrs" {
-  description = "IP ranges of services: one, or one of each family. Default: `10.96.0.0/12`. The second can be appended later; nothing else can change."
+  description = "IP ranges for Services: one range, or one IPv4 and one IPv6 range. Default: `10.96.0.0/12`. After creation, the only allowed change is to append the second range."
   type        = list(string)
   default     = null
 }
 
 variable "pod_cidrs" {
-  description = "IP ranges of pods: one, or one of each family. Default: `10.244.0.0/16`. The second can be appended later; nothing else can change."
+  description = "IP ranges for pods: one range, or one IPv4 and one IPv6 range. Default: `10.244.0.0/16`. After creation, the only allowed change is to append the second range."
   type        = list(string)
   default     = null
 }
 
 variable "cluster_domain" {
-  description = "DNS domain of services. Default: `cluster.local`. It cannot change."
+  description = "DNS domain of Services. Default: `cluster.local`. Cannot be changed after creation."
   type        = string
   default     = null
 }
 
 variable "service_account_issuer" {
-  description = "Issuer of service account tokens, an `https://` URL. Default: `https://kubernetes.default.svc.<cluster_domain>`. It cannot change."
+  description = "Issuer of service account tokens, an `https://` URL. Default: `https://kubernetes.default.svc.<cluster_domain>`. Cannot be changed after creation."
   type        = string
   default     = null
 }
 
 variable "etcd_prefix" {
-  description = "Prefix of the Kubernetes keys in etcd. Default: `/registry`. It cannot change."
+  description = "Prefix of the Kubernetes keys in etcd. Default: `/registry`. Cannot be changed after creation."
   type        = string
   default     = null
 }
 
 variable "api_server" {
-  description = "More arguments, each `--flag=value`, and environment variables of the API servers."
+  description = "Additional command-line arguments, each in the form `--flag=value`, and environment variables for the API servers."
   type = object({
     extra_args             = optional(list(string), [])
     environment            = optional(map(string), {})
@@ -247,7 +249,7 @@ variable "api_server" {
 }
 
 variable "controller_manager" {
-  description = "More arguments and environment variables of the controller managers."
+  description = "Additional command-line arguments and environment variables for the controller managers."
   type = object({
     extra_args             = optional(list(string), [])
     environment            = optional(map(string), {})
@@ -258,7 +260,7 @@ variable "controller_manager" {
 }
 
 variable "scheduler" {
-  description = "More arguments and environment variables of the schedulers."
+  description = "Additional command-line arguments and environment variables for the schedulers."
   type = object({
     extra_args             = optional(list(string), [])
     environment            = optional(map(string), {})
@@ -269,7 +271,7 @@ variable "scheduler" {
 }
 
 variable "component_environment_wo" {
-  description = "More environment variables of the components, for secret values, which are in no state. Needs `environment_wo_version` of the component; raise that to send new values."
+  description = "Secret environment variables for each component. They are not stored in the state. Set `environment_wo_version` in the component's variable, such as `api_server`, and increase it to send new values."
   type = object({
     api_server         = optional(map(string))
     controller_manager = optional(map(string))
@@ -281,7 +283,7 @@ variable "component_environment_wo" {
 }
 
 variable "feature_gates" {
-  description = "Feature gates of API server, controller manager and scheduler, such as `{ ContextualLogging = false }`."
+  description = "Feature gates for the API servers, controller managers and schedulers, such as `{ ContextualLogging = false }`."
   type        = map(bool)
   default     = null
 }
@@ -293,19 +295,19 @@ variable "enable_admission_plugins" {
 }
 
 variable "disable_admission_plugins" {
-  description = "Admission plugins to disable."
+  description = "Default admission plugins to disable."
   type        = set(string)
   default     = null
 }
 
 variable "audit_log" {
-  description = "Whether API servers write an audit log, to `/var/log/kubernetes-<name>/audit.log` on their node. Default: true."
+  description = "If `true`, each API server writes an audit log to `/var/log/kubernetes-<name>/audit.log` on its node. Default: `true`."
   type        = bool
   default     = null
 }
 
 variable "audit" {
-  description = "Audit policy in YAML, and how long audit logs are kept: `max_age` in days, `max_backups` in files, `max_size` of a file in MB. `webhook` gets the same events; its kubeconfig is in `webhook_kubeconfigs_wo`."
+  description = "Audit `policy` in YAML, and the retention of audit logs: `max_age` in days, `max_backups` as a number of files, and `max_size` of a file in MB. `webhook` sends the same events to a webhook, whose kubeconfig goes in `webhook_kubeconfigs_wo`."
   type = object({
     policy      = optional(string)
     max_age     = optional(number)
@@ -317,37 +319,37 @@ variable "audit" {
 }
 
 variable "encryption_at_rest" {
-  description = "How Secrets are encrypted in etcd: `secretbox`, `kms` or `none`. Default: `secretbox`. It cannot change from or to `none`."
+  description = "Encryption of Secrets in etcd: `secretbox`, `kms` to use the plugin in the variable `kms`, or `none` to store them unencrypted. Default: `secretbox`. Cannot be changed from or to `none`."
   type        = string
   default     = null
 }
 
 variable "kms" {
-  description = "A plugin of KMS v2 that you run on each node: the path of its socket, and how long a call may take."
+  description = "KMS v2 plugin that you run on each control plane node: the path of its socket and the timeout for calls to it."
   type        = object({ socket = string, timeout = optional(string) })
   default     = null
 }
 
 variable "rotations" {
-  description = "Generations of keys: raise a number to replace that key. Default: 1 each."
+  description = "Generation numbers of the control plane's keys and CAs. Increase a number to [rotate that key or CA](../../docs/guides/key-rotation.md). Default: 1 each."
   type        = object({ encryption_key = optional(number), service_account_key = optional(number), ca = optional(number), front_proxy_ca = optional(number) })
   default     = null
 }
 
 variable "trust_previous_service_account_key" {
-  description = "Whether tokens of earlier service account keys stay valid. Default: `true`."
+  description = "Set to `false` to invalidate the tokens that were signed with earlier service account keys. Default: `true`."
   type        = bool
   default     = null
 }
 
 variable "anonymous_paths" {
-  description = "API paths that need no credentials. Default: `/livez`, `/readyz` and `/healthz`; the health check of the load balancer needs `/readyz`."
+  description = "API paths that can be requested without credentials. Default: `/livez`, `/readyz` and `/healthz`. The load balancer's health check needs `/readyz`."
   type        = set(string)
   default     = null
 }
 
 variable "authentication" {
-  description = "How people log in with accounts that they have elsewhere: `jwt` has the OIDC issuers whose tokens API servers accept, in the terms of Kubernetes' `AuthenticationConfiguration`. `refuse_admin_group` refuses tokens that claim the group `ha:cluster-admins`."
+  description = "Login through external identity providers. `jwt` lists the OIDC issuers whose tokens the API servers accept, with the fields of Kubernetes' `AuthenticationConfiguration`. `refuse_admin_group` rejects tokens that claim the group `ha:cluster-admins`."
   type = object({
     jwt = optional(list(object({
       issuer = object({
@@ -376,14 +378,14 @@ variable "authentication" {
 }
 
 variable "oidc_scopes" {
-  description = "Scopes that `oidc_kubeconfigs` request in addition to `openid`. Some issuers, such as Dex, need `groups` too."
+  description = "Scopes that the kubeconfigs in the output `oidc_kubeconfigs` request in addition to `openid`. Some issuers, such as Dex, also need `groups`."
   type        = list(string)
   default     = ["email", "profile"]
   nullable    = false
 }
 
 variable "authorization" {
-  description = "Webhooks that API servers ask about what neither Node nor RBAC allows, in the terms of Kubernetes' `AuthorizationConfiguration`. Their kubeconfigs are in `webhook_kubeconfigs_wo`."
+  description = "Authorization webhooks, with the fields of Kubernetes' `AuthorizationConfiguration`. The API servers consult them for requests that neither the Node nor the RBAC authorizer allows. Their kubeconfigs go in `webhook_kubeconfigs_wo`."
   type = object({
     webhooks = optional(list(object({
       name                  = string
@@ -399,7 +401,7 @@ variable "authorization" {
 }
 
 variable "admission" {
-  description = "Pod Security Standards for the whole cluster, and configurations of admission plugins in YAML by plugin. A kubeconfig for their webhooks is in `webhook_kubeconfigs_wo`."
+  description = "Cluster-wide Pod Security Standards (`pod_security`), and YAML configurations of admission plugins, keyed by plugin name (`plugins`). The kubeconfig for the plugins' webhooks goes in `webhook_kubeconfigs_wo`."
   type = object({
     pod_security = optional(object({
       enforce                = optional(string)
@@ -416,7 +418,7 @@ variable "admission" {
 }
 
 variable "webhook_kubeconfigs_wo" {
-  description = "Kubeconfigs in YAML for webhooks, which are in no state: `authorization` by the names of webhooks, `admission`, and `audit`. Raise the `kubeconfig_wo_version` next to the webhook to send a new one."
+  description = "Kubeconfigs in YAML for the `authorization` webhooks (keyed by webhook name), the `admission` webhooks and the `audit` webhook. They are not stored in the state. Increase the webhook's `kubeconfig_wo_version` to send a new kubeconfig."
   type = object({
     authorization = optional(map(string), {})
     admission     = optional(string)
@@ -428,31 +430,31 @@ variable "webhook_kubeconfigs_wo" {
 }
 
 variable "tls_min_version" {
-  description = "Lowest TLS version that API server, controller manager and scheduler accept: `1.2` or `1.3`. Default: `1.2`."
+  description = "Minimum TLS version that the API servers, controller managers and schedulers accept: `1.2` or `1.3`. Default: `1.2`."
   type        = string
   default     = null
 }
 
 variable "tls_cipher_suites" {
-  description = "Cipher suites for TLS 1.2, by their names in Go. Default: those with authenticated encryption."
+  description = "TLS 1.2 cipher suites that the API servers, controller managers and schedulers accept, by their Go names. Default: the suites with authenticated encryption."
   type        = list(string)
   default     = null
 }
 
 variable "metrics" {
-  description = "Where controller managers and schedulers serve metrics: `loopback`, or `node` for the address of each node. Default: `loopback`."
+  description = "Address on which the controller managers and schedulers serve metrics: `loopback`, or `node` for each node's address. Default: `loopback`."
   type        = string
   default     = null
 }
 
 variable "serving_certificates" {
-  description = "Certificates of a public or company CA for further DNS names of the API. Their keys are in `serving_private_keys_wo`."
+  description = "[Your own certificates](../../docs/guides/certificates.md), from a public or company CA, for additional DNS names of the API. Their private keys go in `serving_private_keys_wo`."
   type        = list(object({ certificate = string, private_key_wo_version = number, names = optional(list(string)) }))
   default     = null
 }
 
 variable "serving_private_keys_wo" {
-  description = "Private keys of `serving_certificates` in PEM, in the same order. They are not in the state."
+  description = "PEM private keys of `serving_certificates`, in the same order. They are not stored in the state."
   type        = list(string)
   default     = []
   nullable    = false
@@ -460,20 +462,20 @@ variable "serving_private_keys_wo" {
 }
 
 variable "shutdown_delay" {
-  description = "How long an API server that stops still accepts connections while it reports not ready, so that load balancers notice. Default: `5s`."
+  description = "Time for which a stopping API server reports that it is not ready but still accepts connections, so that load balancers can take it out of rotation. Default: `5s`."
   type        = string
   default     = null
 }
 
 variable "extra_sans" {
-  description = "Names and IP addresses in the certificates of the API servers, in addition to those of the nodes and of `endpoint`."
+  description = "DNS names and IP addresses to add to the API servers' certificates. The nodes and `endpoint` are always included."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
 variable "control_plane_certificates" {
-  description = "Lifetimes and key algorithm of the certificates of Kubernetes; `extra_sans` adds to the variable of that name. `ca_validity` and `key_algorithm` cannot change."
+  description = "Lifetimes, automatic renewal and key algorithm of the Kubernetes certificates. The field `extra_sans` is appended to the variable `extra_sans`. `ca_validity` and `key_algorithm` cannot be changed after creation."
   type = object({
     validity      = optional(string)
     extra_sans    = optional(list(string), [])
@@ -486,39 +488,39 @@ variable "control_plane_certificates" {
 }
 
 variable "control_plane_timeouts" {
-  description = "How long each operation on the control plane may take, such as `{ update = \"3h\" }`."
+  description = "Timeouts for Terraform's operations on the control plane, such as `{ update = \"3h\" }`."
   type        = object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) })
   default     = null
 }
 
-# Load balancer
+## Load balancer
 
 variable "load_balancer_nodes" {
-  description = "Names in `hosts` of the machines that run the load balancer. Default: none, and no load balancer."
+  description = "Names of the `hosts` that run the load balancer. If it is empty, no load balancer is created."
   type        = set(string)
   default     = []
   nullable    = false
 
   validation {
     condition     = length(setsubtract(var.load_balancer_nodes, keys(var.hosts))) == 0
-    error_message = "Each node is a name in `hosts`."
+    error_message = "Every name in `load_balancer_nodes` must be a key of `hosts`."
   }
 }
 
 variable "load_balancer_port" {
-  description = "Port of the load balancer. Default: that of `endpoint`."
+  description = "Port on which the load balancer accepts clients. Default: the port in `endpoint`."
   type        = number
   default     = null
 }
 
 variable "load_balancer_metrics_port" {
-  description = "Port of the load balancer for metrics, plain HTTP on the address of each node. Default: no metrics."
+  description = "Port on which the load balancer serves metrics, over plain HTTP on each node's address. Default: no metrics."
   type        = number
   default     = null
 }
 
 variable "load_balancer_metrics_access" {
-  description = "Who may read the metrics of the load balancer: ranges of addresses, and the SHA-256 of a bearer token. Default: every client."
+  description = "Restricts access to the load balancer's metrics by client address (`cidrs`) and by bearer token (`token_sha256`, the SHA-256 digest of the token). Default: every client has access."
   type = object({
     cidrs        = optional(list(string))
     token_sha256 = optional(string)
@@ -527,14 +529,14 @@ variable "load_balancer_metrics_access" {
 }
 
 variable "load_balancer_install" {
-  description = "`package` installs the load balancer and keepalived from the distribution, `never` expects them to be installed."
+  description = "`package` installs the load balancer software and keepalived from the distribution's packages. `never` expects them to be installed already."
   type        = string
   default     = "package"
   nullable    = false
 
   validation {
     condition     = contains(["package", "never"], var.load_balancer_install)
-    error_message = "It is `package` or `never`."
+    error_message = "`load_balancer_install` must be `package` or `never`."
   }
 }
 
@@ -545,25 +547,25 @@ variable "load_balancer_engine" {
 }
 
 variable "load_balancer_bind_address" {
-  description = "IP address that the load balancer listens on. Default: the virtual IP, otherwise the address of each node."
+  description = "IP address on which the load balancer listens. Default: the virtual IP if there is one, otherwise each node's address."
   type        = string
   default     = null
 }
 
 variable "load_balancer_balance" {
-  description = "How the load balancer chooses an API server: `leastconn`, `roundrobin` or `source`. Default: `leastconn`."
+  description = "Algorithm by which the load balancer chooses an API server: `leastconn`, `roundrobin` or `source`. Default: `leastconn`."
   type        = string
   default     = null
 }
 
 variable "load_balancer_max_connections" {
-  description = "Maximum number of simultaneous connections of each load balancer. Default: 8000."
+  description = "Maximum number of simultaneous connections to each load balancer node. Default: 8000."
   type        = number
   default     = null
 }
 
 variable "load_balancer_health_check" {
-  description = "How the load balancer checks API servers, such as `{ interval = \"1s\", fall = 3 }`. It trusts the CA of the control plane."
+  description = "Settings of the load balancer's health check of the API servers, such as `{ interval = \"1s\", fall = 3 }`. The check trusts the control plane's CA."
   type = object({
     protocol      = optional(string)
     server_name   = optional(string)
@@ -590,13 +592,13 @@ variable "load_balancer_proxy_timeouts" {
 }
 
 variable "load_balancer_timeouts" {
-  description = "How long each operation on the load balancer may take, such as `{ update = \"1h\" }`."
+  description = "Timeouts for Terraform's operations on the load balancer, such as `{ update = \"1h\" }`."
   type        = object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) })
   default     = null
 }
 
 variable "virtual_ip" {
-  description = "IP address that keepalived moves between the load balancer nodes, with its prefix length, and the VRRP router ID, unique in the network."
+  description = "Virtual IP that keepalived moves between the load balancer nodes, of which there must be at least two. `address` includes the prefix length, and the VRRP `router_id` must be unique in the network."
   type = object({
     address            = string
     router_id          = number
@@ -608,49 +610,49 @@ variable "virtual_ip" {
 
   validation {
     condition     = var.virtual_ip == null || 2 <= length(var.load_balancer_nodes)
-    error_message = "`virtual_ip` needs two or more `load_balancer_nodes`."
+    error_message = "`virtual_ip` requires at least two `load_balancer_nodes`."
   }
 }
 
 variable "additional_virtual_ips" {
-  description = "IP addresses with their prefix lengths that are always where `virtual_ip` is, by a name of your choice. They are in the certificates of API servers."
+  description = "Additional IP addresses, each with its prefix length, that always move together with `virtual_ip`. The keys are names of your choice. The addresses are added to the API servers' certificates."
   type        = map(object({ address = string, interface = optional(string) }))
   default     = null
 
   validation {
     condition     = var.additional_virtual_ips == null || var.virtual_ip != null
-    error_message = "`additional_virtual_ips` needs `virtual_ip`."
+    error_message = "`additional_virtual_ips` requires `virtual_ip` to be set."
   }
 }
 
 variable "virtual_ip_interfaces" {
-  description = "Network interface of the virtual IP, by the name of the load balancer node. Default: `virtual_ip.interface`, otherwise the one that has the address of the node."
+  description = "Network interface for the virtual IP, keyed by load balancer node. Nodes that are not listed use `virtual_ip.interface` or, if that is not set, the interface that has the node's address."
   type        = map(string)
   default     = {}
   nullable    = false
 
   validation {
     condition     = length(setsubtract(keys(var.virtual_ip_interfaces), var.load_balancer_nodes)) == 0
-    error_message = "Each key is a name in `load_balancer_nodes`."
+    error_message = "Every key of `virtual_ip_interfaces` must be listed in `load_balancer_nodes`."
   }
 }
 
 variable "virtual_ip_priorities" {
-  description = "VRRP priority from 1 to 254, by the name of the load balancer node: the highest holds the virtual IP first. Default: by the order of the names."
+  description = "VRRP priority from 1 to 254, keyed by load balancer node. The node with the highest priority gets the virtual IP first. By default, the priorities follow the order of the node names."
   type        = map(number)
   default     = {}
   nullable    = false
 
   validation {
     condition     = length(setsubtract(keys(var.virtual_ip_priorities), var.load_balancer_nodes)) == 0
-    error_message = "Each key is a name in `load_balancer_nodes`."
+    error_message = "Every key of `virtual_ip_priorities` must be listed in `load_balancer_nodes`."
   }
 }
 
-# DNS record
+## DNS record
 
 variable "dns_zone" {
-  description = "DNS zone in which a record for the host of `endpoint` is created, by `dns` of the provider. Default: no record."
+  description = "DNS zone in which to create a record for the host name in `endpoint`, using the provider's `dns` settings. Default: no record is created."
   type        = string
   default     = null
 
@@ -659,28 +661,28 @@ variable "dns_zone" {
       lower(".${replace(var.endpoint, "/:[0-9]+$/", "")}"),
       lower(".${trimsuffix(var.dns_zone, ".")}"),
     )
-    error_message = "The host of `endpoint` is not in this zone."
+    error_message = "The host name in `endpoint` must be inside `dns_zone`."
   }
 }
 
 variable "dns_addresses" {
-  description = "IP addresses in the DNS record, all of one family. Default: those of the load balancer; set it for one that this module does not manage."
+  description = "IP addresses for the DNS record, either all IPv4 or all IPv6. Set it for a load balancer that this module does not manage. Default: the addresses of the module's load balancer."
   type        = set(string)
   default     = null
 
   validation {
     condition     = var.dns_addresses == null ? true : 0 < length(var.dns_addresses) && var.dns_zone != null
-    error_message = "`dns_addresses` needs one address or more, and `dns_zone`."
+    error_message = "`dns_addresses` must contain at least one address, and requires `dns_zone` to be set."
   }
 
   validation {
     condition     = var.dns_zone == null || var.dns_addresses != null || 0 < length(var.load_balancer_nodes)
-    error_message = "`dns_zone` needs `load_balancer_nodes` or `dns_addresses`."
+    error_message = "The DNS record in `dns_zone` has no address to point to. Set `load_balancer_nodes` or `dns_addresses`."
   }
 }
 
 variable "dns_omit_failed" {
-  description = "Without a virtual IP: each apply leaves load balancers out of the DNS record that do not serve, unless none does."
+  description = "If `true`, each apply leaves the load balancer nodes that are not serving out of the DNS record. If no node is serving, the record keeps all addresses. For load balancers without a virtual IP."
   type        = bool
   default     = false
   nullable    = false
@@ -693,71 +695,73 @@ variable "dns_ttl" {
 }
 
 variable "dns_on_conflict" {
-  description = "What happens to an existing DNS record of this name and type: `fail`, or `adopt`, which replaces it. Default: `fail`."
+  description = "Action if a DNS record of the same name and type already exists: `fail`, or `adopt` to replace it. Default: `fail`."
   type        = string
   default     = null
 }
 
 variable "dns_wait_for" {
-  description = "Which name servers must show a change before the apply ends: `primary` or `all`. Default: `primary`."
+  description = "Name servers that must serve the changed record before the apply finishes: the `primary`, or `all` name servers of the zone. Default: `primary`."
   type        = string
   default     = null
 }
 
 variable "dns_timeouts" {
-  description = "How long each operation on the DNS record may take, such as `{ create = \"10m\" }`."
+  description = "Timeouts for Terraform's operations on the DNS record, such as `{ create = \"10m\" }`."
   type        = object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) })
   default     = null
 }
 
-# Backup, recovery and deletion
+## CAs
 
 variable "ca" {
-  description = "A CA of your own for the API; `{}` asks for a signing request."
+  description = "Your own CA for the Kubernetes API. Its private key goes in `ca_private_keys_wo`. Set it to `{}` to get a signing request in the output `ca_signing_requests`. Default: the hosts generate a CA."
   type        = object({ certificate = optional(string), private_key_wo_version = optional(number) })
   default     = null
 }
 
 variable "trust_previous_ca" {
-  description = "`false` ends a rotation of the CAs of the control plane."
+  description = "Set to `false` to finish a rotation of the control plane's CAs, after which the previous CAs are no longer trusted. Default: `true`."
   type        = bool
   default     = null
 }
 
 variable "etcd_rotations" {
-  description = "Raise `ca` to replace the CA of etcd."
+  description = "Generation number of etcd's CA. Increase `ca` to rotate the CA. Default: 1."
   type        = object({ ca = optional(number) })
   default     = null
 }
 
 variable "etcd_ca" {
-  description = "A CA of your own for etcd."
+  description = "Your own CA for etcd, configured in the same way as `ca`. Default: the hosts generate a CA."
   type        = object({ certificate = optional(string), private_key_wo_version = optional(number) })
   default     = null
 }
 
 variable "etcd_trust_previous_ca" {
-  description = "`false` ends a rotation of the CA of etcd."
+  description = "Set to `false` to finish a rotation of etcd's CA, after which the previous CA is no longer trusted. Default: `true`."
   type        = bool
   default     = null
 }
 
 variable "etcd_clients_trust_new_ca" {
-  description = "States that control planes which cannot be reached have the new CA of etcd, or no longer exist."
+  description = "Set to `true` to finish a rotation of etcd's CA although a control plane that uses etcd is unreachable. This confirms that the control plane already trusts the new CA or no longer exists. Default: `false`."
   type        = bool
   default     = null
 }
 
 variable "ca_private_keys_wo" {
-  description = "Private keys of `ca` and `etcd_ca` in PEM. They are not in the state."
+  description = "PEM private keys of your own CAs: `control_plane` for the variable `ca`, and `etcd` for `etcd_ca`. They are not stored in the state."
   type        = object({ control_plane = optional(string), etcd = optional(string) })
   default     = {}
   nullable    = false
   ephemeral   = true
 }
 
+## Nodes and maintenance
+
 variable "nodes" {
-  description = "Machines that run pods, by their names in Kubernetes, each as in `hosts`."
+  description = "Worker machines, keyed by their Kubernetes node name. The values have the same fields as in `hosts`."
   type = map(object({
     address    = string
     port       = optional(number)
@@ -772,14 +776,14 @@ variable "nodes" {
 }
 
 variable "control_plane_as_nodes" {
-  description = "Makes the hosts of the API servers tainted nodes, so that these reach webhooks and aggregated APIs that run as pods."
+  description = "If `true`, the control plane hosts also join the cluster as tainted nodes, so that the API servers can reach webhooks and aggregated APIs that run in pods."
   type        = bool
   default     = false
   nullable    = false
 }
 
 variable "node_pool" {
-  description = "Settings of all nodes, as `ha_node_pool` has them. `labels` and `taints` are for `nodes` alone. Default of `version`: `kubernetes_version`."
+  description = "Settings for all Kubernetes nodes, with the same meaning as in `ha_node_pool`. `labels` and `taints` apply only to the workers in `nodes`. `version` defaults to `kubernetes_version`."
   type = object({
     version           = optional(string)
     labels            = optional(map(string))
@@ -807,7 +811,7 @@ variable "node_pool" {
 }
 
 variable "maintenance" {
-  description = "A `command`, a `reboot` or both on all hosts, one at a time, whenever `triggers` changes. The first apply with it does nothing."
+  description = "Runs a `command`, a `reboot` or both on all hosts, one host at a time, whenever `triggers` changes. The apply that first sets this variable runs nothing."
   type = object({
     triggers = map(string)
     command  = optional(list(string))
@@ -817,8 +821,10 @@ variable "maintenance" {
   default = null
 }
 
+## Backup, recovery and deletion
+
 variable "backup" {
-  description = "Snapshots of etcd that its hosts take on a cron `schedule`, into an object `store` of the provider or a `directory` of each host, and how many of them are kept. Any change of `triggers` takes one now. Default: no snapshots."
+  description = "Scheduled etcd snapshots. The etcd hosts take them on the cron `schedule` and save them in a `store` from the provider's `object_stores`, or in a `directory` on each host. `retention` sets how many are kept. Any change to `triggers` takes a snapshot immediately. Default: no snapshots."
   type = object({
     name        = optional(string, "backup")
     schedule    = string
@@ -840,7 +846,7 @@ variable "backup" {
 }
 
 variable "restore" {
-  description = "Replaces the data of etcd with a snapshot, once for each `generation`, as `restore` of `ha_etcd_cluster` does; API servers stop meanwhile. It may stay set afterwards."
+  description = "Restores etcd from a snapshot or a surviving member, once for each `generation`; see `restore` of `ha_etcd_cluster`. The API servers are stopped during the restore. The variable can stay set afterwards."
   type = object({
     generation           = number
     from                 = optional(string)
@@ -856,40 +862,40 @@ variable "restore" {
 }
 
 variable "lost_hosts" {
-  description = "Names of machines that are gone permanently: neither a destroy nor a restore waits for them."
+  description = "Names of hosts that are permanently lost. A destroy or a restore does not wait for them."
   type        = set(string)
   default     = []
   nullable    = false
 }
 
 variable "recovery_recipients" {
-  description = "Public keys of age, `age1…`, whose owners can decrypt the output `recovery_bundle`. While it is empty, a plan warns."
+  description = "age public keys (`age1…`) to which the output `recovery_bundle` is encrypted. Keep a copy of that output outside the cluster. Plans show a warning while the list is empty and Secrets are encrypted."
   type        = list(string)
   default     = []
   nullable    = false
 }
 
 variable "recover_from" {
-  description = "A copy of the output `recovery_bundle`: restores the keys once no host has them any more."
+  description = "A saved copy of the output `recovery_bundle`. The control plane's keys are restored from it if no host has them any more."
   type        = string
   default     = null
 }
 
 variable "deletion_protection" {
-  description = "Refuses to destroy the etcd cluster, the control plane and the node pools."
+  description = "If `true`, the etcd cluster, the control plane and the node pools cannot be destroyed."
   type        = bool
   default     = true
   nullable    = false
 }
 
 variable "on_destroy" {
-  description = "What a destroy does with data and keys: `keep` renames them on their host, `purge` deletes them."
+  description = "Handling of data and keys on destroy: `keep` renames them and leaves them on the hosts, `purge` deletes them."
   type        = string
   default     = "keep"
   nullable    = false
 
   validation {
     condition     = contains(["keep", "purge"], var.on_destroy)
-    error_message = "It is `keep` or `purge`."
+    error_message = "`on_destroy` must be `keep` or `purge`."
   }
 }

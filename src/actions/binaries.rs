@@ -1,4 +1,4 @@
-//! Installed binaries that came from another file than their source has now.
+//! Detection and replacement of installed binaries that differ from the file that their source now offers.
 //!
 //! The version that a binary prints does not prove that it is the right one: all Kubernetes binaries print the same. A host
 //! records the digest of the file that each binary came from, and this module compares that digest with the source.
@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use host::messages::{FactsReply, FactsRequest};
 use host::{HostError, Locked};
 use planner::artifacts::{Architecture, Digest, Project, Release};
-use planner::kubernetes::Component;
+use planner::control_plane::Component;
 
 use super::programs::Programs;
 use crate::engine::{Fleet, most_severe};
@@ -60,7 +60,7 @@ fn differs(facts: &FactsReply, release: &Release, expected: Digest) -> bool {
 impl Programs {
     /// Describes, as drift, the installed binaries of a version that contradict a checksum pinned for that version.
     ///
-    /// It asks no mirror. The caller treats such a version as not installed, so that the planner installs it again.
+    /// No mirror is contacted. The caller treats such a version as not installed, so that the planner installs it again.
     pub(super) fn pin_drift(
         &self,
         facts: &FactsReply,
@@ -76,7 +76,7 @@ impl Programs {
         })
     }
 
-    /// Installs binaries again where the source now has another file for them. Call it before a step starts these binaries.
+    /// Reinstalls binaries whose source now offers a different file. Call it before a step starts these binaries.
     ///
     /// Other hosts keep their binaries, so a source that has become wrong cannot damage a host that serves. If the source is
     /// unreachable or its file is refused, the installed binary stays: a repair must not depend on a mirror.
@@ -108,7 +108,7 @@ impl Programs {
                         tracing::warn!(
                             binary = release.name(),
                             reason,
-                            "its checksum is not known"
+                            "cannot read the published checksum; keeping the installed binary"
                         );
                     }
                 }
@@ -122,10 +122,10 @@ impl Programs {
         let binary = release.name();
         match self.install(host, release).await {
             Ok(()) => {
-                tracing::info!(host = %host.name(), binary, "replaced: its source has changed");
+                tracing::info!(host = %host.name(), binary, "replaced a binary because its source file changed");
             }
             Err(error @ HostError::Failed { .. }) => {
-                tracing::warn!(host = %host.name(), binary, %error, "the installed binary is kept");
+                tracing::warn!(host = %host.name(), binary, %error, "cannot replace a binary; keeping the installed one");
             }
             Err(lost) => return Err(lost),
         }

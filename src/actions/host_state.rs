@@ -1,4 +1,4 @@
-//! What a host remembers of an object next to its record: the journal that a planner reads.
+//! Journals: the progress that a host stores for a planner, next to the ownership record of a resource.
 
 use host::{HostError, Locked, messages};
 use serde::Serialize;
@@ -7,17 +7,18 @@ use serde::de::DeserializeOwned;
 use super::record_name;
 use crate::engine::record::Claim;
 
-/// The format of the notes.
+/// The format version of journals.
 const FORMAT: u32 = 1;
 
-/// What the notes of a kind of object are.
+/// A value that is stored as JSON among the records of a host.
 pub(super) trait Journal: Default + Serialize + DeserializeOwned {
-    /// What the notes are called among the records. Names of objects have no dot.
+    /// Returns the record name of the journal. It cannot collide with an ownership record, because resource names contain no dot.
     fn name(claim: &Claim) -> String {
         format!("{}.notes", record_name(claim))
     }
 
-    /// From the records of a host. None: they cannot be read, which is no absence.
+    /// Reads the journal from the records of a host. Returns the default if the host has no journal, and `None` if the journal is
+    /// unreadable.
     fn of(records: &[messages::Record], claim: &Claim) -> Option<Self> {
         let name = Self::name(claim);
         match records.iter().find(|it| it.name == name) {
@@ -27,12 +28,12 @@ pub(super) trait Journal: Default + Serialize + DeserializeOwned {
         }
     }
 
-    /// Writes them down.
+    /// Writes the journal to the host.
     async fn put(&self, host: &Locked, claim: &Claim) -> Result<(), HostError> {
         let name = Self::name(claim);
         let content = serde_json::to_vec_pretty(self).map_err(|err| HostError::Failed {
             host: host.name().clone(),
-            call: format!("put the record {name}"),
+            call: format!("write the record {name}"),
             reason: err.to_string(),
         })?;
         let record = messages::Record { name, format: FORMAT, content: content.into() };

@@ -1,52 +1,54 @@
-//! What several kinds of objects have in common about their hosts in a fleet.
+//! Helpers for the hosts of a fleet that several resource types share: keys of former hosts, and filters for the results of calls.
 
 use std::collections::BTreeMap;
 
+use host::HostError;
 use planner::host::MachineId;
 use planner::name::Name;
 
 use crate::engine::{Answers, chain};
 
-/// What an observation at a host reports whatever is to run there.
+/// The facts that the observation of a host provides for every resource type.
 pub trait SeenHost {
-    /// Whether something of the object is there.
+    /// Returns true if the host holds any part of this resource.
     fn is_ours(&self) -> bool;
-    /// Which machine it is.
+    /// Returns the machine ID of the host.
     fn machine(&self) -> &MachineId;
 }
 
-/// Before the keys of hosts that are not wanted any more. No key of a member or node has it.
-const FORMER: &str = "former/";
+/// The prefix of the fleet keys of hosts that are no longer configured. It cannot occur in the key of a member or node.
+const FORMER_PREFIX: &str = "former/";
 
-/// The key in the fleet of a host that this member or node had.
+/// Returns the fleet key for the previous host of the member or node `name`.
 pub fn former_key(name: &Name) -> String {
-    format!("{FORMER}{name}")
+    format!("{FORMER_PREFIX}{name}")
 }
 
-/// Whether a key in the fleet is that of a host that is not wanted any more.
+/// Returns true if the fleet key belongs to a host that is no longer configured.
 pub fn is_former(key: &str) -> bool {
-    key.starts_with(FORMER)
+    key.starts_with(FORMER_PREFIX)
 }
 
-/// What was seen, by key. What was not is logged.
+/// Returns the successful results by key, and drops the errors. The fleet has already logged the unreachable hosts.
 pub fn seen<T>(answers: Answers<T>) -> BTreeMap<String, T> {
-    let observation = |(key, answer): (String, Result<T, _>)| match answer {
+    let observation = |(key, answer): (String, Result<T, HostError>)| match answer {
         Ok(observation) => Some((key, observation)),
+        Err(HostError::Unreachable { .. }) => None,
         Err(error) => {
-            tracing::warn!(host = key, error = %chain(&error), "the host is not seen");
+            tracing::debug!(host = key, error = %chain(&error), "ignoring a host whose observation failed");
             None
         }
     };
     answers.into_iter().filter_map(observation).collect()
 }
 
-/// Those who answered, and why the others did not.
-pub fn parted<T>(answers: Answers<T>) -> (BTreeMap<String, T>, BTreeMap<String, String>) {
+/// Splits the results into the successful ones and the error messages of the others, both by key.
+pub fn split_answers<T>(answers: Answers<T>) -> (BTreeMap<String, T>, BTreeMap<String, String>) {
     let unreachable = unreachable(&answers);
     (seen(answers), unreachable)
 }
 
-/// What did not answer, and why.
+/// Returns the error message of each host on which the call failed, by key.
 pub fn unreachable<T>(answers: &Answers<T>) -> BTreeMap<String, String> {
     let unreachable = answers.iter().filter_map(|(key, it)| {
         let error = it.as_ref().err()?;

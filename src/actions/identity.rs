@@ -1,11 +1,11 @@
-//! Names that nothing else has.
+//! Random identifiers and random bytes.
 
 use rustls::crypto::aws_lc_rs;
 
-/// A random UUID (version 4 of RFC 9562).
+/// Generates a random UUID (version 4 of RFC 9562).
 ///
 /// # Errors
-/// The system has no randomness, in words.
+/// The system's random number generator failed.
 pub fn random_id() -> Result<String, String> {
     let mut bytes: [u8; 16] = random_bytes()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;
@@ -15,11 +15,13 @@ pub fn random_id() -> Result<String, String> {
     Ok(parts.join("-"))
 }
 
-/// Fit for a secret.
+/// Returns cryptographically secure random bytes.
 pub(super) fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
     let mut bytes = [0; N];
     let random = aws_lc_rs::default_provider().secure_random;
-    random.fill(&mut bytes).map_err(|_| "the system gives no random numbers".to_owned())?;
+    random
+        .fill(&mut bytes)
+        .map_err(|_| "the system's random number generator failed".to_owned())?;
     Ok(bytes)
 }
 

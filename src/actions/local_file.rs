@@ -1,23 +1,23 @@
-//! Files with secrets on the machine that runs Terraform: written as a whole or not at all, for their owner alone.
+//! Files with secrets on the machine that runs Terraform. They are written atomically, and only their owner can access them.
 #![expect(clippy::disallowed_methods, reason = "reads and writes files")]
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// What is at a path.
+/// The content and access mode of an existing file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalFile {
-    /// Whole.
+    /// The entire content.
     pub content: Vec<u8>,
-    /// Others than its owner may read or change it.
+    /// The file's mode grants access to users other than its owner.
     pub is_open: bool,
 }
 
-/// What is there. None: nothing does.
+/// Reads a file. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// It cannot be read, or is not a file.
+/// The path cannot be read, or is not a file.
 pub fn read_file(path: &Path) -> io::Result<Option<LocalFile>> {
     let content = match fs::read(path) {
         Ok(content) => content,
@@ -27,29 +27,25 @@ pub fn read_file(path: &Path) -> io::Result<Option<LocalFile>> {
     Ok(Some(LocalFile { content, is_open: is_open(&fs::metadata(path)?) }))
 }
 
-/// Writes a file where none is. Missing directories are made, for their owner alone.
+/// Creates a new file, and any missing parent directories. Only the owner can access them.
 ///
 /// # Errors
-/// There is one already, or it cannot be written.
+/// The file already exists, or cannot be written.
 pub fn create_file(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(directory) = path.parent().filter(|it| !it.as_os_str().is_empty()) {
         make_directory(directory)?;
     }
-    by_temporary(path, content, |new| fs::hard_link(new, path).and_then(|()| fs::remove_file(new)))
+    write_atomically(path, content, |new| {
+        fs::hard_link(new, path).and_then(|()| fs::remove_file(new))
+    })
 }
 
-/// Writes a file in the place of the one that is there, if any.
-///
-/// # Errors
-/// It cannot be written.
+/// Writes a file atomically, replacing any existing file.
 pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    by_temporary(path, content, |new| fs::rename(new, path))
+    write_atomically(path, content, |new| fs::rename(new, path))
 }
 
-/// Removes a file, if it is there.
-///
-/// # Errors
-/// It cannot be removed.
+/// Removes a file if it exists.
 pub fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(err) if err.kind() != io::ErrorKind::NotFound => Err(err),
@@ -57,8 +53,8 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     }
 }
 
-/// No reader ever sees half of it: it is written under another name first.
-fn by_temporary(
+/// Writes a temporary file next to `path`, then calls `put` to move it into place, so that no reader sees partial content.
+fn write_atomically(
     path: &Path,
     content: &[u8],
     put: impl FnOnce(&Path) -> io::Result<()>,
@@ -70,7 +66,7 @@ fn by_temporary(
     let new = path.with_file_name(new);
     let written = write(&new, content).and_then(|()| put(&new));
     if written.is_err() {
-        // What it was written for has failed: that is reported.
+        // Ignore a failed cleanup: the error of the write is the one to report.
         let _ = fs::remove_file(&new);
     }
     written
@@ -137,7 +133,7 @@ mod tests {
         let found = read_file(&path).unwrap().unwrap();
         assert_eq!(found, LocalFile { content: b"three".to_vec(), is_open: true });
         let names = fs::read_dir(path.parent().unwrap()).unwrap().count();
-        assert_eq!(names, 1, "something is left next to it");
+        assert_eq!(names, 1, "a temporary file was left behind");
         remove_file(&path).unwrap();
         remove_file(&path).unwrap();
         assert_eq!(read_file(&path).unwrap(), None);

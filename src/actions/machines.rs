@@ -1,5 +1,5 @@
-//! [Hosts in memory](FakeHost) with [`SimulatedPrograms`], for tests: every change is counted, may fail, and
-//! is a moment from which everything can continue once more.
+//! [In-memory hosts](FakeHost) with [`SimulatedPrograms`], for tests. Every change is logged, can be made to fail, and can be saved as a
+//! checkpoint from which a test resumes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Deref, DerefMut};
@@ -12,31 +12,31 @@ use tokio_util::sync::CancellationToken;
 
 use testkit::hosts::{Around, Failure, FakeHost};
 
-/// Hosts by the addresses by which the provider reaches them.
+/// In-memory hosts, by the address at which the provider reaches them.
 pub(crate) type Hosts = BTreeMap<String, FakeHost>;
 
-/// What runs on hosts in memory.
+/// A simulation of the services that run on in-memory hosts.
 pub(crate) trait SimulatedPrograms: Clone + Default + Send + 'static {
-    /// Continues to where everything is by now.
+    /// Updates the simulation to match the state of the hosts at the time `now`.
     fn advance(&mut self, hosts: &Hosts, now: Instant);
 
-    /// All but numbers of processes and times, for comparison.
+    /// Describes the state without process IDs and times, for comparing two states.
     fn picture(&self) -> String;
 
-    /// What must never happen and did.
+    /// Returns the recorded violations of safety invariants.
     fn violations(&mut self) -> &mut Vec<String>;
 
-    /// Why processes have ended, oldest first.
+    /// Returns the reasons why processes exited, oldest first.
     fn ends(&self) -> &[String];
 
-    /// A connection to a port of a host. None: no process listens there.
+    /// Connects to a port of a host. Returns `None` if no process listens there.
     fn connect(machines: &Arc<Machines<Self>>, at: &str, address: &str) -> Option<DuplexStream>;
 
-    /// A change of a host was asked for, in these words, and is done.
+    /// Notifies the simulation of a change to a host that takes effect. `_what` is the description of the change.
     fn done(&mut self, _what: &str) {}
 }
 
-/// Hosts, and what runs on them.
+/// In-memory hosts, and the simulated services that run on them.
 pub(crate) struct Machines<P> {
     pub(crate) hosts: Hosts,
     state: Mutex<State<P>>,
@@ -45,7 +45,7 @@ pub(crate) struct Machines<P> {
 
 struct State<P> {
     programs: P,
-    /// What was asked to change, of hosts and binaries alike, in order.
+    /// Descriptions of all requested changes to hosts and services, in order.
     changes: Vec<String>,
     failure: Option<(usize, Failure)>,
     /// The number of a change, and the token that is cancelled at it.
@@ -53,7 +53,7 @@ struct State<P> {
     checkpoints: Option<Vec<Checkpoint<P>>>,
 }
 
-/// Everything as it was at one moment, and what was asked next.
+/// A copy of all hosts and services just before a change, with the description of that change.
 #[derive(Clone)]
 pub(crate) struct Checkpoint<P> {
     hosts: Hosts,
@@ -61,7 +61,7 @@ pub(crate) struct Checkpoint<P> {
     pub(crate) next: String,
 }
 
-/// The binaries as they are now.
+/// A lock guard for the simulated services.
 pub(crate) struct Programs<'a, P>(MutexGuard<'a, State<P>>);
 
 impl<P> Deref for Programs<'_, P> {
@@ -79,7 +79,7 @@ impl<P> DerefMut for Programs<'_, P> {
 }
 
 impl<P: SimulatedPrograms> Machines<P> {
-    /// With these addresses, and nothing on them.
+    /// Creates empty hosts with these addresses.
     pub(crate) fn new(addresses: &[&str]) -> Arc<Self> {
         let host = |it: &&str| ((*it).to_owned(), FakeHost::new(it));
         Self::with(addresses.iter().map(host).collect(), P::default())
@@ -106,12 +106,12 @@ impl<P: SimulatedPrograms> Machines<P> {
         &self.hosts[address]
     }
 
-    /// For a pool of connections.
+    /// Returns the hosts by address, in the form that a connection pool takes.
     pub(crate) fn fakes(&self) -> HashMap<String, FakeHost> {
         self.hosts.iter().map(|(at, it)| (at.clone(), it.clone())).collect()
     }
 
-    /// The call after `count` more changes fails, on whatever host or binary.
+    /// Makes the change after `count` more changes fail, whichever host or service it affects.
     pub(crate) fn fails_after(&self, count: usize, failure: Failure) {
         let mut state = self.state();
         let count = state.changes.len() + count;
@@ -125,18 +125,19 @@ impl<P: SimulatedPrograms> Machines<P> {
         token
     }
 
-    /// Stands for everything as it is now. None: a change is still to fail, so what comes next is another scenario.
+    /// Returns a digest of the current state. Returns `None` while a failure is still pending, because equal states could then continue
+    /// differently.
     pub(crate) fn picture(&self) -> Option<[u8; 32]> {
         let mut state = self.state();
         state.failure.is_none().then(|| self.checkpoint(&mut state, "").picture())
     }
 
-    /// From now on every moment before a change is kept.
+    /// Starts saving a checkpoint before every change.
     pub(crate) fn keep_checkpoints(&self) {
         self.state().checkpoints = Some(Vec::new());
     }
 
-    /// Those that were kept, and the present one.
+    /// Returns the saved checkpoints followed by one of the current state, and stops saving checkpoints.
     pub(crate) fn checkpoints(&self) -> Vec<Checkpoint<P>> {
         let now = self.checkpoint(&mut self.state(), "the end");
         let mut checkpoints = self.state().checkpoints.take().unwrap_or_default();
@@ -144,34 +145,34 @@ impl<P: SimulatedPrograms> Machines<P> {
         checkpoints
     }
 
-    /// What was asked to change, of hosts and binaries alike, in order.
+    /// Returns the descriptions of all requested changes to hosts and services, in order.
     pub(crate) fn changes(&self) -> Vec<String> {
         self.state().changes.clone()
     }
 
-    /// What must never happen and did.
+    /// Returns the recorded violations of safety invariants.
     pub(crate) fn violations(&self) -> Vec<String> {
         self.programs().violations().clone()
     }
 
-    /// Why processes have ended, oldest first.
+    /// Returns the reasons why processes exited, oldest first.
     pub(crate) fn ends(&self) -> Vec<String> {
         self.programs().ends().to_vec()
     }
 
-    /// After something that a test did to hosts: what was broken by it is no violation.
+    /// Clears the recorded violations. Call it after a test has damaged hosts on purpose.
     pub(crate) fn forgive(&self) {
         self.programs().violations().clear();
     }
 
-    /// The binaries, as they are by now.
+    /// Updates the simulated services to the current time, and locks them.
     pub(crate) fn programs(&self) -> Programs<'_, P> {
         let mut state = self.state();
         state.programs.advance(&self.hosts, Instant::now());
         Programs(state)
     }
 
-    /// A change is asked for. How it fails, if it does.
+    /// Logs a requested change. Returns the failure to inject into it, if any.
     pub(crate) fn change(&self, what: String) -> Option<Failure> {
         let mut state = self.programs().0;
         if state.checkpoints.is_some() {
@@ -206,7 +207,7 @@ impl<P: SimulatedPrograms> Machines<P> {
 }
 
 impl<P: SimulatedPrograms> Checkpoint<P> {
-    /// Stands for everything that makes a difference, for comparison.
+    /// Returns a digest of the hosts and services, for comparing two checkpoints.
     pub(crate) fn picture(&self) -> [u8; 32] {
         let mut all = Sha256::new();
         for host in self.hosts.values() {
@@ -216,7 +217,7 @@ impl<P: SimulatedPrograms> Checkpoint<P> {
         all.finalize()
     }
 
-    /// Everything continues from there; the client that was connected is not any more.
+    /// Creates new machines in the state of this checkpoint, without any open connection.
     pub(crate) fn resume(&self) -> Arc<Machines<P>> {
         let hosts = self.hosts.iter().map(|(at, it)| (at.clone(), it.fork())).collect();
         Machines::with(hosts, self.programs.clone())

@@ -1,4 +1,4 @@
-//! The maintenance of hosts: what is seen of them and of their cluster, and how each step is done.
+//! Rolling maintenance of hosts: observation of the hosts and their cluster, and execution of the maintenance planner's steps.
 #![expect(clippy::disallowed_methods, reason = "waits for hosts by the clock")]
 
 use std::collections::BTreeMap;
@@ -11,51 +11,51 @@ use host::{File, HostError, Locked};
 use planner::Next;
 use planner::maintenance::{Action, Facts, Observed, Phase, Step, Unhealthy, next};
 use planner::name::ClusterName;
-use planner::pool::Cordon;
-use planner::pool::node::{Drainer, Node};
+use planner::node_pool::Cordon;
+use planner::node_pool::node::{Drainer, Node};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::control_plane::Session;
 use super::host_state::Journal;
-use super::kubernetes::Session;
-use super::pool::{DrainPolicy, drain, nodes, update_node};
-use super::{balancer, etcd, kubernetes, parted};
+use super::node_pool::{DrainPolicy, drain, nodes, update_node};
+use super::{control_plane, etcd, load_balancer, split_answers};
 use crate::engine::record::Claim;
 use crate::engine::{Fleet, Run, World};
 
-/// What its lock and its notes are called.
+/// The resource kind in the names of the maintenance lock and journal.
 pub const KIND: &str = "maintenance";
 const UNIT: &str = "ha-maintenance.service";
-/// For a cluster that is found unhealthy, which an apply may have just repaired.
+/// Maximum wait for a cluster that is unhealthy at the start. An apply may have just repaired it.
 const FIRST_LIMIT: Duration = Duration::from_mins(1);
-/// For a host to boot and to serve.
+/// Maximum wait for a host to boot and serve again.
 const RETURN_LIMIT: Duration = Duration::from_mins(20);
 const STATUS_LIMIT: Duration = Duration::from_secs(20);
-/// For starting the services of a host after the run has failed or was interrupted.
+/// Timeout for starting the services of a host after the run has failed or was interrupted.
 const RESUME_LIMIT: Duration = Duration::from_mins(2);
 
-/// What is done, and the cluster that has to stay healthy.
+/// The maintenance to perform, and the cluster that must stay healthy meanwhile.
 #[derive(Debug)]
 pub struct RunConfig {
-    /// Stands for this maintenance, also in the apply that continues it.
+    /// The identifier of this maintenance. An apply that resumes the maintenance uses the same identifier.
     pub id: String,
-    /// The keys of the fleet, in their order.
+    /// The fleet keys of the hosts, in the order in which they are maintained.
     pub order: Vec<String>,
-    /// Empty: none.
+    /// The command to run on each host. Empty if there is none.
     pub command: Vec<String>,
-    /// After the command.
+    /// True if each host reboots after the command.
     pub reboots: bool,
-    /// How nodes are drained.
+    /// The policy for draining nodes.
     pub drain: DrainPolicy,
-    /// The control plane.
+    /// The session with the control plane.
     pub session: Session,
-    /// Its etcd cluster.
+    /// The etcd cluster of the control plane, and its hosts.
     pub etcd: (etcd::Access, Fleet),
-    /// Name, id and hosts of its load balancer.
+    /// The name, ID and hosts of the control plane's load balancer.
     pub balancer: Option<(ClusterName, String, Fleet)>,
 }
 
-/// What a host remembers of its last maintenance.
+/// The journal in which a host stores the progress of its last maintenance.
 #[derive(Debug, Default, Serialize, Deserialize)]
 enum Note {
     #[default]
@@ -80,12 +80,12 @@ fn claim() -> Claim {
 struct HostObservation {
     facts: Facts,
     boot_id: String,
-    /// Those that it has, in the order in which they stop.
+    /// The enabled units of the host, in the order in which they are stopped.
     units: Vec<String>,
     node: Option<Node>,
 }
 
-/// The world of one run.
+/// A maintenance during one run. It implements [`World`] for the maintenance planner.
 #[derive(Debug)]
 pub struct Maintenance<'a> {
     fleet: &'a mut Fleet,
@@ -96,7 +96,7 @@ pub struct Maintenance<'a> {
 }
 
 impl<'a> Maintenance<'a> {
-    /// Nothing is checked yet.
+    /// Creates the maintenance without contacting any host.
     pub fn new(fleet: &'a mut Fleet, config: RunConfig, run: &'a Run) -> Self {
         Self {
             fleet,
@@ -126,7 +126,8 @@ impl<'a> Maintenance<'a> {
 }
 
 impl RunConfig {
-    /// As each ends, keepalived hands over the virtual IP, the API server leaves the load balancers, and etcd transfers leadership.
+    /// Lists the units in the order in which they are stopped. On stopping, keepalived hands over the virtual IP, the API server leaves
+    /// the load balancers, and etcd transfers leadership.
     fn units(&self) -> Vec<String> {
         let front = self
             .balancer
@@ -166,7 +167,7 @@ impl RunConfig {
         let runs = units().all(|it| ["active", "activating"].contains(&it.active.as_str()));
         let node = nodes
             .iter()
-            .find(|it| it.machine().is_some_and(|it| it.0 == reply.machine_id))
+            .find(|node| node.machine().is_some_and(|it| it.0 == reply.machine_id))
             .cloned();
         Ok(HostObservation {
             facts: Facts {
@@ -186,11 +187,11 @@ impl RunConfig {
         if !etcd::status(&self.etcd.1, &self.etcd.0, by()).await.is_healthy {
             return Some("`ha_etcd_status` is not `healthy`");
         }
-        if !kubernetes::status(&self.session.fleet, &self.session.access, by()).await.is_ready {
+        if !control_plane::status(&self.session.fleet, &self.session.access, by()).await.is_ready {
             return Some("`ha_control_plane_status` is not `ready`");
         }
         let (name, id, fleet) = self.balancer.as_ref()?;
-        let report = balancer::status(fleet, name, id, STATUS_LIMIT).await;
+        let report = load_balancer::status(fleet, name, id, STATUS_LIMIT).await;
         let serves = report.nodes.values().all(|it| it.serves)
             && report.backends.values().all(|it| it.state == "UP");
         (!serves).then_some("`ha_load_balancer_status` has a node or backend that does not serve")
@@ -211,7 +212,7 @@ impl RunConfig {
             start(host, seen).await?;
             let HostError::Failed { host: called, .. } = error else { return Err(error) };
             let reason = format!(
-                "its services run again, and a node stays cordoned. `journalctl -u {UNIT}` ends with:\n{}",
+                "the command failed. The host's services were started again; if the host is a node, it stays cordoned. `journalctl -u {UNIT}` ends with:\n{}",
                 host.logs(UNIT, 15).await?.trim_end()
             );
             return Err(HostError::Failed {
@@ -226,7 +227,8 @@ impl RunConfig {
         if !self.reboots {
             return Ok(());
         }
-        // The answer may go with the host. Until it is gone, it would look like one that has not rebooted.
+        // The reboot may cut off the reply. Wait for the connection to close, because until then the host looks as if it had not
+        // rebooted.
         let asked =
             execute(host, &["systemctl", "--no-block", "reboot"].map(str::to_owned), by).await;
         let limit = by.min(Instant::now() + RETURN_LIMIT);
@@ -237,7 +239,7 @@ impl RunConfig {
     }
 }
 
-/// As a unit, so that it outlives the connection and has a log.
+/// Runs a command as a systemd unit, so that it survives a lost connection and has a log.
 async fn execute(host: &Locked, command: &[String], by: Instant) -> Result<(), HostError> {
     let content = render_command(command).into_bytes();
     host.put(File {
@@ -270,7 +272,7 @@ impl World for Maintenance<'_> {
         let answers = self.fleet.each(async |key, host| {
             config.observe(key, &host, listed.as_deref().unwrap_or_default()).await
         });
-        let (observations, unreachable) = parted(answers.await);
+        let (observations, unreachable) = split_answers(answers.await);
         let serves = |it: &HostObservation| {
             it.facts.runs
                 && it

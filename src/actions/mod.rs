@@ -1,9 +1,10 @@
-//! Observe and perform: the only layer that asks a host for what a domain wants. What several resources need is here.
+//! The actions layer, which observes hosts and performs the planners' steps on them. Each resource kind has a folder, and the files next
+//! to these folders hold shared code.
 
 pub mod backup;
-pub mod balancer;
 mod binaries;
 pub mod ca_rotation;
+pub mod control_plane;
 pub mod dns;
 pub mod etcd;
 #[cfg(test)]
@@ -13,28 +14,28 @@ pub mod health;
 mod host_state;
 mod hosts;
 mod identity;
-mod installed;
-pub mod kubernetes;
+mod installed_versions;
+pub mod load_balancer;
 pub mod local_file;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a program knows since when it runs")]
 pub(crate) mod machines;
 pub mod maintenance;
-mod own;
-mod own_files;
+pub mod node_pool;
+mod owned_files;
+mod owned_resource;
 mod ownership;
-pub mod pool;
 pub mod programs;
 mod renewal;
 mod services;
 mod signing;
 
-pub use self::hosts::{SeenHost, former_key, is_former, parted, seen, unreachable};
+pub use self::hosts::{SeenHost, former_key, is_former, seen, split_answers, unreachable};
 pub use self::identity::random_id;
-pub use self::own::OwnedResource;
-pub use self::own_files::remove_own_files;
+pub use self::owned_files::remove_own_files;
+pub use self::owned_resource::OwnedResource;
 pub use self::ownership::{
-    Marker, Recorded, Unrecorded, begun_before, record_name, recorded, write_record,
+    Marker, Recorded, Unrecorded, interrupted_creation_id, record_name, recorded, write_record,
 };
 pub use self::services::{Act, Running, remove_service, run_service, stamp, stamp_path};
 pub use self::signing::Issued;

@@ -1,4 +1,4 @@
-//! Whose a host is, by its own report.
+//! Ownership records, which tell which resource a host belongs to.
 
 use std::fmt;
 
@@ -6,41 +6,41 @@ use host::{Host, HostError, Locked, messages};
 
 use crate::engine::record::{Claim, FORMAT, Record, RecordError};
 
-/// The record that a host has for one kind of object and one name. Planners see it as an `Owner`.
+/// The ownership record that a host has for one resource kind and name. Planners see it as an `Owner`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Recorded {
-    /// It has answered, and has no record.
+    /// The host answered, and has no such record.
     #[default]
     Absent,
-    /// A creation of this object stopped partway.
+    /// The record belongs to this resource, whose creation was interrupted.
     OursUnfinished(Record),
-    /// This object's.
+    /// The record belongs to this resource, and its creation is complete.
     Ours(Record),
-    /// Another party's, in words: "the etcd_cluster "prod" with the id 6f…".
+    /// The record belongs to another resource, described as in `the etcd_cluster "prod" with the id 6f…`.
     Other(String),
-    /// A later provider's; the format of its record.
+    /// A later provider version wrote the record, in this format version.
     Newer(u32),
 }
 
 impl Recorded {
-    /// From the records that a host has reported.
+    /// Finds and classifies the record for `claim` among the records of a host.
     pub fn of(records: &[messages::Record], claim: &Claim) -> Self {
         let name = record_name(claim);
         let Some(stored) = records.iter().find(|it| it.name == name) else { return Self::Absent };
         let record = match Record::parse(stored.format, &stored.content) {
             Ok(record) => record,
             Err(RecordError::Newer(format)) => return Self::Newer(format),
-            // That is no proof of absence: an administrator has to look.
+            // An unreadable record does not prove that the host is free. An administrator has to inspect it.
             Err(error) => {
                 let why = Chain(&error);
-                return Self::Other(format!("an object whose record cannot be read: {why}"));
+                return Self::Other(format!("a resource whose record cannot be read: {why}"));
             }
         };
         let is_ours = if let Some(id) = &claim.id {
-            // An id is never given twice, so it decides, whatever the name is now.
+            // IDs are unique, so the ID decides even if the name has changed.
             record.kind == claim.kind && record.id == *id
         } else {
-            // One that is complete was finished by this very run, or is another party's.
+            // A complete record belongs to another resource, unless this run has completed it.
             let is_given = claim.given.as_ref() == Some(&record.id);
             let is_namesake = record.kind == claim.kind && record.name == claim.name;
             is_namesake && (!record.complete || is_given)
@@ -55,7 +55,7 @@ impl Recorded {
         }
     }
 
-    /// The record, where it is ours.
+    /// Returns the record if it belongs to this resource.
     pub fn record(&self) -> Option<&Record> {
         match self {
             Self::OursUnfinished(record) | Self::Ours(record) => Some(record),
@@ -64,17 +64,17 @@ impl Recorded {
     }
 }
 
-/// What the record of an object contains, no matter who has made it: one of this kind and name.
+/// The ID and completeness of a host's record for a resource kind and name, whichever resource owns it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// The id that it was given.
+    /// The resource ID in the record.
     pub id: String,
-    /// Whether its creation came to an end.
+    /// True if the creation of the resource was completed.
     pub is_complete: bool,
 }
 
 impl Marker {
-    /// From the records that a host has reported. None: there is none that can be read.
+    /// Reads the marker from the records of a host. Returns `None` if the record is missing or unreadable.
     pub fn of(records: &[messages::Record], claim: &Claim) -> Option<Self> {
         let name = record_name(claim);
         let stored = records.iter().find(|it| it.name == name)?;
@@ -83,16 +83,18 @@ impl Marker {
     }
 }
 
-/// The id of a creation that stopped partway: one that some host keeps unfinished, if there is a choice the one that
-/// another host has finished. A creation that continues with it also recognises what was finished.
-pub fn begun_before<'a>(markers: impl IntoIterator<Item = &'a Marker>) -> Option<&'a str> {
+/// Returns the ID of an interrupted creation, which is an ID in an unfinished record. Prefers an ID that is complete on another host, so
+/// that the resumed creation also recognises the hosts that were finished.
+pub fn interrupted_creation_id<'a>(
+    markers: impl IntoIterator<Item = &'a Marker>,
+) -> Option<&'a str> {
     let markers: Vec<_> = markers.into_iter().collect();
     let unfinished = markers.iter().filter(|it| !it.is_complete).map(|it| it.id.as_str());
     let is_finished = |id: &str| markers.iter().any(|it| it.is_complete && it.id == id);
     unfinished.min_by_key(|id| (!is_finished(id), *id))
 }
 
-/// An error and its sources.
+/// A wrapper that displays an error followed by its sources.
 struct Chain<'a>(&'a dyn std::error::Error);
 
 impl fmt::Display for Chain<'_> {
@@ -101,7 +103,7 @@ impl fmt::Display for Chain<'_> {
     }
 }
 
-/// What the record of an object is called on its hosts. Kinds have no `-`, so no two are called alike.
+/// Returns the name of a resource's record on its hosts. Names are unambiguous because kinds contain no `-`.
 pub fn record_name(claim: &Claim) -> String {
     called(&claim.kind, &claim.name)
 }
@@ -110,32 +112,32 @@ pub(super) fn called(kind: &str, name: &str) -> String {
     format!("{kind}-{name}")
 }
 
-/// Why a host knows nothing of an object that is to be imported.
+/// The reason why a host cannot provide the record of a resource to import.
 #[derive(Debug, thiserror::Error)]
 pub enum Unrecorded {
-    /// It could not be asked.
-    #[error("it could not be asked for its record")]
+    /// The request for the records failed.
+    #[error("the request for the host's records failed")]
     Unasked(#[source] HostError),
-    /// It has no such record, but those of other objects, in words.
-    #[error("it has no record of that name{}", List(.0))]
+    /// The host has no such record. The list describes the resources that it has records of.
+    #[error("the host has no record with that name{}", List(.0))]
     Absent(Vec<String>),
-    /// A later provider wrote it, or it is damaged.
-    #[error("its record cannot be read")]
+    /// The record is damaged, or a later provider version wrote it.
+    #[error("the record cannot be read")]
     Unreadable(#[source] RecordError),
-    /// Its creation has not come to its end.
-    #[error("the creation of it was stopped partway, with the id {0}")]
+    /// The creation of the resource with this ID was interrupted.
+    #[error("an apply was interrupted while creating the resource with the id {0}")]
     Unfinished(String),
 }
 
-/// What a host reports of the object of this kind and name, for an import: only hosts know it.
+/// Reads the record of the resource with this kind and name from a host, for an import.
 ///
 /// # Errors
-/// It does not answer, has no such record, or one that reports no whole object.
+/// The host does not answer, or the record is missing, unreadable or unfinished.
 pub async fn recorded(host: &Host, kind: &str, name: &str) -> Result<Record, Unrecorded> {
     let own = called(kind, name);
     let mut found = host.records(&[&own]).await.map_err(Unrecorded::Unasked)?;
     if found.is_empty() {
-        // A record of another party that is damaged is not in the way of one that is there.
+        // Read all records only now, so that a damaged record of another resource cannot block the import.
         found = host.records(&[]).await.map_err(Unrecorded::Unasked)?;
     }
     reported(&found, &own)
@@ -149,33 +151,30 @@ fn reported(records: &[messages::Record], own: &str) -> Result<Record, Unrecorde
     if record.complete { Ok(record) } else { Err(Unrecorded::Unfinished(record.id)) }
 }
 
-/// Whose record it is, by its name. Notes next to a record have a dot in theirs.
+/// Describes the resource that a record belongs to. Returns `None` for journals, whose names contain a dot.
 fn object(record: &messages::Record) -> Option<String> {
     let (kind, name) = record.name.split_once('-').filter(|(_, name)| !name.contains('.'))?;
     Some(format!("{kind} {name:?}"))
 }
 
-/// What else there is, if anything.
+/// The end of the error message for a missing record, which lists the host's other resources.
 struct List<'a>(&'a [String]);
 
 impl fmt::Display for List<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            [] => f.write_str(", and none of any other object"),
-            objects => write!(f, "; it has those of {}", objects.join(", ")),
+            [] => f.write_str(", and no record of any other resource"),
+            objects => write!(f, "; it has records of {}", objects.join(", ")),
         }
     }
 }
 
-/// Writes the record of the object that `claim` names.
-///
-/// # Errors
-/// As every call.
+/// Writes the ownership record of the resource that `claim` names.
 pub async fn write_record(host: &Locked, claim: &Claim, record: &Record) -> Result<(), HostError> {
     let name = record_name(claim);
     let text = record.print().map_err(|err| HostError::Failed {
         host: host.name().clone(),
-        call: format!("put the record {name}"),
+        call: format!("write the record {name}"),
         reason: err.to_string(),
     })?;
     host.put_record(messages::Record { name, format: FORMAT, content: text.into() }).await?;
@@ -193,10 +192,10 @@ mod tests {
         let check = |markers: &[(&str, bool)], expected: Option<&str>| {
             let marker = |it: &(&str, bool)| Marker { id: it.0.to_owned(), is_complete: it.1 };
             let markers: Vec<_> = markers.iter().map(marker).collect();
-            assert_eq!(begun_before(&markers), expected, "{markers:?}");
+            assert_eq!(interrupted_creation_id(&markers), expected, "{markers:?}");
         };
         check(&[], None);
-        // All are finished: whose they are, only an import can express.
+        // All records are complete, so only an import can adopt them.
         check(&[("1", true), ("1", true)], None);
         check(&[("1", false), ("1", true)], Some("1"));
         check(&[("1", false), ("2", false), ("2", true)], Some("2"));
@@ -239,7 +238,7 @@ mod tests {
         let half = record("1", false).print().unwrap();
         assert_eq!(check(&[stored(1, half.clone())], None), "unfinished");
         assert_eq!(check(&[stored(1, half.clone())], Some("1")), "unfinished");
-        // This run has finished it.
+        // This run has completed the record.
         assert_eq!(check(&[stored(1, record("3", true).print().unwrap())], None), "ours");
         let other = "the etcd_cluster \"prod\" with the id 1";
         assert_eq!(check(&[stored(1, mine.clone())], Some("2")), other);
@@ -247,7 +246,11 @@ mod tests {
         assert_eq!(check(&[stored(1, mine.clone())], None), other);
         assert_eq!(check(&[stored(9, mine)], Some("1")), "newer: 9");
         let broken = check(&[stored(1, "{".to_owned())], Some("1"));
-        assert!(broken.starts_with("an object whose record cannot be read: it is not a record: "));
+        assert!(
+            broken.starts_with(
+                "a resource whose record cannot be read: its contents are malformed: "
+            )
+        );
     }
 
     #[test]
@@ -271,25 +274,25 @@ mod tests {
         };
         let (whole, own) = (record(true), "etcd_cluster-prod");
         check(&[stored("etcd_cluster-a", 7, ""), stored(own, 1, &whole)], "1");
-        check(&[], "it has no record of that name, and none of any other object");
+        check(&[], "the host has no record with that name, and no record of any other resource");
         let others = ["control_plane-prod", "etcd_cluster-a-b", "etcd_cluster-a-b.notes"];
         check(
             &others.map(|it| stored(it, 1, &whole)),
-            "it has no record of that name; it has those of control_plane \"prod\", etcd_cluster \"a-b\"",
+            "the host has no record with that name; it has records of control_plane \"prod\", etcd_cluster \"a-b\"",
         );
         check(
             &[stored(own, 1, &record(false))],
-            "the creation of it was stopped partway, with the id 1",
+            "an apply was interrupted while creating the resource with the id 1",
         );
         check(
             &[stored(own, 9, &whole)],
-            "its record cannot be read: it has format 9, and this provider reads up to 1: use a later provider",
+            "the record cannot be read: it has format version 9, but this provider supports only up to 1: upgrade the provider",
         );
         let damaged = reported(&[stored(own, 1, "{")], own).unwrap_err();
         assert!(
             Chain(&damaged)
                 .to_string()
-                .starts_with("its record cannot be read: it is not a record")
+                .starts_with("the record cannot be read: its contents are malformed")
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Binaries of releases, brought to hosts next to their other versions: what all projects have in common.
+//! Download, verification and installation of release binaries, shared by all projects. Versions are installed side by side.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,14 +20,14 @@ use crate::engine::chain;
 /// The longest wait for a checksum file that a run can continue without.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where the binaries of a project come from.
+/// The source and download method for the binaries of one project.
 #[derive(Debug)]
 pub struct Programs {
     /// URLs and checksums.
     pub source: Source,
-    /// Who gets them from there.
+    /// The way in which release files get to the hosts.
     pub by: By,
-    /// For what this machine fetches.
+    /// The proxy and CA bundle for downloads on the machine that runs Terraform.
     pub route: Route,
     /// The checksum files that this run has read.
     pub checksum_files: ChecksumFiles,
@@ -37,34 +37,34 @@ pub struct Programs {
 #[derive(Debug, Default)]
 pub struct ChecksumFiles(Mutex<HashMap<String, Result<String, String>>>);
 
-/// Who gets files.
+/// The way in which release files get to the hosts.
 #[derive(Debug)]
 pub enum By {
-    /// They lie in a directory of this machine, and are uploaded.
+    /// The files are uploaded from a directory on the machine that runs Terraform.
     Directory(PathBuf),
-    /// This machine downloads each of them once in a run, and uploads it.
+    /// The machine that runs Terraform downloads each file once per run, and uploads it.
     Here(Downloads),
-    /// Each host downloads.
+    /// Each host downloads the files itself.
     Host {
-        /// Empty: none. May hold a password.
+        /// The proxy URL, which may contain a password. Empty for a direct connection.
         proxy: String,
-        /// PEM. Empty: those that the host trusts.
+        /// The trusted CAs in PEM. If empty, the host's own trust store is used.
         ca_bundle: String,
     },
 }
 
-/// Files that were downloaded in this run, in memory alone, each proven by its digest.
+/// An in-memory cache of the files that this run has downloaded and verified, by digest.
 #[derive(Default)]
 pub struct Downloads(Mutex<HashMap<Digest, Bytes>>);
 
 impl Downloads {
     async fn get(&self, located: &Located, digest: Digest, route: &Route) -> Result<Bytes, String> {
-        // Hosts that need the same file wait for the one who fetches it.
+        // The lock is held during the download, so that hosts that need the same file do not fetch it again.
         let mut files = self.0.lock().await;
         if let Some(file) = files.get(&digest) {
             return Ok(file.clone());
         }
-        tracing::info!(file = located.file, "is downloaded");
+        tracing::info!(file = located.file, "downloading a release file");
         let file =
             fetch::file(&located.url, route, digest.bytes()).await.map_err(|it| chain(&it))?;
         files.insert(digest, file.clone());
@@ -91,7 +91,7 @@ impl Programs {
             version.parse().ok().zip(architecture).ok_or_else(|| HostError::Failed {
                 host: host.name().clone(),
                 call: format!("install version {version}"),
-                reason: "nothing is released for its architecture".to_owned(),
+                reason: "there is no release for the architecture of the host".to_owned(),
             })?;
         for release in releases(parsed, architecture) {
             self.install(host, &release).await?;
@@ -99,11 +99,10 @@ impl Programs {
         Ok(())
     }
 
-    /// Installs a release, which nothing runs yet. Nothing is installed whose digest is another, or whose binaries print
-    /// another version.
+    /// Installs a release without starting it. A file with the wrong digest is refused, as is a binary that reports the wrong version.
     ///
     /// # Errors
-    /// It cannot be had, or is not what it should be.
+    /// The file or its checksum cannot be fetched, or the verification fails.
     pub async fn install(&self, host: &Locked, release: &Release) -> Result<(), HostError> {
         let failed = |reason: String| HostError::Failed {
             host: host.name().clone(),
@@ -122,7 +121,7 @@ impl Programs {
         let artifact = message(&Artifact::new(release, &located, digest));
         let from = match &self.by {
             By::Directory(directory) => directory.join(&located.file).display().to_string(),
-            // What comes after it may be a token.
+            // The query string may contain a token, so it is left out of error messages.
             By::Here(_) | By::Host { .. } => {
                 located.url.split('?').next().unwrap_or_default().to_owned()
             }
@@ -147,7 +146,7 @@ impl Programs {
         })
     }
 
-    /// Returns the checksum that the source has for a release, or why it is not known within a short timeout.
+    /// Returns the checksum that the source has for a release. Fails if the checksum file cannot be read within a short timeout.
     pub(super) async fn checksum(&self, release: &Release) -> Result<Digest, String> {
         let located = self.source.locate(release);
         let url = match located.checksum {
@@ -166,16 +165,17 @@ impl Programs {
         find(&text?, &located.file).map_err(|it| it.to_string())
     }
 
-    /// The file of checksums: next to the files, where these lie in a directory.
+    /// Downloads the checksum file at `url`. If the release files come from a local directory, reads it from that directory instead.
     async fn published(&self, url: &str) -> Result<String, String> {
         let By::Directory(directory) = &self.by else {
             return fetch::text(url, &self.route).await.map_err(|it| chain(&it));
         };
         let file = directory.join(url.rsplit('/').next().unwrap_or_default());
         let read = tokio::fs::read(&file).await;
-        let bytes = read.map_err(|err| format!("{} cannot be read here: {err}", file.display()))?;
+        let bytes =
+            read.map_err(|err| format!("cannot read the local file {}: {err}", file.display()))?;
         formats::text::decode_lossy(&bytes)
-            .ok_or_else(|| format!("{} is no text file", file.display()))
+            .ok_or_else(|| format!("{} is not a text file", file.display()))
     }
 }
 

@@ -12,19 +12,19 @@ use sha256::Sha256;
 
 use super::{Act, Running, remove_service, run_service, stamp, stamp_path};
 
-/// How it is to be.
+/// The desired state of the renewal service on one host.
 pub(super) struct Renewal<'a> {
-    /// `etcd-prod`
+    /// The resource whose certificates are renewed, such as `etcd-prod`.
     pub(super) of: String,
-    /// What stands before each path of a local host.
+    /// The prefix of every path on a local host. Empty for other hosts.
     pub(super) root: &'a str,
-    /// Where the host keeps binaries.
+    /// The directory in which the host keeps binaries.
     pub(super) binaries: &'a str,
-    /// None: there is to be no such service.
+    /// The settings of the service, or `None` if the service should not exist.
     pub(super) settings: Option<Settings>,
 }
 
-/// What a host needs for it.
+/// The change that brings the renewal service of a host to its desired state.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     None,
@@ -55,7 +55,7 @@ impl Renewal<'_> {
         if self.root.is_empty() {
             it.after = vec!["time-sync.target".to_owned()];
             it.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
-            // To read the key that it asks etcd with.
+            // Needed to read the private key with which the service connects to etcd.
             it.capabilities = Some(vec!["CAP_DAC_READ_SEARCH".to_owned()]);
         } else {
             it.arguments.push(self.root.to_owned());
@@ -63,7 +63,7 @@ impl Renewal<'_> {
         Definition::new(it).map(|it| render_inline(&it)).map_err(|it| it.to_string())
     }
 
-    /// It is as it is to be while it runs with these settings, and with the agent of this provider.
+    /// Returns the change that the host needs. The service is up to date if it runs with these settings and with this provider's agent.
     pub(super) async fn observe(&self, host: &Host, hosts: &Hosts) -> Result<Change, HostError> {
         let unit = self.unit();
         let path = format!("/etc/systemd/system/{unit}");
@@ -96,7 +96,8 @@ impl Renewal<'_> {
 }
 
 impl Change {
-    /// The service belongs to the certificates: the step that renews them sets it up.
+    /// Marks valid certificates as due if the service needs a change, because the step that issues certificates also sets up the
+    /// service.
     pub(super) fn judge(&self, certificates: Certificates) -> Certificates {
         match (self, certificates) {
             (Self::Install { .. } | Self::Remove { .. }, Certificates::Good) => Certificates::Due,
@@ -104,13 +105,13 @@ impl Change {
         }
     }
 
-    /// As the end of a sentence of `drift`.
+    /// Describes the change as a line of `drift`, without the host name.
     pub(super) fn drift(&self) -> Option<String> {
         match self {
             // The health check reports a service that only needs a start.
             Self::None | Self::Install { is_outdated: false, .. } => None,
             Self::Install { unit, .. } => Some(format!("{unit} is missing or outdated")),
-            Self::Remove { unit } => Some(format!("{unit} is not wanted")),
+            Self::Remove { unit } => Some(format!("{unit} is installed but no longer needed")),
         }
     }
 

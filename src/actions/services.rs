@@ -1,4 +1,4 @@
-//! A service and the files that it reads: whether it runs as they report, and making it so.
+//! Starting, restarting and removal of systemd services, and the stamps that record which configuration a service runs with.
 
 use formats::service::environment_path;
 use planner::host::Unit;
@@ -8,30 +8,30 @@ use host::messages::service_request::Action;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError, Locked};
 
-/// How a service comes to run with its present files.
+/// The action that makes a service use its current files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// It starts now, and whenever the host does.
+    /// Start the service now, and enable it at boot.
     Start,
-    /// It starts again.
+    /// Restart the service.
     Restart,
-    /// It reads its files again.
+    /// Make the running service reload its files.
     Reload,
 }
 
-/// What runs of a service.
+/// The observed state of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Running {
-    /// It runs.
+    /// The unit is active.
     pub runs: bool,
-    /// It was started, or made to read them, since its files are as they are wanted.
+    /// The service was last started or reloaded with the desired files.
     pub is_current: bool,
-    /// Its unit is there.
+    /// The unit file is loaded.
     pub has_unit: bool,
 }
 
 impl Running {
-    /// From facts that have the unit and the file of [`stamp_path`].
+    /// Reads the state from `facts`, which must include the unit and the file at [`stamp_path`].
     pub fn of(facts: &FactsReply, unit: &str, stamp: &[u8; 32]) -> Self {
         let seen = facts.units.iter().find(|it| it.name == unit);
         let path = stamp_path(unit);
@@ -45,7 +45,7 @@ impl Running {
     }
 }
 
-/// What a unit is by the word of the service manager. Whether what runs serves is for itself to report.
+/// Converts the systemd state of a unit. An active unit counts as starting, because only the service itself can report that it is ready.
 pub(super) fn state(unit: &messages::Unit) -> Unit {
     match (unit.load.as_str(), unit.active.as_str()) {
         (_, "active" | "activating" | "reloading") => Unit::Starting,
@@ -54,11 +54,11 @@ pub(super) fn state(unit: &messages::Unit) -> Unit {
     }
 }
 
-/// Stands for everything that a service reads when it starts.
+/// Returns a digest of the paths and contents of the files that a service reads when it starts.
 pub fn stamp(files: &[File]) -> [u8; 32] {
     let mut all = Sha256::new();
     for file in files {
-        // So that no byte moves from one to the next.
+        // Length prefixes keep the boundaries between the parts unambiguous.
         for part in [file.path.as_bytes(), &file.content] {
             all.update((part.len() as u64).to_le_bytes());
             all.update(part);
@@ -67,19 +67,16 @@ pub fn stamp(files: &[File]) -> [u8; 32] {
     all.finalize()
 }
 
-/// Where it is noted what a service was started with. systemd forgets that its unit changed as soon as it has read it,
-/// and never knew the other files; clocks of hosts may jump. So it is written down.
+/// Returns the path of the file that stores the stamp that a service was started with. The provider needs its own record: systemd
+/// forgets that a unit changed once it reloads it and does not track other files, and timestamps are unreliable when clocks jump.
 pub fn stamp_path(unit: &str) -> String {
     format!("{STAMPS}/{unit}")
 }
 
 const STAMPS: &str = "/var/lib/ha";
 
-/// Writes what differs of the files, makes the service run with them, and notes that it does. The note comes last: a
-/// crash before it costs one more restart, never one too few.
-///
-/// # Errors
-/// As the calls that it is made of.
+/// Starts, restarts or reloads the service, then writes its stamp. An interruption before the stamp is written causes an extra restart,
+/// never a missed one.
 pub async fn run_service(
     host: &Locked,
     unit: &str,
@@ -104,15 +101,12 @@ pub async fn run_service(
     Ok(())
 }
 
-/// Stops a service and takes its unit away. Nothing happens where there is none.
-///
-/// # Errors
-/// As the calls that it is made of.
+/// Stops a service and removes its unit, environment file and stamp. Does nothing if they do not exist.
 pub async fn remove_service(host: &Locked, unit: &str) -> Result<(), HostError> {
     remove_service_by(host, unit, Action::Stop).await
 }
 
-/// As [`remove_service`]; `stop` is the action that stops it.
+/// Removes a service like [`remove_service`], but stops it with the action `stop`.
 pub(super) async fn remove_service_by(
     host: &Locked,
     unit: &str,
@@ -133,7 +127,7 @@ pub(super) async fn remove_service_by(
         host.remove(&path, false).await?;
         host.service(Action::ReadUnits, "").await?;
     }
-    // It is written before its unit: a run that was killed between the two has left it alone there.
+    // The environment file is written before the unit, so an interrupted run may have left it without a unit.
     host.remove(&environment_path(unit), false).await?;
     host.remove(&stamp_path(unit), false).await?;
     Ok(())

@@ -1,4 +1,4 @@
-//! What is asked of a host that has a CA, and a certificate for a client of what it has signed for.
+//! Signing requests to hosts that hold a CA, and short-lived client certificates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,37 +11,36 @@ use rcgen::{CertificateParams, KeyPair};
 
 use crate::engine::{Fleet, chain};
 
-/// A certificate of a CA on hosts, with its key. Not printable.
+/// A client certificate and its private key. It does not implement `Debug`, so that the key cannot be logged.
 #[derive(Clone)]
 pub struct Issued {
-    /// PEM.
+    /// The certificate, in PEM.
     pub certificate: String,
-    /// PEM. It has never been outside of this process.
+    /// The private key, in PEM. It was generated in this process and not sent to any host.
     pub key: String,
 }
 
-/// A key that was born here, and the request for a certificate for it.
+/// A private key generated in this process, and a certificate signing request for it.
 pub(super) struct ClientKey {
     key: KeyPair,
     csr: String,
 }
 
 impl ClientKey {
-    /// # Errors
-    /// In words.
+    /// Generates a key and its signing request.
     pub(super) fn new() -> Result<Self, String> {
         let key = KeyPair::generate().map_err(|it| it.to_string())?;
         let csr = CertificateParams::default().serialize_request(&key).and_then(|it| it.pem());
         Ok(Self { csr: csr.map_err(|it| it.to_string())?, key })
     }
 
-    /// PEM.
+    /// Returns the private key in PEM.
     pub(super) fn key(&self) -> String {
         self.key.serialize_pem()
     }
 
-    /// For a client of what the CA in this directory signs for: `user` in `group` (empty: in none). Without any name
-    /// next to that of the user: members of etcd would compare one with where the connection comes from.
+    /// Builds the request for a client certificate for `user` in `group` (empty for no group), signed by the CA in the directory `ca`.
+    /// It has no subject alternative names, because etcd would compare them with the source address of the connection.
     pub(super) fn request(
         &self,
         ca: &str,
@@ -64,22 +63,22 @@ impl ClientKey {
     }
 }
 
-/// A CA that hosts have.
+/// A CA whose key is on the hosts.
 pub(super) struct Issuer<'a> {
-    /// What it is the CA of, as people call it.
+    /// The resource that the CA belongs to, as named in error messages: "the control plane".
     pub(super) of: &'a str,
-    /// Its certificate, PEM: what another one has signed does not count.
+    /// The CA certificate, in PEM. Certificates that another CA has signed are rejected.
     pub(super) certificate: &'a str,
-    /// Where hosts have it.
+    /// The directory of the CA on the hosts.
     pub(super) directory: &'a str,
 }
 
 impl Issuer<'_> {
-    /// Has a certificate for `user` in `group` signed by the first host that can, for at most 24 hours. Nothing is written
-    /// anywhere.
+    /// Issues a client certificate for a user and group, valid for at most 24 hours. The first host that is able to signs it. No file is
+    /// written.
     ///
     /// # Errors
-    /// Why no host has signed, by its key.
+    /// No host signed the certificate. The map holds the reason for each host, by fleet key.
     pub(super) async fn issue(
         &self,
         fleet: &Fleet,
@@ -87,7 +86,7 @@ impl Issuer<'_> {
         lifetime: Duration,
     ) -> Result<Issued, BTreeMap<String, String>> {
         let client_key =
-            ClientKey::new().map_err(|it| BTreeMap::from([("here".to_owned(), it)]))?;
+            ClientKey::new().map_err(|it| BTreeMap::from([("this machine".to_owned(), it)]))?;
         let ours = issuers(self.certificate).into_iter().next();
         let request = client_key.request(
             &signer_directory(self.certificate, self.directory),
@@ -102,8 +101,8 @@ impl Issuer<'_> {
             if is_ours {
                 return Ok(certificate);
             }
-            let reason = format!("its CA is not that of {}", self.of);
-            let call = "sign a certificate".to_owned();
+            let reason = format!("the CA on the host is not the CA of {}", self.of);
+            let call = "sign a client certificate".to_owned();
             Err(HostError::Failed { host: host.name().clone(), call, reason })
         };
         let certificate = fleet.first(sign).await.map_err(|why| {
@@ -113,7 +112,7 @@ impl Issuer<'_> {
     }
 }
 
-/// Who a certificate is for.
+/// Returns the subject and the alternative names of a certificate profile.
 pub(super) fn subject(profile: &Profile) -> Subject {
     Subject {
         common_name: profile.common_name().to_owned(),
@@ -123,7 +122,7 @@ pub(super) fn subject(profile: &Profile) -> Subject {
     }
 }
 
-/// For a certificate of this profile, by the CA in this directory.
+/// Builds the request for a certificate of this profile, signed by the CA in the directory `ca`.
 pub(super) fn request(profile: &Profile, ca: String, csr: String) -> SignRequest {
     SignRequest {
         ca: ca.into(),
@@ -136,14 +135,14 @@ pub(super) fn request(profile: &Profile, ca: String, csr: String) -> SignRequest
     }
 }
 
-/// What a host reports a private key: a digest of its public half.
+/// Converts the agent's report on a private key, which identifies the key by the digest of its public key.
 pub(super) fn found_key(key: &messages::Key) -> Found<Digest> {
     match key.kind() {
         key::Kind::Absent => Found::Absent,
         key::Kind::StateUnknown => Found::Broken(key.error.clone()),
         key::Kind::Key => match key.public_key[..].try_into() {
             Ok(digest) => Found::Is(digest),
-            Err(_) => Found::Broken("its digest has another length".to_owned()),
+            Err(_) => Found::Broken("the digest of the public key has the wrong length".to_owned()),
         },
     }
 }

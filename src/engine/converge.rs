@@ -8,9 +8,10 @@ use planner::{Next, Step};
 use tokio::select;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 
-use super::{ApprovedChanges, Backoff, Stopped, World};
+use super::last_logged::LastLogged;
+use super::{ApprovedChanges, Backoff, Stopped, World, chain};
 
 /// Limits and permissions for one run of [`converge`].
 #[derive(Clone, Debug)]
@@ -49,10 +50,10 @@ pub struct Performed<S> {
 
 /// Timeout for the final observation after a failed step, a timeout or a cancellation. That observation keeps the Terraform state
 /// accurate.
-const LAST_OBSERVATION: Duration = Duration::from_secs(30);
+const LAST_OBSERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum number of times that a run performs the same step. Needing it more often suggests that two steps undo each other.
-const MOST_TIMES: usize = 5;
+const MAX_STEP_REPETITIONS: usize = 5;
 
 /// Observes the hosts, performs the next step and repeats, until the planner is done or the run is stopped.
 ///
@@ -67,8 +68,14 @@ const MOST_TIMES: usize = 5;
 /// The caller runs the future in its own task and does not drop it. If the process dies, a new run continues from the state that it
 /// observes.
 pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observed, W::Step> {
-    let mut run_state =
-        RunState { observed: None, steps: Vec::new(), is_fresh: false, failures: 0, waits: 0 };
+    let mut run_state = RunState {
+        observed: None,
+        steps: Vec::new(),
+        is_fresh: false,
+        failures: 0,
+        waits: 0,
+        wait_reason: LastLogged::default(),
+    };
     let mut stopped = run_state.follow(world, run).await.err();
     // The other reasons arise from an observation or from a failure to observe, so observing again would add nothing.
     let is_stale = matches!(
@@ -77,7 +84,10 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
     );
     if is_stale && let Some(observed) = last_observation(world).await {
         if matches!(world.next(&observed), Next::Done) {
-            warn!(reason = stopped.as_ref().map(tracing::field::display), "all is as planned");
+            warn!(
+                reason = stopped.as_ref().map(tracing::field::display),
+                "the run stopped early, but the hosts are in the desired state"
+            );
             stopped = None;
         }
         run_state.observed = Some(observed);
@@ -86,14 +96,14 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
 }
 
 async fn last_observation<W: World>(world: &mut W) -> Option<W::Observed> {
-    match timeout(LAST_OBSERVATION, world.observe()).await {
+    match timeout(LAST_OBSERVATION_TIMEOUT, world.observe()).await {
         Ok(Ok(observed)) => Some(observed),
         Ok(Err(error)) => {
-            warn!(%error, "cannot see what was reached");
+            warn!(%error, "the final observation of the hosts failed");
             None
         }
         Err(_) => {
-            warn!("the hosts did not report in time what was reached");
+            warn!("the final observation of the hosts timed out");
             None
         }
     }
@@ -110,6 +120,8 @@ struct RunState<O, S> {
     failures: u32,
     /// Number of waits since the last successful step.
     waits: u32,
+    /// The last logged reason for waiting since the last successful step.
+    wait_reason: LastLogged,
 }
 
 impl<O, S: Step> RunState<O, S> {
@@ -132,7 +144,7 @@ impl<O, S: Step> RunState<O, S> {
     where
         W: World<Observed = O, Step = S>,
     {
-        let mut tries = 0;
+        let mut tries: u32 = 0;
         loop {
             let observation = select! {
                 biased;
@@ -146,7 +158,7 @@ impl<O, S: Step> RunState<O, S> {
                 }
                 // An observation changes nothing, so it is safe to retry even if it already ran.
                 Ok(Err(error)) => {
-                    warn!(%error, "cannot check the hosts, and tries again");
+                    warn!(error = %chain(&error), attempt = tries + 1, "could not observe the hosts; retrying");
                     match run.pause(tries).await {
                         Paused::Over => tries += 1,
                         Paused::Cancelled => return Err(self.cancelled()),
@@ -159,10 +171,8 @@ impl<O, S: Step> RunState<O, S> {
     }
 
     async fn wait(&mut self, reason: String, run: &Run) -> Result<(), Stopped> {
-        if self.waits == 0 {
-            info!(reason, "waits");
-        } else {
-            debug!(reason, "still waits");
+        if self.wait_reason.update(&reason) {
+            info!("waiting for {reason}");
         }
         self.waits += 1;
         match run.pause(self.waits - 1).await {
@@ -178,7 +188,7 @@ impl<O, S: Step> RunState<O, S> {
     {
         let times = self.steps.iter().filter(|it| it.step == step).count();
         let is_last = self.is_fresh && self.steps.last().is_some_and(|it| it.step == step);
-        if is_last || times == MOST_TIMES {
+        if is_last || times == MAX_STEP_REPETITIONS {
             return Err(Stopped::NoEffect { step: step.to_string(), times });
         }
         if !run.approved.allows(&step) {
@@ -186,7 +196,7 @@ impl<O, S: Step> RunState<O, S> {
         }
         let began = Instant::now();
         if run.by <= began {
-            return Err(timed_out(&format!("the turn of this step: {step}")));
+            return Err(timed_out(&format!("the next step to start: {step}")));
         }
         self.observed = None;
         let performed = world.perform(&step).await;
@@ -196,6 +206,7 @@ impl<O, S: Step> RunState<O, S> {
                 info!(%step, hosts, took = format!("{took:.1?}"), "done");
                 self.steps.push(Performed { step, took });
                 (self.is_fresh, self.failures, self.waits) = (true, 0, 0);
+                self.wait_reason.clear();
                 Ok(())
             }
             Err(source) if !source.is_transient() => {
@@ -205,7 +216,7 @@ impl<O, S: Step> RunState<O, S> {
                 // An interrupted step may have run and undone the previous step. Only a new observation can show that.
                 self.is_fresh &= matches!(source, HostError::Unreachable { .. });
                 self.failures += 1;
-                warn!(%step, hosts, ?took, error = %source, "not known to be done");
+                warn!(%step, hosts, ?took, error = %chain(&source), attempt = self.failures, "the step was not confirmed");
                 if run.retries < self.failures {
                     return Err(Stopped::Host { step: step.to_string(), source });
                 }

@@ -13,16 +13,17 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
 use tokio::time::{Instant, sleep};
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::Stopped;
+use super::last_logged::LastLogged;
 
 /// Time for which an unreachable host is not contacted again. Each attempt takes seconds and would delay every observation.
-const LET_BE: Duration = Duration::from_secs(10);
+const RECONNECT_DELAY: Duration = Duration::from_secs(10);
 
 /// Number of retries for an interrupted observation. A broken connection may take a moment to be detected as closed.
 const RETRIES: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The hosts of one resource, indexed by their keys in the user's configuration.
 #[derive(Debug)]
@@ -39,6 +40,8 @@ struct Member {
     is_expected: bool,
     /// The time and error message of the last connection attempt, if the host was unreachable.
     unreachable: Mutex<Option<(Instant, String)>>,
+    /// The last logged error of [`Fleet::each`], other than an unreachable host.
+    observation_error: LastLogged,
     /// The SSH host key that was verified during a call without a lock.
     host_key: OnceLock<String>,
 }
@@ -55,6 +58,7 @@ impl Fleet {
                 lease,
                 is_expected: false,
                 unreachable: Mutex::default(),
+                observation_error: LastLogged::default(),
                 host_key: OnceLock::new(),
             }
         };
@@ -86,11 +90,14 @@ impl Fleet {
         });
         let mut taken = None;
         for error in join_all(locks).await.into_iter().flatten() {
-            if let HostError::Failed { .. } = error {
-                taken = Some(error);
-                continue;
+            match error {
+                HostError::Failed { .. } => taken = Some(error),
+                HostError::Interrupted { .. } => {
+                    warn!(host = %error.host(), error = %chain(&error), "could not lock the host");
+                }
+                // `Member::remember` has logged it.
+                HostError::Unreachable { .. } => {}
             }
-            warn!(host = %error.host(), error = %chain(&error), "the host is not seen");
         }
         let Some(taken) = taken else { return Ok(()) };
         self.release().await;
@@ -111,9 +118,10 @@ impl Fleet {
                 if !member.is_expected || !answer.as_ref().is_err_and(HostError::is_transient) {
                     break;
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
                 answer = member.ask(key, ask).await;
             }
+            member.log_observation(answer.as_ref().err());
             (key.clone(), answer)
         });
         join_all(asked).await.into_iter().collect()
@@ -192,17 +200,22 @@ impl Fleet {
         Err(why)
     }
 
-    async fn ask_unlocked<T, F, A>(&self, key: &str, of: &Member, ask: &F) -> Result<T, HostError>
+    async fn ask_unlocked<T, F, A>(
+        &self,
+        key: &str,
+        member: &Member,
+        ask: &F,
+    ) -> Result<T, HostError>
     where
         F: Fn(String, Host) -> A,
         A: Future<Output = Result<T, HostError>>,
     {
-        of.let_be()?;
-        let host = self.hosts.connect(of.lease.target(), WaitPolicy::Once).await;
-        of.remember(&host);
+        member.fail_if_recently_unreachable()?;
+        let host = self.hosts.connect(member.lease.target(), WaitPolicy::Once).await;
+        member.remember(&host);
         let host = host?;
         if let Some(shown) = host.key() {
-            of.host_key.get_or_init(|| shown.to_owned());
+            member.host_key.get_or_init(|| shown.to_owned());
         }
         ask(key.to_owned(), host).await
     }
@@ -240,7 +253,7 @@ impl Member {
 
     async fn locked(&mut self, wait_policy: WaitPolicy) -> Result<Locked, HostError> {
         if wait_policy == WaitPolicy::Once {
-            self.let_be()?;
+            self.fail_if_recently_unreachable()?;
         }
         let locked = self.lease.locked(wait_policy).await;
         self.is_expected = locked.is_ok();
@@ -248,10 +261,10 @@ impl Member {
         locked
     }
 
-    /// Fails with the previous connection error if the host was found unreachable less than `LET_BE` ago.
-    fn let_be(&self) -> Result<(), HostError> {
+    /// Fails with the previous connection error if the host was found unreachable less than `RECONNECT_DELAY` ago.
+    fn fail_if_recently_unreachable(&self) -> Result<(), HostError> {
         match &*self.unreachable() {
-            Some((since, reason)) if since.elapsed() < LET_BE => {
+            Some((since, reason)) if since.elapsed() < RECONNECT_DELAY => {
                 let host = self.lease.target().name.clone();
                 Err(HostError::Unreachable { host, source: reason.clone().into() })
             }
@@ -259,11 +272,36 @@ impl Member {
         }
     }
 
+    /// Stores the outcome of a connection attempt. Logs only changes: the host became unreachable, its error changed, or it answers again.
     fn remember<T>(&self, tried: &Result<T, HostError>) {
-        *self.unreachable() = match tried {
-            Err(HostError::Unreachable { source, .. }) => Some((Instant::now(), chain(&**source))),
+        let error = match tried {
+            Err(HostError::Unreachable { source, .. }) => Some(chain(&**source)),
             _ => None,
         };
+        let mut unreachable = self.unreachable();
+        if unreachable.as_ref().map(|(_, previous)| previous) != error.as_ref() {
+            let host = &self.lease.target().name;
+            if let Some(error) = &error {
+                warn!(%host, %error, "the host is unreachable");
+            } else {
+                info!(%host, "the host is reachable again");
+            }
+        }
+        *unreachable = error.map(|it| (Instant::now(), it));
+    }
+
+    /// Logs the error of an observation, unless the previous observation failed in the same way or the host is unreachable.
+    fn log_observation(&mut self, error: Option<&HostError>) {
+        match error {
+            None => self.observation_error.clear(),
+            Some(HostError::Unreachable { .. }) => {}
+            Some(error) => {
+                let text = chain(error);
+                if self.observation_error.update(&text) {
+                    warn!(host = %error.host(), error = text, "could not observe the host");
+                }
+            }
+        }
     }
 
     fn unreachable(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
@@ -283,7 +321,7 @@ pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostEr
             Ok(answer) => {
                 done.insert(key, answer);
             }
-            Err(error) if worst.as_ref().is_none_or(|it| gravity(it) < gravity(&error)) => {
+            Err(error) if worst.as_ref().is_none_or(|it| severity(it) < severity(&error)) => {
                 worst = Some(error);
             }
             Err(_) => {}
@@ -292,7 +330,7 @@ pub fn most_severe<T>(answers: Answers<T>) -> Result<BTreeMap<String, T>, HostEr
     worst.map_or(Ok(done), Err)
 }
 
-fn gravity(error: &HostError) -> u8 {
+fn severity(error: &HostError) -> u8 {
     match error {
         HostError::Unreachable { .. } => 0,
         HostError::Failed { .. } => 1,
@@ -370,7 +408,7 @@ mod tests {
         assert_eq!(answers().await, 2);
         fakes[1].set_unreachable(false);
         assert_eq!(answers().await, 2);
-        tokio::time::advance(LET_BE).await;
+        tokio::time::advance(RECONNECT_DELAY).await;
         assert_eq!(answers().await, 3);
     }
 
@@ -384,7 +422,7 @@ mod tests {
         let stopped = second.lock(&BTreeSet::new(), Instant::now()).await.unwrap_err();
         assert_eq!(
             chain(&stopped),
-            "another run is at work: a: cannot lock service-x: anna holds it (run 1, agent process 1)"
+            "another run holds the lock: a: cannot lock service-x: the lock is held by anna (run 1, agent process 1)"
         );
         let mut third = fleet("carl", &fakes[1..]);
         third.lock(&BTreeSet::new(), Instant::now()).await.unwrap();

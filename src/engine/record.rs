@@ -34,10 +34,12 @@ pub const FORMAT: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// A newer provider wrote the record, in the given format version.
-    #[error("it has format {0}, and this provider reads up to {FORMAT}: use a later provider")]
+    #[error(
+        "it has format version {0}, but this provider supports only up to {FORMAT}: upgrade the provider"
+    )]
     Newer(u32),
     /// The record is damaged or was not written by a provider.
-    #[error("it is not a record")]
+    #[error("its contents are malformed")]
     Malformed(#[source] serde_json::Error),
 }
 
@@ -122,14 +124,14 @@ mod tests {
         check(
             2,
             r#"{"whatever": [1]}"#,
-            "it has format 2, and this provider reads up to 1: use a later provider",
+            "it has format version 2, but this provider supports only up to 1: upgrade the provider",
         );
-        check(1, "", "it is not a record");
-        check(1, "[]", "it is not a record");
-        check(1, r#"{"kind": "etcd_cluster"}"#, "it is not a record");
+        check(1, "", "its contents are malformed");
+        check(1, "[]", "its contents are malformed");
+        check(1, r#"{"kind": "etcd_cluster"}"#, "its contents are malformed");
         let text = record(true).print().unwrap();
-        check(1, &text[..text.len() / 2], "it is not a record");
-        check(1, &text.replacen("\"id\"", "\"extra\": 1, \"id\"", 1), "it is not a record");
+        check(1, &text[..text.len() / 2], "its contents are malformed");
+        check(1, &text.replacen("\"id\"", "\"extra\": 1, \"id\"", 1), "its contents are malformed");
     }
 
     proptest! {

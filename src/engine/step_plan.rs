@@ -1,7 +1,5 @@
 //! Prediction of a run's steps for the Terraform plan, without contacting any host.
 
-use std::fmt::Write as _;
-
 use planner::{Next, Step};
 
 /// The steps that a run would perform if none of them failed.
@@ -37,7 +35,7 @@ impl<R> End<R> {
 }
 
 /// Maximum number of predicted steps. Well above any real plan, such as seven members with ten steps each.
-const MOST_STEPS: usize = 256;
+const MAX_STEPS: usize = 256;
 
 /// Predicts the steps of a run: repeatedly asks the planner `next` for a step, and simulates the step's effect with `apply`.
 pub fn steps_of<O, S: Step, R>(
@@ -52,7 +50,7 @@ pub fn steps_of<O, S: Step, R>(
             Next::Wait(reason) => break End::Waits(reason),
             Next::Refuse(refusal) => break End::Refused(refusal),
             Next::Act(step) if steps.last() == Some(&step) => break End::Endless,
-            Next::Act(_) if steps.len() == MOST_STEPS => break End::Endless,
+            Next::Act(_) if steps.len() == MAX_STEPS => break End::Endless,
             Next::Act(step) => {
                 apply(&mut observed, &step);
                 steps.push(step);
@@ -62,24 +60,14 @@ pub fn steps_of<O, S: Step, R>(
     StepPlan { steps, end }
 }
 
-/// Formats the steps as a numbered list for the detail of a warning. Returns `None` if no step is notable, such as a restart, a join or
-/// a removal.
-pub fn warning<S: Step>(steps: &[S]) -> Option<String> {
-    if !steps.iter().any(|it| it.kind().is_notable()) {
-        return None;
-    }
-    let mut text = "In this order:".to_owned();
-    for (at, step) in steps.iter().enumerate() {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "\n{:>3}. {step}", at + 1);
-    }
-    Some(text)
+/// Returns the lines that a plan shows for these steps. Bookkeeping steps are left out.
+pub fn plan_lines<S: Step>(steps: &[S]) -> Vec<String> {
+    steps.iter().filter(|it| !it.is_bookkeeping()).map(ToString::to_string).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{End, MOST_STEPS, StepPlan, steps_of, warning};
-    use crate::engine::fake::Step::{Join, Prepare};
+    use super::{End, MAX_STEPS, StepPlan, steps_of};
     use crate::engine::fake::{Fleet, Foreign, Step, next};
 
     fn step_plan(fleet: &str) -> StepPlan<Step, Foreign> {
@@ -128,15 +116,7 @@ mod tests {
             assert_eq!(found.end, End::Endless);
             found.steps.len()
         };
-        assert_eq!(count("a:joined b:joined rivals"), MOST_STEPS);
+        assert_eq!(count("a:joined b:joined rivals"), MAX_STEPS);
         assert_eq!(count("a:joined useless:start"), 1);
-    }
-
-    #[test]
-    fn counts_notable_steps() {
-        let prepare = Prepare("a".into());
-        assert_eq!(warning(std::slice::from_ref(&prepare)), None);
-        let text = "In this order:\n  1. prepare a\n  2. join a";
-        assert_eq!(warning(&[prepare, Join("a".into())]).as_deref(), Some(text));
     }
 }

@@ -14,16 +14,16 @@ pub enum Stopped {
     #[error("it is not safe to continue")]
     Refused(#[source] Box<dyn Error + Send + Sync>),
     /// Another run holds the lock on one of the hosts, or has acquired it since this run began.
-    #[error("another run is at work")]
+    #[error("another run holds the lock")]
     Locked(#[source] HostError),
     /// Hosts failed the preflight checks; each entry is a host's key and a reason. Nothing was changed.
-    #[error("{}", reported(.0))]
+    #[error("{}", preflight_failures(.0))]
     PreflightFailed(Vec<(String, PreflightError)>),
     /// Required network connections between hosts are blocked. Nothing was changed.
     #[error("{0}")]
     Disconnected(Box<BlockedRoutes>),
     /// A step failed, or its host stayed unreachable.
-    #[error("cannot {step}")]
+    #[error("the step \"{step}\" failed")]
     Host {
         /// Description of the step.
         step: String,
@@ -34,7 +34,7 @@ pub enum Stopped {
     #[error("cannot check the hosts")]
     StateUnknown(#[source] HostError),
     /// A step succeeded, but the planner keeps requesting it. Repeating the step would not help.
-    #[error("it did not help to {step}: it succeeded{}, and it is needed again", how_often(*times))]
+    #[error("the step \"{step}\" succeeded{} but had no lasting effect", how_often(*times))]
     NoEffect {
         /// Description of the step.
         step: String,
@@ -42,19 +42,19 @@ pub enum Stopped {
         times: usize,
     },
     /// The deadline passed.
-    #[error("the time limit passed, waiting for {waiting_for}")]
+    #[error("timed out waiting for {waiting_for}")]
     TimedOut {
         /// The condition that the run was waiting for.
         waiting_for: String,
     },
     /// The run was cancelled.
-    #[error("it was stopped {}", whereabouts(after.as_deref()))]
+    #[error("the run was cancelled {}", cancellation_point(after.as_deref()))]
     Cancelled {
         /// The last successful step, if any.
         after: Option<String>,
     },
     /// The next step is destructive, and the plan did not show it.
-    #[error("the plan showed no {kind}, and it is necessary to {step}: plan again")]
+    #[error("the next step is a {kind} that the plan did not show: {step}")]
     NotApproved {
         /// Description of the step.
         step: String,
@@ -73,7 +73,7 @@ impl Stopped {
     }
 }
 
-fn reported(unsuitable: &[(String, PreflightError)]) -> String {
+fn preflight_failures(unsuitable: &[(String, PreflightError)]) -> String {
     let reported: Vec<_> =
         unsuitable.iter().map(|(key, it)| format!("{key} cannot be used: {it}")).collect();
     reported.join("; ")
@@ -83,7 +83,7 @@ fn how_often(times: usize) -> String {
     if times == 1 { String::new() } else { format!(" {times} times") }
 }
 
-fn whereabouts(after: Option<&str>) -> String {
+fn cancellation_point(after: Option<&str>) -> String {
     after.map_or("before its first step".to_owned(), |step| format!("after this step: {step}"))
 }
 
@@ -118,12 +118,12 @@ mod tests {
                 ("a".to_owned(), PreflightError::NoMachine),
                 ("b".to_owned(), PreflightError::NotRoot),
             ]),
-            &["a cannot be used: it has no machine-id: run systemd-machine-id-setup there; \
-               b cannot be used: the agent does not run as root: log in as root, or let the user use sudo"],
+            &["a cannot be used: it has no machine-id: run `systemd-machine-id-setup` there; \
+               b cannot be used: the agent does not run as root: log in as root, or allow the SSH user to use sudo"],
         );
         check(
             &Stopped::Host { step: step(), source: unreachable() },
-            &["cannot restart b", "b: cannot be reached", "no route to host"],
+            &["the step \"restart b\" failed", "b: cannot be reached", "no route to host"],
         );
         check(
             &Stopped::StateUnknown(unreachable()),
@@ -131,24 +131,27 @@ mod tests {
         );
         check(
             &Stopped::NoEffect { step: step(), times: 1 },
-            &["it did not help to restart b: it succeeded, and it is needed again"],
+            &["the step \"restart b\" succeeded but had no lasting effect"],
         );
         check(
             &Stopped::NoEffect { step: step(), times: 5 },
-            &["it did not help to restart b: it succeeded 5 times, and it is needed again"],
+            &["the step \"restart b\" succeeded 5 times but had no lasting effect"],
         );
         check(
             &Stopped::TimedOut { waiting_for: "b to become healthy".to_owned() },
-            &["the time limit passed, waiting for b to become healthy"],
+            &["timed out waiting for b to become healthy"],
         );
-        check(&Stopped::Cancelled { after: None }, &["it was stopped before its first step"]);
+        check(
+            &Stopped::Cancelled { after: None },
+            &["the run was cancelled before its first step"],
+        );
         check(
             &Stopped::Cancelled { after: Some(step()) },
-            &["it was stopped after this step: restart b"],
+            &["the run was cancelled after this step: restart b"],
         );
         check(
             &Stopped::NotApproved { step: "remove c".to_owned(), kind: Kind::Remove },
-            &["the plan showed no removal, and it is necessary to remove c: plan again"],
+            &["the next step is a removal that the plan did not show: remove c"],
         );
     }
 }

@@ -70,14 +70,14 @@ async fn distinguishes_refusal_of_planner() {
 
 #[tokio::test(start_paused = true)]
 async fn stops_after_step_without_effect() {
-    let end = "it did not help to join a: it succeeded, and it is needed again";
+    let end = "the step \"join a\" succeeded but had no lasting effect";
     check("a:prepared useless:join", &["join a"], end).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn detects_steps_that_undo_each_other() {
     let converged = ample(&mut Fleet::parse("a:joined b:joined rivals")).await;
-    let text = "it did not help to start a: it succeeded 5 times, and it is needed again";
+    let text = "the step \"start a\" succeeded 5 times but had no lasting effect";
     assert_eq!((end(&converged).as_str(), converged.steps.len()), (text, 10));
 }
 
@@ -86,7 +86,7 @@ async fn ends_wait_at_time_limit() {
     let mut fleet = Fleet::parse("a:starting");
     let began = Instant::now();
     let converged = ample(&mut fleet).await;
-    assert_eq!(end(&converged), "the time limit passed, waiting for a to become ready");
+    assert_eq!(end(&converged), "timed out waiting for a to become ready");
     // The last observation takes 0.1 s.
     assert_eq!(began.elapsed(), AMPLE + Duration::from_millis(100));
     // The loop polls often at first, then every few seconds.
@@ -108,10 +108,7 @@ async fn starts_no_step_after_time_limit() {
     let run = run_with(Duration::from_millis(1_150), 3);
     let converged = converge(&mut fleet, &run).await;
     assert_eq!(steps(&converged), ["prepare a"]);
-    assert_eq!(
-        end(&converged),
-        "the time limit passed, waiting for the hosts to report their state"
-    );
+    assert_eq!(end(&converged), "timed out waiting for the hosts to report their state");
     assert!(converged.observed.unwrap()["a"].is_prepared);
 }
 
@@ -119,7 +116,7 @@ async fn starts_no_step_after_time_limit() {
 async fn starts_no_step_after_late_observation() {
     let mut fleet = Fleet { duration: Duration::ZERO, ..Fleet::parse("a:") };
     let converged = converge(&mut fleet, &run_with(Duration::ZERO, 3)).await;
-    let text = "the time limit passed, waiting for the turn of this step: prepare a";
+    let text = "timed out waiting for the next step to start: prepare a";
     assert_eq!((end(&converged).as_str(), fleet.calls), (text, 0));
 }
 
@@ -130,7 +127,7 @@ async fn stops_at_unapproved_removal() {
     run.approved = ApprovedChanges::by(&[fake::Step::Remove("b".to_owned())]);
     let converged = converge(&mut fleet, &run).await;
     assert_eq!(steps(&converged), ["start a", "remove b"]);
-    let text = "the plan showed no removal, and it is necessary to remove c: plan again";
+    let text = "the next step is a removal that the plan did not show: remove c";
     assert_eq!(end(&converged), text);
     assert_eq!(converged.observed.unwrap()["c"].joined, 1);
 }
@@ -152,12 +149,12 @@ async fn handles_each_kind_of_failure() {
         assert!(!fleet.is_joined_twice());
     };
     check(Fault::Unreachable, 3, "done", 5).await;
-    check(Fault::Unreachable, 9, "cannot join a: b: cannot be reached", 4).await;
-    let failed = "cannot join a: b: cannot join a: no space left";
+    check(Fault::Unreachable, 9, "the step \"join a\" failed: b: cannot be reached", 4).await;
+    let failed = "the step \"join a\" failed: b: cannot join a: no space left";
     check(Fault::Failed, 1, failed, 1).await;
     check(Fault::Lost { has_happened: true }, 1, "done", 2).await;
     check(Fault::Lost { has_happened: false }, 3, "done", 5).await;
-    let lost = "cannot join a: b: lost the connection, having asked it to join a";
+    let lost = "the step \"join a\" failed: b: could not confirm the request to join a";
     check(Fault::Lost { has_happened: false }, 9, lost, 4).await;
 }
 
@@ -289,8 +286,8 @@ async fn stops_cleanly_when_cancelled() {
             assert_eq!(converged.steps.len(), calls, "{start} {quarter}: a step was cut");
             assert_eq!(converged.observed.as_ref(), Some(&fleet.hosts), "{start} {quarter}");
             let expected = match steps(&converged).last() {
-                None => "it was stopped before its first step".to_owned(),
-                Some(step) => format!("it was stopped after this step: {step}"),
+                None => "the run was cancelled before its first step".to_owned(),
+                Some(step) => format!("the run was cancelled after this step: {step}"),
             };
             assert!(
                 [expected, "done".to_owned()].contains(&end(&converged)),

@@ -20,12 +20,12 @@ mod shared_ca;
 mod spec;
 mod step_plan;
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use planner::kubernetes::{Rotation, Settings, UnmanagedEncryption};
+use planner::control_plane::{Rotation, Settings, UnmanagedEncryption};
 use planner::pki::rotation::issuers;
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
@@ -33,37 +33,37 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use self::model::ControlPlaneModel;
-use super::begun::Begun;
-use super::host_key_pins::{HostKeyPins, Locations};
-use crate::actions::kubernetes::{HostObservation, ca_statuses, key_rotation};
+use crate::actions::control_plane::{HostObservation, ca_statuses, key_rotation};
 use crate::engine::ApprovedChanges;
+use crate::shared::host_key_pins::{HostKeyPins, Locations};
+use crate::shared::unfinished_hosts::UnfinishedHosts;
 
-/// The resource.
-pub(super) struct ControlPlane;
+/// The `ha_control_plane` resource.
+pub(crate) struct ControlPlane;
 
-/// What stands next to the state.
+/// The private state, which Terraform stores next to the attributes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PrivateState {
+pub(crate) struct PrivateState {
     #[serde(rename = "announced")]
     approved: ApprovedChanges,
-    /// The keys that hosts have shown, where none was given, by where they are.
+    /// The SSH host keys that were trusted on first use, by host location.
     #[serde(rename = "pins")]
     host_key_pins: HostKeyPins,
-    /// What ran on each node when it was last seen.
+    /// The last observed settings of each node's API server.
     last: BTreeMap<String, Last>,
-    /// Nodes that had no keys when they were last seen.
+    /// The nodes that lacked the control plane's keys when they were last observed.
     #[serde(default)]
     bare: BTreeSet<String>,
-    /// Nodes that did not answer the last read.
+    /// The nodes that did not answer during the last refresh.
     #[serde(default)]
     #[serde(rename = "silent")]
     unreachable: BTreeSet<String>,
-    /// What encryption configurations of nodes had in addition to our key when they were last seen.
+    /// The unmanaged entries that were last observed in each node's encryption configuration.
     #[serde(default)]
     unmanaged: BTreeMap<String, UnmanagedEncryption>,
-    /// Hosts on which an apply that was stopped has begun a node.
+    /// The hosts on which an interrupted apply started to set up a node.
     #[serde(default)]
-    begun: Begun,
+    begun: UnfinishedHosts,
     /// The status of each CA when a host last reported it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     cas: CaStatuses,
@@ -72,15 +72,15 @@ pub(super) struct PrivateState {
     key_rotation: Option<Rotation>,
 }
 
-/// What the API server of a node ran.
+/// The last observed settings of an API server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Last {
     version: String,
-    /// As the state of that time specified it.
+    /// True if the settings matched the Terraform state at that time.
     is_current: bool,
 }
 
-/// Changes that are refused, whatever the hosts have.
+/// Returns errors for the changes that are refused regardless of the state of the hosts.
 fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
     let mut errors = ranges::check_change(prior, planned);
     errors.extend(rotations::check_change(prior, planned));
@@ -88,22 +88,22 @@ fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagn
     errors
 }
 
-/// The data of another cluster, or of one that began again, is not what the API servers know.
+/// Refuses a switch to a different etcd cluster, because it would not have the control plane's data.
 fn other_ca(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Option<Diagnostic> {
     let (was, is) = (prior.etcd.known()?, planned.etcd.known()?);
     let (before, after) = (was.ca_certificate.known()?, is.ca_certificate.known()?);
     let is_same = before == after || issuers(before).iter().any(|it| issuers(after).contains(it));
     // An unknown value is not compared: Terraform plans again during the apply.
     let is_same_cluster = was.id == is.id || is.id.is_unknown();
-    // A cluster that is created again with its `restore` unchanged has a new id and a new CA, and the data of a snapshot.
+    // A cluster that is recreated with an unchanged `restore` has a new id and a new CA, but the data of a snapshot.
     let is_created_again = (was.name == is.name || is.name.is_unknown())
         && is.generation.known().is_some_and(|it| 0 < *it);
     if is_same || is_same_cluster || is_created_again || was.generation != is.generation {
         return None;
     }
-    let detail = "Its `id` and its CA are different, and its `generation` is the same: this is another cluster, whose data is not that of this control plane.";
-    let error = Diagnostic::error("The control plane cannot move to another etcd", detail);
-    Some(error.at(Path::root("etcd")).hint("Set it back, restore a snapshot into it with a higher `restore.generation`, or create a second control plane."))
+    let detail = "`etcd` has a different `id` and CA, but the same `generation`. It is therefore a different cluster, which does not have the data of this control plane.";
+    let error = Diagnostic::error("The control plane cannot move to another etcd cluster", detail);
+    Some(error.at(Path::root("etcd")).hint("Set `etcd` back to the previous cluster, restore a snapshot into the new cluster with a higher `restore.generation`, or create a second control plane."))
 }
 
 fn remember(

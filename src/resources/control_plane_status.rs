@@ -1,4 +1,4 @@
-//! `ha_control_plane_status`: how a control plane is at this moment.
+//! The `ha_control_plane_status` data source.
 
 use std::collections::BTreeMap;
 
@@ -8,56 +8,57 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::control_plane_access::{ControlPlaneAccessModel, open};
-use super::health::{attributes, deadline};
-use super::provider::{Client, Ha, Unresolved};
-use super::timestamp::timestamp;
+use crate::actions::control_plane::{NodeReport, Report, status};
 use crate::actions::health::Layer;
-use crate::actions::kubernetes::{NodeReport, Report, status};
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::control_plane_access::{ControlPlaneAccessModel, open};
+use crate::shared::health::{attributes, deadline};
+use crate::shared::timestamp::timestamp;
 
 model! {
     /// Current state of a control plane, as reported by its API servers.
     ///
-    /// A node that does not answer has `reachable = false` and a warning with the reason; it never fails a plan. Nothing is changed
-    /// on the hosts, and no lock is taken. Values can change from plan to plan, and so can whatever uses them.
+    /// A node that does not answer has `reachable = false` and causes a warning with the reason; it never fails a plan. Reading the data
+    /// source changes nothing on the hosts and takes no lock. Its values, and anything that depends on them, can change from plan to
+    /// plan.
     pub(crate) struct ControlPlaneStatusModel {
         /// The control plane: `access` of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
-        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        /// Number of arbitrary hosts that can fail now without causing an outage. It is also 0 during an outage.
         tolerated_failures: Value<u64> = computed(),
-        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
-        /// if all is healthy.
+        /// Problems of the services on the hosts, one sentence each, including warnings about disk space and expiry. Empty if everything
+        /// is healthy.
         problems: Value<Vec<String>> = computed(),
-        /// Whether every API server is ready, and both leases are held.
+        /// True if every API server is ready, and the controller managers and schedulers each have a leader.
         ready: Value<bool> = computed(),
         /// The nodes of `control_plane.hosts`, by name.
         nodes: Value<BTreeMap<String, ControlPlaneNodeStatusModel>> = computed(),
-        /// Active controller manager: name of its host, `_` and an id; null if there is none.
+        /// Leader of the controller managers, as `<hostname>_<id>`. Null if there is no leader.
         controller_manager_leader: Value<String> = computed(),
-        /// Active scheduler, in the same form.
+        /// Leader of the schedulers, as `<hostname>_<id>`. Null if there is no leader.
         scheduler_leader: Value<String> = computed(),
-        /// While two CAs are trusted: nodes and pods that have run since before the new one, such as `pod default/web-0`. Clients outside
-        /// the cluster cannot be seen. Otherwise null.
+        /// Nodes and pods that have been running since before the new CA was added, such as `pod default/web-0`. Clients outside the
+        /// cluster cannot be detected. Null unless two CAs are trusted.
         previous_ca_users: Value<Vec<String>> = computed(),
     }
 }
 
 model! {
-    /// How a node is. What is not known is null.
+    /// Status of a node. Values that cannot be determined are null.
     pub(crate) struct ControlPlaneNodeStatusModel {
-        /// Whether its host answers.
+        /// True if the node's host answers.
         reachable: Value<bool> = computed(),
-        /// Whether its API server reports that it is ready.
+        /// True if the node's API server reports that it is ready.
         ready: Value<bool> = computed(),
-        /// Version of its API server.
+        /// Version of the node's API server.
         version: Value<String> = computed(),
-        /// When the first of its certificates expires, like `2027-02-03T04:05:06Z`.
+        /// Earliest expiry of the node's certificates, such as `2027-02-03T04:05:06Z`.
         certificate_expires: Value<String> = computed(),
     }
 }
 
-/// The data source.
-pub(super) struct ControlPlaneStatus;
+/// The `ha_control_plane_status` data source.
+pub(crate) struct ControlPlaneStatus;
 
 impl DataSource for ControlPlaneStatus {
     const NAME: &'static str = "ha_control_plane_status";
@@ -85,13 +86,14 @@ impl DataSource for ControlPlaneStatus {
                 let detail = format!("{unknown} is known only after apply.");
                 (model.tolerated_failures, model.problems) =
                     (0.into(), vec![detail.clone()].into());
-                let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
+                let warning =
+                    Diagnostic::warning("The control plane status is not available yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
-            let summary = format!("{key} does not answer, or not completely");
+            let summary = format!("Node {key} is unreachable or not ready");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
@@ -100,7 +102,7 @@ impl DataSource for ControlPlaneStatus {
     }
 }
 
-/// Of which nothing is known but its nodes.
+/// Returns a report that lists the nodes without any status.
 fn unobserved(control_plane: &Value<ControlPlaneAccessModel>) -> Report {
     let hosts = control_plane.known().and_then(|it| it.hosts.known());
     let keys = hosts.into_iter().flat_map(BTreeMap::keys);

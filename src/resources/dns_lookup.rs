@@ -1,4 +1,4 @@
-//! `ha_dns_lookup`: what name servers report about a name.
+//! The `ha_dns_lookup` data source: the records that name servers return for a name.
 
 use std::collections::BTreeMap;
 
@@ -12,42 +12,42 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 use tokio::time::Instant;
 
-use super::dns::{fix_for, settings};
-use super::provider::{Client, Ha, Unresolved, server};
 use crate::actions::dns::{data, question};
+use crate::provider::{Client, Ha, Unresolved, server};
+use crate::shared::dns::{fix_for, settings};
 
 model! {
     /// Records that name servers currently return for a name, by server.
     ///
-    /// A server that does not answer is reported in its `error`, and never fails a plan. Values can change from plan to plan, and so
-    /// can whatever uses them.
+    /// A server that does not respond never fails a plan: the reason is in its `error`. The values can change between plans, and so can
+    /// anything that depends on them.
     pub(crate) struct DnsLookupModel {
-        /// The whole name.
-        name: Value<String> = required().check(text("a name of the DNS", is_name)),
+        /// Fully qualified name to look up.
+        name: Value<String> = required().check(text("a DNS name", is_name)),
         /// Type of the records.
         r#type: Value<String> = required().check(one_of(&["A", "AAAA", "CNAME", "TXT"])),
-        /// Servers to ask, each an address with an optional port; they may ask others. Default: `dns.rfc2136.servers` of the
-        /// provider. Only these are asked with signed questions.
+        /// Servers to query, each an address with an optional port. Queries are recursive. Default: the provider's
+        /// `dns.rfc2136.servers`. Only queries to the provider's servers are signed.
         servers: Value<Vec<String>> = optional().check(not_empty()),
-        /// What each server reports, by the server.
+        /// Answer of each server, keyed by server.
         answers: Value<BTreeMap<String, LookupAnswer>> = computed(),
     }
 }
 
 model! {
-    /// What one server reports.
+    /// Answer of one server.
     pub(crate) struct LookupAnswer {
-        /// The records, in order; behind an alias those of the name that it stands for. None if there are none.
+        /// The records, sorted. For an alias, these are the records of its target. Empty if there are none.
         records: Value<Vec<String>> = computed(),
-        /// How long they may be kept, in seconds; null without records.
+        /// TTL of the records, in seconds. Null if there are no records.
         ttl: Value<i64> = computed(),
-        /// Why there is no answer; null if there is one.
+        /// Reason why the query failed. Null if it succeeded.
         error: Value<String> = computed(),
     }
 }
 
-/// The data source.
-pub(super) struct DnsLookup;
+/// The `ha_dns_lookup` data source.
+pub(crate) struct DnsLookup;
 
 impl DataSource for DnsLookup {
     const NAME: &'static str = "ha_dns_lookup";
@@ -60,9 +60,9 @@ impl DataSource for DnsLookup {
         let error = |(index, text): (usize, &String)| {
             let at = Path::root("servers").index(index);
             let detail = format!(
-                "{text:?} is neither a name nor an IP address, with or without a port like `10.0.0.53:53` or `[2001:db8::53]:53`."
+                "{text:?} is not a host name or an IP address with an optional port, such as `10.0.0.53:53` or `[2001:db8::53]:53`."
             );
-            Diagnostic::error("A name server cannot be asked", detail).at(at)
+            Diagnostic::error("Invalid name server address", detail).at(at)
         };
         wrong.map(error).collect()
     }
@@ -75,14 +75,14 @@ impl DataSource for DnsLookup {
     ) -> Result<api::Answer<DnsLookupModel>, Diagnostics> {
         let configured = client.dns().and_then(settings);
         let servers = match config.servers.known() {
-            Some(texts) => named(texts),
+            Some(texts) => parse_servers(texts),
             None => configured
                 .as_ref()
                 .map_err(Clone::clone)
-                .map_err(missing)?
+                .map_err(no_servers_error)?
                 .servers
                 .iter()
-                .map(|it| (short(it), it.clone()))
+                .map(|it| (server_label(it), it.clone()))
                 .collect(),
         };
         let settings = configured.unwrap_or_else(|_| Settings::default());
@@ -90,34 +90,36 @@ impl DataSource for DnsLookup {
             config.name.known().map(|it| it.parse::<Name>()),
             config.r#type.known().map(|it| it.parse::<Type>()),
         ) else {
-            let detail = "`name` and `type` do not name records.";
-            return Err(Diagnostic::error("There is nothing to look up", detail).into());
+            let detail = "`name` must be a DNS name, and `type` a supported record type.";
+            return Err(Diagnostic::error("Invalid DNS lookup", detail).into());
         };
         let question = question(&name, ty);
-        // An observation that takes its whole time is an error, and this one never fails.
+        // Stop before the deadline: exceeding it would be an error, and this data source must not fail.
         let by = Instant::from_std(context.deadline()) - context.remaining() / 10;
         let asked = servers.iter().map(async |(key, server)| {
-            (key.clone(), reported(ask(server, &settings, &question, by).await))
+            (key.clone(), lookup_answer(ask(server, &settings, &question, by).await))
         });
         config.answers = join_all(asked).await.into_iter().collect::<BTreeMap<_, _>>().into();
         Ok(config.into())
     }
 }
 
-fn named(texts: &[String]) -> Vec<(String, Server)> {
+fn parse_servers(texts: &[String]) -> Vec<(String, Server)> {
     texts.iter().filter_map(|it| Some((it.clone(), server(it)?))).collect()
 }
 
-/// As it is usually written: with its port only where that is another one.
-fn short(server: &Server) -> String {
+/// Formats a server's address, with its port only if that is not 53.
+fn server_label(server: &Server) -> String {
     if server.port == Server::PORT { server.address.clone() } else { server.to_string() }
 }
 
-fn missing(unresolved: Unresolved) -> Diagnostic {
-    unresolved.into_error().hint("Or name the servers to ask in `servers`.")
+fn no_servers_error(unresolved: Unresolved) -> Diagnostic {
+    unresolved.into_error().hint(
+        "A lookup needs no updates, so you can also set `servers` of this `ha_dns_lookup` instead.",
+    )
 }
 
-fn reported(answer: Result<Answer, DnsError>) -> LookupAnswer {
+fn lookup_answer(answer: Result<Answer, DnsError>) -> LookupAnswer {
     match answer {
         Ok(answer) => {
             let mut records: Vec<_> = data(&answer).map(|it| it.to_string()).collect();

@@ -1,4 +1,4 @@
-//! `ha_dns_record`: all records of one name and type.
+//! The `ha_dns_record` resource: all DNS records of one name and type.
 
 mod model;
 mod spelling;
@@ -16,12 +16,12 @@ use tfplugin::value::Value;
 use tokio::time::Instant;
 
 use self::model::{DnsRecordIdentity, DnsRecordModel};
-use super::dns::{explain, fix_for, settings, stopped};
-use super::provider::{Client, Ha, Unresolved};
-use crate::actions::dns::{Limits, NameserverStatus, RecordReconciler, Shown};
+use crate::actions::dns::{Limits, NameserverStatus, PropagationState, RecordReconciler};
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::dns::{explain, fix_for, settings, stopped};
 
-/// The resource.
-pub(super) struct DnsRecord;
+/// The `ha_dns_record` resource.
+pub(crate) struct DnsRecord;
 
 impl Resource for DnsRecord {
     const NAME: &'static str = "ha_dns_record";
@@ -31,10 +31,10 @@ impl Resource for DnsRecord {
     type Private = ();
 
     fn validate(&self, config: &DnsRecordModel) -> Diagnostics {
-        let mut reported = model::check_record_key(config);
-        reported.extend(model::check_ttl(config));
-        reported.extend(spelling::check(config));
-        reported
+        let mut diags = model::check_record_key(config);
+        diags.extend(model::check_ttl(config));
+        diags.extend(spelling::check(config));
+        diags
     }
 
     async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
@@ -58,28 +58,28 @@ impl Resource for DnsRecord {
         context: &Context,
     ) -> Created<Self> {
         let Wanted { planned, .. } = wanted;
-        let (key, settings) = match ready(client, &planned) {
-            Ok(ready) => ready,
+        let (key, settings) = match key_and_settings(client, &planned) {
+            Ok(resolved) => resolved,
             Err(unresolved) => return Created::Nothing(unresolved.into_error().into()),
         };
         let desired = match desired(&planned, key.ty, None) {
             Ok(desired) => desired,
             Err(error) => return Created::Nothing(error.into()),
         };
-        let (mut lifecycle, limits) = (RecordReconciler::new(&settings, &key), limits(context));
+        let (mut reconciler, limits) = (RecordReconciler::new(&settings, &key), limits(context));
         let mut diags = Diagnostics::new();
-        match lifecycle.reach(&desired, &limits).await {
+        match reconciler.reach(&desired, &limits).await {
             Ok(found) if found.by_us => {}
-            Ok(_) => diags.push(taken_over(&key)),
+            Ok(_) => diags.push(adopted_warning(&key)),
             Err(err) => {
                 let summary = "The DNS record was not created";
                 return Created::Nothing(stopped(summary, &key, &err, true).into());
             }
         }
-        diags.extend(propagation(&mut lifecycle, &planned, &key, &limits).await);
+        diags.extend(propagation(&mut reconciler, &planned, &key, &limits).await);
         if diags.has_errors() {
-            // A record set that is recorded with an error would be destroyed by the next apply.
-            let saved = "Nothing is recorded, though the primary has the record set. Apply again: it is then adopted, and waited for.";
+            // Saving the state together with an error would taint the resource, and the next apply would destroy the record set.
+            let saved = "The record set exists on the primary server, but was not saved in the state. Apply again to adopt it and wait for the other servers.";
             return Created::Nothing(diags.into_iter().map(|it| it.hint(saved)).collect());
         }
         Created::Made(Applied { state: planned, private: (), diags })
@@ -90,8 +90,8 @@ impl Resource for DnsRecord {
         let retained = |state, diag: Diagnostic| {
             Read::Present(Applied { state, private: (), diags: diag.into() })
         };
-        let (key, settings) = match ready(client, &state) {
-            Ok(ready) => ready,
+        let (key, settings) = match key_and_settings(client, &state) {
+            Ok(resolved) => resolved,
             Err(Unresolved::Unknown(unknown)) => return retained(state, unknown.warning()),
             Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
         };
@@ -100,27 +100,27 @@ impl Resource for DnsRecord {
         let (observed, server, is_first) = match observation {
             Ok(observation) => observation,
             Err(failed) if failed.is_transient() => {
-                let summary = "A DNS record cannot be checked";
-                let detail = format!("{key}: {failed}. What is stored is kept.");
+                let summary = "Cannot refresh a DNS record";
+                let detail = format!("{key}: {failed}. The state is unchanged.");
                 return retained(state, explain(Diagnostic::warning(summary, detail), &failed));
             }
             Err(failed) => {
-                let summary = "A DNS record cannot be read";
-                let detail = format!("{key}: {failed}. What is stored is kept.");
+                let summary = "DNS servers rejected the query for a record";
+                let detail = format!("{key}: {failed}. The state is unchanged.");
                 return Read::Failed(explain(Diagnostic::error(summary, detail), &failed).into());
             }
         };
         let before = state.clone();
         if let Observed::Present(records) = &observed {
-            see(&mut state, records, key.ty);
+            update_state(&mut state, records, key.ty);
         }
         let is_gone = !matches!(observed, Observed::Present(_));
         if !is_first && (is_gone || state != before) {
             let summary = "A DNS record may have changed";
             let detail = format!(
-                "{key}: {server} shows {observed}, but the first server does not answer, and others may lag behind. What is stored is kept."
+                "{key}: {server} returns {observed}, but the first configured server did not answer, and the other servers may be out of date. The state is unchanged."
             );
-            let hint = "Check why the first server does not answer, then plan again.";
+            let hint = "Check why the first server in `dns.rfc2136.servers` does not respond, then plan again.";
             return retained(before, Diagnostic::warning(summary, detail).hint(hint));
         }
         if is_gone {
@@ -141,8 +141,8 @@ impl Resource for DnsRecord {
         if (&prior.ttl, &prior.records) == (&planned.ttl, &planned.records) {
             return done(planned, Diagnostics::new());
         }
-        let (key, settings) = match ready(client, &planned) {
-            Ok(ready) => ready,
+        let (key, settings) = match key_and_settings(client, &planned) {
+            Ok(resolved) => resolved,
             Err(unresolved) => return done(prior, unresolved.into_error().into()),
         };
         let owned = records(&prior, key.ty).map(|it| it.data);
@@ -150,13 +150,13 @@ impl Resource for DnsRecord {
             Ok(desired) => desired,
             Err(error) => return done(prior, error.into()),
         };
-        let (mut lifecycle, limits) = (RecordReconciler::new(&settings, &key), limits(context));
-        if let Err(err) = lifecycle.reach(&desired, &limits).await {
-            let diag = stopped("The DNS record is not as planned", &key, &err, false);
+        let (mut reconciler, limits) = (RecordReconciler::new(&settings, &key), limits(context));
+        if let Err(err) = reconciler.reach(&desired, &limits).await {
+            let diag = stopped("The DNS record was not updated", &key, &err, false);
             return done(prior, diag.into());
         }
-        // The server holds the whole: what it has is the state, even when others lag behind.
-        let diags = propagation(&mut lifecycle, &planned, &key, &limits).await;
+        // The primary has accepted the update, so save the planned state even if other servers lag behind.
+        let diags = propagation(&mut reconciler, &planned, &key, &limits).await;
         done(planned, diags)
     }
 
@@ -170,8 +170,8 @@ impl Resource for DnsRecord {
         let remains = |state, diag: Diagnostic| {
             Deleted::Remains(Applied { state, private: (), diags: diag.into() })
         };
-        let (key, settings) = match ready(client, &state) {
-            Ok(ready) => ready,
+        let (key, settings) = match key_and_settings(client, &state) {
+            Ok(resolved) => resolved,
             Err(unresolved) => return remains(state, unresolved.into_error()),
         };
         let owned = records(&state, key.ty).map(|it| it.data);
@@ -211,20 +211,20 @@ impl Resource for DnsRecord {
             }
         };
         let key: Key = id.parse().map_err(|err| {
-            Diagnostic::error("Invalid id of a DNS record", &err)
-                .hint("It is `<zone>/<name>/<type>`, such as `example.test/api/A`; the name `@` is the zone itself.")
+            Diagnostic::error("Invalid DNS record import ID", &err)
+                .hint("Use `<zone>/<name>/<type>`, such as `example.test/api/A`. The name `@` means the zone apex.")
         })?;
         let settings = client.dns().and_then(settings).map_err(Unresolved::into_error)?;
         let observation =
             RecordReconciler::new(&settings, &key).observe(observe_until(context)).await;
         let (observed, server, _) = observation.map_err(|failed| {
             let detail = format!("{key}: {failed}.");
-            explain(Diagnostic::error("The DNS record cannot be checked", detail), &failed)
+            explain(Diagnostic::error("Cannot query the DNS record to import", detail), &failed)
         })?;
         let Observed::Present(records) = observed else {
-            let detail = format!("{key}: {server} shows {observed}.");
-            return Err(Diagnostic::error("There is no such DNS record", detail)
-                .hint("Check zone, name and type; what does not exist is created by an apply.")
+            let detail = format!("{key}: {server} returns {observed}.");
+            return Err(Diagnostic::error("The DNS record to import does not exist", detail)
+                .hint("Check the zone, name and type. To create the record, apply without importing it.")
                 .into());
         };
         let state = model::imported(&key, &records);
@@ -233,13 +233,16 @@ impl Resource for DnsRecord {
     }
 }
 
-/// Everything that a message needs.
-fn ready(client: &Client, state: &DnsRecordModel) -> Result<(Key, Settings), Unresolved> {
+/// Returns the record set's key and the DNS client settings.
+fn key_and_settings(
+    client: &Client,
+    state: &DnsRecordModel,
+) -> Result<(Key, Settings), Unresolved> {
     let settings = client.dns().and_then(settings)?;
-    // The values have passed the same check before.
+    // Validation has already checked these values.
     let key = model::key(state).ok_or_else(|| {
-        let detail = "`zone`, `name` and `type` do not name a record set.";
-        Unresolved::Invalid(Diagnostic::error("The name of the DNS record is invalid", detail))
+        let detail = "`zone`, `name` and `type` do not identify a valid record set.";
+        Unresolved::Invalid(Diagnostic::error("Invalid DNS record name", detail))
     })?;
     Ok((key, settings))
 }
@@ -249,27 +252,27 @@ fn limits(context: &Context) -> Limits {
     Limits { by, cancelled: context.cancelled().clone() }
 }
 
-/// A read that takes its whole time is an error, and so nothing could be stated about it.
+/// Returns a deadline slightly before Terraform's, which leaves time to report why a query failed.
 fn observe_until(context: &Context) -> Instant {
     let spare = context.remaining() / 10;
     Instant::from_std(context.deadline()) - spare
 }
 
-/// What a plan wants. Without records that can be read it is refused: none at all would mean to remove them.
+/// Builds the desired state from a plan. Fails if the records cannot be parsed, because having no records would mean removing the set.
 fn desired(
     planned: &DnsRecordModel,
     ty: Type,
     owned: Option<BTreeSet<Data>>,
 ) -> Result<Desired, Diagnostic> {
     let Some(records) = records(planned, ty) else {
-        let detail = "`records` and `ttl` do not make a record set.";
-        return Err(Diagnostic::error("The DNS record has no records", detail));
+        let detail = "`records` and `ttl` do not form a valid record set.";
+        return Err(Diagnostic::error("Invalid DNS record values", detail));
     };
     let adopts = planned.on_conflict.known().is_some_and(|it| it == "adopt");
     Ok(Desired { records: Some(records), owned, adopts })
 }
 
-/// The record set that a model describes.
+/// Parses the record set that a model describes.
 fn records(model: &DnsRecordModel, ty: Type) -> Option<Records> {
     let ttl = u32::try_from(*model.ttl.known()?).ok()?;
     let data = model.records.known()?.iter();
@@ -277,25 +280,25 @@ fn records(model: &DnsRecordModel, ty: Type) -> Option<Records> {
     Some(Records { ttl, data })
 }
 
-/// What an observation reports: the server holds the whole.
-fn see(state: &mut DnsRecordModel, records: &Records, ty: Type) {
+/// Copies the observed records and TTL into the state, keeping the user's spelling of unchanged records.
+fn update_state(state: &mut DnsRecordModel, records: &Records, ty: Type) {
     let none = BTreeSet::new();
     let own = state.records.known().unwrap_or(&none);
-    state.records = spelling::in_words_of(own, records, ty).into();
+    state.records = spelling::in_spelling_of(own, records, ty).into();
     state.ttl = i64::from(records.ttl).into();
 }
 
-fn taken_over(key: &Key) -> Diagnostic {
+fn adopted_warning(key: &Key) -> Diagnostic {
     let detail = format!(
-        "{key} existed already, and was exactly as planned. It is managed here from now on, and will be removed by a destroy."
+        "{key} already existed with the configured records and TTL. This resource now manages it, and a destroy will remove it."
     );
     Diagnostic::warning("An existing DNS record was adopted", detail)
         .hint("If something else manages it, remove it from the state with `terraform state rm`.")
 }
 
-/// Waits for all name servers of the zone, if that is wanted.
+/// Waits for the change to reach all name servers of the zone, if `wait_for` is `all`.
 async fn propagation(
-    lifecycle: &mut RecordReconciler<'_>,
+    reconciler: &mut RecordReconciler<'_>,
     planned: &DnsRecordModel,
     key: &Key,
     limits: &Limits,
@@ -304,29 +307,30 @@ async fn propagation(
     let Some(records) = records(planned, key.ty).filter(|_| waits) else {
         return Diagnostics::new();
     };
-    let seen = match lifecycle.propagation(&records, limits).await {
+    let seen = match reconciler.propagation(&records, limits).await {
         Ok(seen) => seen,
         Err(failed) => {
             let detail = format!("{key}: {failed}.");
-            let summary = "The name servers of the zone are not known";
+            let summary = "Cannot look up the zone's name servers";
             return explain(Diagnostic::warning(summary, detail), &failed).into();
         }
     };
-    seen.into_iter().filter_map(|it| lagging(key, it)).collect()
+    seen.into_iter().filter_map(|it| propagation_diagnostic(key, it)).collect()
 }
 
-/// What a name server shows when the waiting ends, unless that is all.
-pub(super) fn lagging(key: &Key, it: NameserverStatus) -> Option<Diagnostic> {
+/// Returns a diagnostic for a name server that did not return the new records by the end of the wait.
+pub(crate) fn propagation_diagnostic(key: &Key, it: NameserverStatus) -> Option<Diagnostic> {
     match it.shown {
-        Shown::All => None,
-        Shown::Old(observed) => {
-            let detail = format!("{key}: {} still shows {observed}.", it.server);
-            Some(Diagnostic::error("A name server of the zone lags behind", detail)
-                .hint("Check that it gets NOTIFY messages and may transfer the zone; or raise `timeouts`, or set `wait_for = \"primary\"`."))
+        PropagationState::All => None,
+        PropagationState::Old(observed) => {
+            let detail = format!("{key}: {} still returns {observed}.", it.server);
+            Some(Diagnostic::error("The DNS change has not reached a name server", detail)
+                .hint("Check that the server receives NOTIFY messages and is allowed to transfer the zone. Alternatively, raise `timeouts` or set `wait_for = \"primary\"`."))
         }
-        Shown::Nothing(error) => {
-            let detail = format!("{key}: {}: {error}. It was not waited for.", it.server);
-            let summary = "A name server of the zone cannot be asked";
+        PropagationState::Nothing(error) => {
+            let detail =
+                format!("{key}: {}: {error}. The apply did not wait for this server.", it.server);
+            let summary = "Cannot query a name server of the zone";
             Some(Diagnostic::warning(summary, detail).hint(fix_for(&error)))
         }
     }
@@ -337,7 +341,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::resources::planned::{applied, planned};
+    use crate::tests::plans::{applied, planned};
 
     #[tokio::test]
     async fn plans_nothing_for_other_spelling() {

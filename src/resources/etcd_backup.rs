@@ -1,5 +1,5 @@
-//! `ha_etcd_backup`: snapshots that the hosts of a cluster take on a schedule.
-#![expect(clippy::disallowed_methods, reason = "judges by the clock whether a snapshot is overdue")]
+//! The `ha_etcd_backup` resource: snapshots that the hosts of a cluster take on a schedule.
+#![expect(clippy::disallowed_methods, reason = "reads the clock to detect overdue snapshots")]
 
 mod drift;
 mod lifecycle;
@@ -7,7 +7,7 @@ mod model;
 mod spec;
 mod step_plan;
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;
 
 use std::time::SystemTime;
 
@@ -17,54 +17,57 @@ use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use self::model::EtcdBackupModel;
-use super::host_key_pins::HostKeyPins;
-use crate::actions::backup::{RunConfig, Stored, Where, stored, stored_in};
+use crate::actions::backup::{Destination, RunConfig, Stored, stored, stored_in};
 use crate::engine::{ApprovedChanges, Fleet};
+use crate::shared::host_key_pins::HostKeyPins;
 
-/// The resource.
-pub(super) struct EtcdBackup;
+pub(crate) struct EtcdBackup;
 
-/// What stands next to the state.
+/// Private data that Terraform stores with the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PrivateState {
+pub(crate) struct PrivateState {
     #[serde(rename = "announced")]
     approved: ApprovedChanges,
-    /// The keys that hosts have shown, where none was given.
+    /// SSH host keys that were trusted on first use, for hosts without a configured key.
     #[serde(rename = "pins")]
     host_key_pins: HostKeyPins,
 }
 
-/// The snapshots of a backup; what waits for a store does not count.
-async fn there_is(fleet: &Fleet, run_config: &RunConfig) -> Stored {
+/// Lists the snapshots of a backup. Snapshots that still wait for upload to a store do not count.
+async fn list_snapshots(fleet: &Fleet, run_config: &RunConfig) -> Stored {
     let (of, directory) = (run_config.selection(), run_config.directory());
     let on_hosts = stored(fleet, &directory, of);
     match &run_config.into {
-        Where::Directory(_) => on_hosts.await,
-        Where::Store(store) => {
+        Destination::Directory(_) => on_hosts.await,
+        Destination::Store(store) => {
             let (on_hosts, found) = tokio::join!(on_hosts, stored_in(fleet, store, of));
             Stored { waits: on_hosts.waits, ..found }
         }
     }
 }
 
-/// Seconds since 1970.
+/// Returns the current Unix time in seconds.
 fn now() -> i64 {
     time::OffsetDateTime::from(SystemTime::now()).unix_timestamp()
 }
 
-fn other_cluster(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Option<Diagnostic> {
+fn cluster_change_error(
+    prior: Option<&EtcdBackupModel>,
+    planned: &EtcdBackupModel,
+) -> Option<Diagnostic> {
     let before = prior?.cluster.known()?.id.known()?;
     let now = planned.cluster.known()?.id.known()?;
     (before != now).then(|| {
-        let detail = format!("It was of the cluster with the id {before}, and that one has {now}.");
+        let detail = format!("The backup belongs to the cluster with the ID {before}, but `cluster` now has the ID {now}.");
         Diagnostic::error("A backup cannot move to another cluster", detail)
             .at(Path::root("cluster").attribute("id"))
-            .hint("Make another backup for the other cluster; the snapshots of this one stay.")
+            .hint("Create a separate `ha_etcd_backup` for the other cluster. The existing snapshots are kept.")
     })
 }
 
-/// Hosts take snapshots between runs, with the keys of the last one. Shown when the store is chosen.
-fn expiring(
+/// Warns that the store's credentials are temporary, because hosts keep using those from the last apply. Warns only when `store` is
+/// first set or changed.
+fn temporary_keys_warning(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
     store: &ObjectStore,
@@ -73,23 +76,26 @@ fn expiring(
     let expires = store.keys.as_ref().is_some_and(|it| it.session_token.is_some());
     (expires && !is_reported).then(|| {
         let detail = format!(
-            "{} has keys with a session token. Once they expire, snapshots wait on the hosts until an apply with new keys.",
+            "The credentials of the store {} include a session token. Once they expire, snapshots stay on the hosts until you apply with new credentials.",
             store.name
         );
-        Diagnostic::warning("The keys of the object store expire", detail)
+        Diagnostic::warning("The object store credentials are temporary", detail)
             .at(Path::root("store"))
-            .hint("Use keys that last, or `instance_role = true` where the hosts have a role.")
+            .hint("Use long-lived credentials, or set `instance_role = true` if the hosts have an instance role.")
     })
 }
 
-/// A directory on the hosts is no place for the only copy. Shown when it is chosen.
-fn mortal(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Option<Diagnostic> {
+/// Warns that snapshots in a directory are lost with the hosts. Warns only when `directory` is first set or changed.
+fn local_only_warning(
+    prior: Option<&EtcdBackupModel>,
+    planned: &EtcdBackupModel,
+) -> Option<Diagnostic> {
     let directory = planned.directory.known()?;
     let is_reported = prior.is_some_and(|it| it.directory.known() == Some(directory));
     (!is_reported).then(|| {
         let detail = format!("{directory} is on the hosts of the cluster, and is lost with them.");
         Diagnostic::warning("Snapshots are stored on the hosts of the cluster only", detail)
             .at(Path::root("directory"))
-            .hint("Copy them elsewhere, or mount the directory from elsewhere.")
+            .hint("Copy the snapshots elsewhere, or mount the directory from another machine.")
     })
 }

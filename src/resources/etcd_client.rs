@@ -1,4 +1,4 @@
-//! `ha_etcd_client`: a key and a certificate for one run.
+//! `ha_etcd_client`: an ephemeral client key and certificate for an etcd cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,39 +10,40 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
-use super::client_certificate::unsigned;
-use super::etcd_access::{EtcdAccessModel, open};
-use super::provider::{Client, Ha};
 use crate::actions::Issued;
 use crate::actions::etcd::issue;
+use crate::provider::{Client, Ha};
+use crate::shared::client_certificate::unsigned;
+use crate::shared::etcd_access::{EtcdAccessModel, open};
 
 const TTL: Duration = Duration::from_hours(1);
 
 model! {
-    /// Client key and certificate for an etcd cluster, for one run.
+    /// Client key and certificate for an etcd cluster, issued for a single Terraform run.
     ///
-    /// The key is created in the memory of the provider and written nowhere: neither to the state or a plan nor to a host. Any host
-    /// of the cluster that answers signs the certificate. It is for clients alone, and etcd cannot revoke it before it expires.
+    /// The key is generated in the provider's memory and is never written to the state, a plan or a host. Any reachable host of the
+    /// cluster signs the certificate. The certificate is valid only for client authentication, and etcd cannot revoke it before it
+    /// expires.
     pub(crate) struct EtcdClientModel {
-        /// The cluster: `access` of an `ha_etcd_cluster`.
+        /// The `access` attribute of an `ha_etcd_cluster`.
         cluster: Value<EtcdAccessModel> = required().from_resource(),
-        /// Common name of the certificate: the user whom etcd knows, once its authentication is switched on.
-        user: Value<String> = optional().default("root").check(crate::resources::client_certificate::user()).check(text("a name other than `kube-apiserver-etcd-client`, which is reserved for API servers", |it| it != ETCD_CLIENT)),
+        /// Common name of the certificate. etcd uses it as the user name if authentication is enabled.
+        user: Value<String> = optional().default("root").check(crate::shared::client_certificate::user()).check(text("a name other than `kube-apiserver-etcd-client`, which is reserved for API servers", |it| it != ETCD_CLIENT)),
         /// How long the certificate is valid, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::resources::client_certificate::ttl()),
-        /// URLs of the members.
+        ttl: Value<Duration> = optional().default("1h").check(crate::shared::client_certificate::ttl()),
+        /// Client URLs of the members.
         endpoints: Value<Vec<Value<String>>> = computed(),
-        /// Certificate of the cluster's CA, in PEM.
+        /// Certificate of the cluster's CA, in PEM format.
         ca_certificate: Value<String> = computed(),
-        /// Certificate of the client, in PEM.
+        /// Client certificate, in PEM format.
         client_certificate: Value<String> = computed(),
-        /// Its private key, in PEM.
+        /// Private key of the client certificate, in PEM format.
         client_key: Value<Secret<String>> = computed().sensitive(),
     }
 }
 
-/// The ephemeral resource.
-pub(super) struct EtcdClient;
+/// The `ha_etcd_client` ephemeral resource.
+pub(crate) struct EtcdClient;
 
 impl Ephemeral for EtcdClient {
     const NAME: &'static str = "ha_etcd_client";
@@ -86,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// The hosts of etcd would renew such a certificate on request, again and again.
+    /// The etcd hosts renew the API servers' certificate on request, so a certificate with that name could be extended indefinitely.
     #[test]
     fn refuses_user_of_api_servers() {
         let schema = EtcdClientModel::schema(0);

@@ -1,4 +1,4 @@
-//! `ha_etcd_cluster`: an etcd cluster on hosts.
+//! `ha_etcd_cluster`: an etcd cluster on existing hosts.
 
 mod degraded;
 #[cfg(test)]
@@ -6,16 +6,17 @@ mod degraded;
 mod fault_injection;
 mod imported;
 mod lifecycle;
-mod listed;
+mod membership;
 mod model;
 mod outcome;
 mod placeholders;
-pub(super) mod refresh;
+pub(crate) mod refresh;
 mod restore;
 mod spec;
 mod step_plan;
+mod step_text;
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,60 +25,60 @@ use planner::etcd::{Cluster, Refusal, Settings};
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
 
-use self::listed::Listed;
+use self::membership::Listed;
 use self::model::{EtcdClusterModel, keys, members};
-use super::begun::Begun;
-use super::host_key_pins::{HostKeyPins, Locations};
 use crate::actions::etcd::{Access, HostLayout, HostObservation, RunConfig, ca_statuses};
 use crate::engine::ApprovedChanges;
+use crate::shared::host_key_pins::{HostKeyPins, Locations};
+use crate::shared::unfinished_hosts::UnfinishedHosts;
 
-/// The resource.
-pub(super) struct EtcdCluster;
+/// The `ha_etcd_cluster` resource.
+pub(crate) struct EtcdCluster;
 
-/// What stands next to the state.
+/// The private state that Terraform stores along with the resource's attributes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PrivateState {
+pub(crate) struct PrivateState {
     #[serde(rename = "announced")]
     approved: ApprovedChanges,
-    /// The keys that hosts have shown, where none was given, by where they are.
+    /// The host keys that were trusted on first use, by host location.
     #[serde(rename = "pins")]
     host_key_pins: HostKeyPins,
-    /// What ran on each member when it was last seen.
+    /// The settings that each member was running when it was last observed.
     last: BTreeMap<String, Last>,
-    /// What is wrong with the data of members, as it was last seen.
+    /// The members whose data was missing, corrupt or damaged when they were last observed.
     #[serde(default)]
     #[serde(rename = "ill")]
     degraded: degraded::Found,
-    /// Whether the cluster had a quorum when it was last asked.
+    /// True if the cluster had a quorum at the last refresh.
     #[serde(default)]
     has_quorum: bool,
-    /// The last restore whose data is in its place on any host: a run that ended then is gone on with.
+    /// The highest restore generation whose data is in place on any host. An interrupted restore of that generation is resumed.
     #[serde(default)]
     restored: u64,
-    /// Who is in the cluster, where that is not who the state has.
+    /// The cluster's member list, if it differs from `members` in the state.
     #[serde(default)]
-    listed: listed::Listed,
-    /// Hosts on which an apply that was stopped has begun a member.
+    listed: membership::Listed,
+    /// Hosts on which an interrupted apply began to set up a member.
     #[serde(default)]
-    begun: Begun,
+    begun: UnfinishedHosts,
     /// The status of each CA when a host last reported it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     cas: CaStatuses,
-    /// The quota is used up.
+    /// True if the storage quota is exhausted.
     #[serde(default)]
     is_full: bool,
 }
 
-/// What ran on a member.
+/// The settings that a member was running when it was last observed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Last {
     version: String,
     address: std::net::IpAddr,
-    /// As the state of that time specified it.
+    /// True if the settings matched the state at that time.
     is_current: bool,
 }
 
-/// Where its members were last seen to listen, and the CAs to trust.
+/// Returns the client addresses at which the members were last observed, and the CAs to trust.
 fn access(
     state: &EtcdClusterModel,
     private: &PrivateState,
@@ -97,7 +98,7 @@ fn access(
 }
 
 /// Stores the observations for the next plan. `damaged` has the keys of the members that an apply can rebuild.
-pub(super) fn remember(
+pub(crate) fn remember(
     private: &mut PrivateState,
     state: &EtcdClusterModel,
     (observations, locations): (&BTreeMap<String, HostObservation>, &Locations),
@@ -128,7 +129,7 @@ pub(super) fn remember(
     }
 }
 
-/// Whether a run was refused only because hosts, or their disks, are not there.
+/// Returns true if the refusal is caused only by unreachable hosts or missing disks.
 fn is_about_missing_host(it: &Refusal) -> bool {
     matches!(
         it,

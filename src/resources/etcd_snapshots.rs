@@ -1,4 +1,4 @@
-//! `ha_etcd_snapshots`: which snapshots there are.
+//! The `ha_etcd_snapshots` data source, which lists existing snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,33 +12,35 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 use time::OffsetDateTime;
 
-use super::etcd_access::{EtcdAccessModel, open};
-use super::host::{HostModel, known, target};
-use super::provider::{Client, Ha, Unresolved};
-use super::timestamp::timestamp;
 use crate::actions::backup::{Stored, stored, stored_in};
 use crate::engine::Fleet;
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::etcd_access::{EtcdAccessModel, open};
+use crate::shared::host::{HostModel, known, target};
+use crate::shared::timestamp::timestamp;
 
 model! {
     /// Snapshots of an `ha_etcd_backup`, as listed in their manifests.
     ///
-    /// The first host that reaches an object store lists it. A host that does not answer causes a warning, and never fails a plan.
-    /// Nothing is changed on the hosts, and no lock is taken. Values can change from plan to plan, and so can whatever uses them.
+    /// An object store is listed through the first host that can reach it. An unreachable host causes a warning, and never fails a plan.
+    /// The data source changes nothing on the hosts and takes no lock. Its values can change from plan to plan, and so can anything that
+    /// depends on them.
     pub(crate) struct EtcdSnapshotsModel {
-        /// The cluster: `access` of an `ha_etcd_cluster`. Either this or `host`.
+        /// The cluster whose hosts are searched: the `access` attribute of an `ha_etcd_cluster`. Set either this or `host`.
         cluster: Value<EtcdAccessModel> = optional().from_resource(),
         /// A single host to search, for when the cluster no longer exists.
         host: Value<HostModel> = optional(),
-        /// Name in `object_stores` of the provider, whose keys are sent to a host for this. Either this or `directory`.
+        /// Name of a store in the provider's `object_stores`. The store's credentials are sent to a host to list it. Set either this or
+        /// `directory`.
         store: Value<String> = optional(),
-        /// Directory on each of the hosts.
+        /// Directory to search on each host.
         directory: Value<String> = optional().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),
         /// Name of the backup. Default: all backups.
         name: Value<String> = optional(),
-        /// Those that were verified, the oldest first.
+        /// The verified snapshots, oldest first.
         snapshots: Value<Vec<EtcdSnapshotModel>> = computed(),
-        /// Name of the newest of them; null if there is none. With `cluster`, snapshots of another cluster with the same name do
-        /// not count.
+        /// Name of the newest verified snapshot, or null if there is none. With `cluster`, snapshots of another cluster with the same
+        /// name are ignored.
         newest_verified: Value<String> = computed(),
         /// Files that are not verified snapshots, each with the reason.
         unverified: Value<Vec<String>> = computed(),
@@ -46,39 +48,38 @@ model! {
 }
 
 model! {
-    /// A snapshot, by its manifest.
+    /// A snapshot, as its manifest describes it.
     pub(crate) struct EtcdSnapshotModel {
-        /// Its name.
+        /// Name of the snapshot.
         name: Value<String> = computed(),
-        /// Host that has it; null in an object store.
+        /// Host that stores the snapshot. Null for a snapshot in an object store.
         host: Value<String> = computed(),
         /// Name of the cluster.
         cluster: Value<String> = computed(),
-        /// Id that etcd had given to the cluster, in hexadecimal digits.
+        /// Cluster ID that etcd had assigned, in hexadecimal.
         cluster_id: Value<String> = computed(),
         /// Name of the backup.
         backup: Value<String> = computed(),
-        /// Member that it was taken of.
+        /// The etcd member that the snapshot was taken from.
         member: Value<String> = computed(),
-        /// The slot that it is of, like `2027-02-03T02:00:00Z`; null if it was asked for outside the schedule.
+        /// Scheduled time of the snapshot, such as `2027-02-03T02:00:00Z`. Null if it was requested outside the schedule.
         slot: Value<String> = computed(),
-        /// When it was taken.
+        /// Time at which the snapshot was taken.
         taken: Value<String> = computed(),
-        /// The last change in it.
+        /// The latest etcd revision in the snapshot.
         revision: Value<u64> = computed(),
         /// Version of etcd.
         etcd_version: Value<String> = computed(),
-        /// `zstd` or `none`.
+        /// Compression of the file: `zstd` or `none`.
         compression: Value<String> = computed(),
         /// Size of the file, in bytes.
         size: Value<u64> = computed(),
-        /// Digest of the file, in hexadecimal digits.
+        /// SHA-256 digest of the file, in hexadecimal.
         sha256: Value<String> = computed(),
     }
 }
 
-/// The data source.
-pub(super) struct EtcdSnapshots;
+pub(crate) struct EtcdSnapshots;
 
 impl DataSource for EtcdSnapshots {
     const NAME: &'static str = "ha_etcd_snapshots";
@@ -87,24 +88,24 @@ impl DataSource for EtcdSnapshots {
 
     fn validate(&self, config: &EtcdSnapshotsModel) -> Diagnostics {
         let mut found = Diagnostics::new();
-        let is_two = |one: bool, other: bool| one && other;
+        let both = |one: bool, other: bool| one && other;
         let mut report = |summary: &str, detail: &str, at: &str| {
             found.push(Diagnostic::error(summary, detail).at(Path::root(at)));
         };
-        if is_two(config.cluster.is_null(), config.host.is_null()) {
+        if both(config.cluster.is_null(), config.host.is_null()) {
             report("`cluster` or `host` is missing", "Set `cluster` or `host`.", "cluster");
         }
-        if is_two(config.cluster.is_known(), config.host.is_known()) {
+        if both(config.cluster.is_known(), config.host.is_known()) {
             report(
                 "`cluster` and `host` exclude each other",
                 "Set `cluster` or `host`, not both.",
                 "host",
             );
         }
-        if is_two(config.store.is_null(), config.directory.is_null()) {
+        if both(config.store.is_null(), config.directory.is_null()) {
             report("`store` or `directory` is missing", "Set `store` or `directory`.", "directory");
         }
-        if is_two(config.store.is_known(), config.directory.is_known()) {
+        if both(config.store.is_known(), config.directory.is_known()) {
             let detail = "Set `store` or `directory`, not both.";
             report("`store` and `directory` exclude each other", detail, "directory");
         }
@@ -123,7 +124,7 @@ impl DataSource for EtcdSnapshots {
             Err(Unresolved::Unknown(unknown)) => {
                 update_state(&mut model, Stored::default());
                 let detail = format!("{unknown} is known only after apply.");
-                let warning = Diagnostic::warning("The hosts cannot be asked yet", detail);
+                let warning = Diagnostic::warning("Snapshots cannot be listed yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
@@ -136,9 +137,12 @@ impl DataSource for EtcdSnapshots {
         };
         let reported = |(key, why): (&String, &String)| {
             if model.store.is_null() {
-                Diagnostic::warning(format!("{key} cannot be checked"), format!("{why}."))
+                Diagnostic::warning(
+                    format!("Cannot list the snapshots on {key}"),
+                    format!("{why}."),
+                )
             } else {
-                dark(key, why)
+                unreadable_store(key, why)
             }
         };
         let diags = found.unreachable.iter().map(reported).collect();
@@ -147,9 +151,9 @@ impl DataSource for EtcdSnapshots {
     }
 }
 
-/// A store that no host can look into.
-pub(super) fn dark(name: &str, why: &str) -> Diagnostic {
-    Diagnostic::warning(format!("The store {name} cannot be read"), format!("{why}."))
+/// Returns the warning for an object store that no host can read.
+pub(crate) fn unreadable_store(name: &str, why: &str) -> Diagnostic {
+    Diagnostic::warning(format!("The object store {name} cannot be read"), format!("{why}."))
 }
 
 fn store(
@@ -160,7 +164,7 @@ fn store(
     name.map(|it| client.object_store(it, &Path::root("store"))).transpose()
 }
 
-/// The name of the cluster, empty for any, and the hosts. Nothing is contacted.
+/// Returns the cluster name to filter by, which is empty to match any cluster, and the hosts to search. Contacts no host.
 fn fleet(model: &EtcdSnapshotsModel, client: &Client) -> Result<(String, Fleet), Unresolved> {
     if !model.cluster.is_null() {
         let (access, fleet) = open(&model.cluster, &Path::root("cluster"), client)?;

@@ -1,4 +1,4 @@
-//! `ha_etcd_status`: how an etcd cluster is at this moment.
+//! `ha_etcd_status`: a data source for the current health of an etcd cluster.
 
 use std::collections::BTreeMap;
 
@@ -8,61 +8,62 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::etcd_access::{EtcdAccessModel, open};
-use super::health::{attributes, deadline};
-use super::provider::{Client, Ha, Unresolved};
-use super::timestamp::timestamp;
 use crate::actions::etcd::{MemberReport, Report, status};
 use crate::actions::health::Layer;
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::etcd_access::{EtcdAccessModel, open};
+use crate::shared::health::{attributes, deadline};
+use crate::shared::timestamp::timestamp;
 
 model! {
     /// Current state of an etcd cluster, as reported by its members.
     ///
-    /// A member that does not answer has `reachable = false` and a warning with the reason; it never fails a plan. Nothing is changed
-    /// on the hosts, and no lock is taken. Values can change from plan to plan, and so can whatever uses them.
+    /// An unreachable member gets `reachable = false` and a warning with the reason. It never fails a plan. Reading the status changes
+    /// nothing on the hosts and takes no lock. The values can change from one plan to the next, and so can anything that depends on
+    /// them.
     pub(crate) struct EtcdStatusModel {
-        /// The cluster: `access` of an `ha_etcd_cluster`.
+        /// The `access` attribute of an `ha_etcd_cluster`.
         cluster: Value<EtcdAccessModel> = required().from_resource(),
-        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        /// Number of arbitrary hosts that can fail now without causing an outage. It is also 0 during an outage.
         tolerated_failures: Value<u64> = computed(),
-        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
-        /// if all is healthy.
+        /// Problems with the services on the hosts, and warnings about space and expiry, one sentence each. Empty if everything is
+        /// healthy.
         problems: Value<Vec<String>> = computed(),
-        /// Whether every member is a voter and serves, one of them is the leader, and there is no alarm.
+        /// Whether all members are healthy voters, the cluster has a leader, and no alarm is active.
         healthy: Value<bool> = computed(),
         /// Whether the cluster has quorum and accepts writes: a linearizable read succeeded.
         quorum: Value<bool> = computed(),
-        /// Name of the leader; null if none is known.
+        /// Name of the leader, or null if no leader is known.
         leader: Value<String> = computed(),
-        /// Revision of the data, the newest that a member knows; null if none answers.
+        /// Highest revision that any member reports, or null if no member answers.
         revision: Value<u64> = computed(),
-        /// Alarms, each with the member that it is about: `b: NOSPACE`.
+        /// Active alarms, each with the affected member, such as `b: NOSPACE`.
         alarms: Value<Vec<String>> = computed(),
-        /// The members of `cluster.hosts`, by name.
+        /// Status of each member in `cluster.hosts`, by name.
         members: Value<BTreeMap<String, EtcdMemberStatusModel>> = computed(),
     }
 }
 
 model! {
-    /// How a member is. What is not known is null.
+    /// Status of one member. Values that could not be determined are null.
     pub(crate) struct EtcdMemberStatusModel {
-        /// Id that etcd gave to it, in hexadecimal digits.
+        /// Member id that etcd assigned, in hexadecimal.
         id: Value<String> = computed(),
-        /// Whether it is a learner, without a vote.
+        /// Whether the member is a learner, which cannot vote.
         learner: Value<bool> = computed(),
-        /// Whether it answers, asked through its host.
+        /// Whether the member answers a request sent through its host.
         reachable: Value<bool> = computed(),
-        /// Version that runs.
+        /// Version of etcd that the member runs.
         version: Value<String> = computed(),
-        /// Size of its data, in bytes.
+        /// Size of the member's database, in bytes.
         db_size: Value<u64> = computed(),
-        /// When the first of its certificates expires, like `2027-02-03T04:05:06Z`.
+        /// Earliest expiry time of the member's certificates, such as `2027-02-03T04:05:06Z`.
         certificate_expires: Value<String> = computed(),
     }
 }
 
-/// The data source.
-pub(super) struct EtcdStatus;
+/// The `ha_etcd_status` data source.
+pub(crate) struct EtcdStatus;
 
 impl DataSource for EtcdStatus {
     const NAME: &'static str = "ha_etcd_status";
@@ -90,13 +91,13 @@ impl DataSource for EtcdStatus {
                 let detail = format!("{unknown} is known only after apply.");
                 (model.tolerated_failures, model.problems) =
                     (0.into(), vec![detail.clone()].into());
-                let warning = Diagnostic::warning("The members cannot be asked yet", detail);
+                let warning = Diagnostic::warning("The etcd status is not available yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
         let unreachable = report.members.iter().filter_map(|(key, it)| {
-            let summary = format!("{key} does not answer, or not completely");
+            let summary = format!("The status of the etcd member {key} is missing or incomplete");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
@@ -105,7 +106,7 @@ impl DataSource for EtcdStatus {
     }
 }
 
-/// Of which nothing is known but its members.
+/// Returns a report that lists the members without any status.
 fn unobserved(cluster: &Value<EtcdAccessModel>) -> Report {
     let hosts = cluster.known().and_then(|it| it.hosts.known());
     let keys = hosts.into_iter().flat_map(BTreeMap::keys);

@@ -1,56 +1,56 @@
-//! `ha_kubeconfig`: credentials for a control plane, for one run.
+//! The ephemeral resource `ha_kubeconfig`: credentials for a control plane, for one Terraform run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use planner::kubernetes::Endpoint;
+use planner::control_plane::Endpoint;
 use tfplugin::api::{Context, Ephemeral, Opened};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
 use tfplugin::value::{Secret, Value};
 
-use super::control_plane_access::ControlPlaneAccessModel;
-use super::kubeconfig::{ClientSubject, credentials, file};
-use super::provider::{Client, Ha};
-use super::timestamp::timestamp;
+use crate::provider::{Client, Ha};
+use crate::shared::control_plane_access::ControlPlaneAccessModel;
+use crate::shared::kubeconfig::{ClientSubject, credentials, file};
+use crate::shared::timestamp::timestamp;
 
 const TTL: Duration = Duration::from_hours(1);
 
 model! {
-    /// Client key and certificate for a control plane, for one run.
+    /// A client key and certificate for a control plane, for use during one Terraform run.
     ///
-    /// The key is created in the memory of the provider and written nowhere: neither to the state or a plan nor to a host. Any node
-    /// that answers signs the certificate. It is for clients alone, and Kubernetes cannot revoke it before it expires; what its user
-    /// and groups may do is decided there at each request.
+    /// The provider generates the key in memory and never writes it to the state, a plan or a host. Any reachable control plane node
+    /// signs the certificate, which is valid only for client authentication. Kubernetes cannot revoke the certificate before it expires,
+    /// but checks the permissions of its user and groups at each request.
     pub(crate) struct KubeconfigModel {
-        /// The control plane: `access` of an `ha_control_plane`.
+        /// The control plane to connect to: the attribute `access` of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
         /// User name in Kubernetes.
-        user: Value<String> = optional().default("admin").check(crate::resources::client_certificate::user()),
-        /// Groups of the user. Those of `ha:cluster-admins` may do everything; `system:masters` is refused.
-        groups: Value<BTreeSet<String>> = optional().default(crate::resources::kubeconfig::administrators()).check(crate::resources::kubeconfig::groups()),
-        /// How long the certificate is valid, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::resources::client_certificate::ttl()),
-        /// Where the user finds the control plane, `host:port`. Default: that of the control plane; one of its
-        /// `api_servers` leads past the load balancer.
+        user: Value<String> = optional().default("admin").check(crate::shared::client_certificate::user()),
+        /// Kubernetes groups of the user. Members of `ha:cluster-admins` have full access; `system:masters` is not allowed.
+        groups: Value<BTreeSet<String>> = optional().default(crate::shared::kubeconfig::administrators()).check(crate::shared::kubeconfig::groups()),
+        /// Lifetime of the certificate, from `10m` to `24h`.
+        ttl: Value<Duration> = optional().default("1h").check(crate::shared::client_certificate::ttl()),
+        /// Address of the Kubernetes API in the kubeconfig, as `host:port`. Default: the endpoint of the control plane. Use one of the
+        /// control plane's `api_servers` to bypass the load balancer.
         endpoint: Value<String> = optional().check(text("`host:port`, such as `api.example.test:6443`", |it| it.parse::<Endpoint>().is_ok())),
-        /// What `kubectl` and other clients read.
+        /// Contents of a kubeconfig file for `kubectl` and other clients.
         kubeconfig: Value<Secret<String>> = computed().sensitive(),
-        /// URL of the API.
+        /// URL of the Kubernetes API.
         host: Value<String> = computed(),
-        /// Certificate of the CA of the API, in PEM.
+        /// CA certificate that verifies the Kubernetes API, in PEM format.
         cluster_ca_certificate: Value<String> = computed(),
-        /// Certificate of the client, in PEM.
+        /// Client certificate, in PEM format.
         client_certificate: Value<String> = computed(),
-        /// Its private key, in PEM.
+        /// Private key of the client certificate, in PEM format.
         client_key: Value<Secret<String>> = computed().sensitive(),
-        /// When the certificate expires, like `2027-02-03T04:05:06Z`.
+        /// Expiry time of the certificate, such as `2027-02-03T04:05:06Z`.
         expires_at: Value<String> = computed(),
     }
 }
 
-/// The ephemeral resource.
-pub(super) struct Kubeconfig;
+/// The ephemeral resource `ha_kubeconfig`.
+pub(crate) struct Kubeconfig;
 
 impl Ephemeral for Kubeconfig {
     const NAME: &'static str = "ha_kubeconfig";
@@ -66,7 +66,7 @@ impl Ephemeral for Kubeconfig {
     ) -> Result<Opened<Self>, Diagnostics> {
         let user = model.user.known().cloned().unwrap_or_else(|| "admin".to_owned());
         let groups = model.groups.or_default();
-        let group = groups.first().map_or(crate::actions::kubernetes::ADMINISTRATORS, |it| it);
+        let group = groups.first().map_or(crate::actions::control_plane::ADMINISTRATORS, |it| it);
         let ttl = model.ttl.known().copied().unwrap_or(TTL);
         let subject = ClientSubject { user: &user, group, ttl };
         let credentials = credentials(client, &model.control_plane, subject, context).await?;

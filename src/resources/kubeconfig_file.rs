@@ -1,5 +1,5 @@
-//! `ha_kubeconfig_file`: credentials for a control plane in a file of the machine that runs Terraform.
-#![expect(clippy::disallowed_methods, reason = "judges a certificate by the clock")]
+//! The resource `ha_kubeconfig_file`: credentials for a control plane, in a file on the machine that runs Terraform.
+#![expect(clippy::disallowed_methods, reason = "compares the certificate's expiry with the clock")]
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,51 +21,52 @@ use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 use time::OffsetDateTime;
 
-use super::control_plane_access::ControlPlaneAccessModel;
-use super::kubeconfig::{ClientSubject, Credentials, credentials, credentials_in, file};
-use super::provider::{Client, Ha};
-use super::timestamp::timestamp;
-use crate::actions::kubernetes::ADMINISTRATORS;
+use crate::actions::control_plane::ADMINISTRATORS;
 use crate::actions::local_file::{create_file, read_file, remove_file, replace_file};
+use crate::provider::{Client, Ha};
+use crate::shared::control_plane_access::ControlPlaneAccessModel;
+use crate::shared::kubeconfig::{ClientSubject, Credentials, credentials, credentials_in, file};
+use crate::shared::timestamp::timestamp;
 
 model! {
-    /// A kubeconfig on the machine that runs Terraform, with a key and a certificate of its own.
+    /// A kubeconfig file on the machine that runs Terraform, with its own client key and certificate.
     ///
-    /// Only the owner can read the file (0600). The key is in this file and nowhere else: not in the state, and not on a host. Any
-    /// node that answers signs the certificate, which Kubernetes cannot revoke before it expires; the next apply after two thirds of
-    /// its lifetime renews it. If only a Terraform run needs credentials, use the ephemeral resource `ha_kubeconfig` instead.
+    /// Only the file's owner can read it (mode 0600). The key is stored only in this file, never in the state or on a host. Any
+    /// reachable control plane node signs the certificate, which Kubernetes cannot revoke before it expires. The first apply after two
+    /// thirds of the certificate's lifetime renews it. If only a Terraform run needs credentials, use the ephemeral resource
+    /// `ha_kubeconfig` instead.
     pub(crate) struct KubeconfigFileModel {
-        /// The path.
+        /// Same as `path`.
         id: Value<String> = computed(),
-        /// The control plane: `access` of an `ha_control_plane`.
-        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("another endpoint, CA or id writes the file again; anything else is recorded"),
-        /// Path of the file. An existing file is not overwritten, unless this resource wrote it for the same user and control plane;
-        /// missing directories are created.
+        /// The control plane to connect to: the attribute `access` of an `ha_control_plane`.
+        control_plane: Value<ControlPlaneAccessModel> = required().from_resource().changes("a new endpoint, CA or ID rewrites the file; any other change only updates the state"),
+        /// Path of the file. Missing directories are created. An existing file is overwritten only if this resource wrote it for the
+        /// same user and control plane.
         path: Value<String> = required().replaces().check(not_empty()),
         /// User name in Kubernetes.
-        user: Value<String> = optional().default("admin").changes_online().check(crate::resources::client_certificate::user()),
-        /// Groups of the user. Those of `ha:cluster-admins` may do everything; `system:masters` is refused.
-        groups: Value<BTreeSet<String>> = optional().default(crate::resources::kubeconfig::administrators()).changes_online().check(crate::resources::kubeconfig::groups()),
-        /// How long the certificate is valid, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("24h").same_when(same_duration).changes_online().check(crate::resources::client_certificate::ttl()),
-        /// When the certificate expires, like `2027-02-03T04:05:06Z`.
+        user: Value<String> = optional().default("admin").changes_online().check(crate::shared::client_certificate::user()),
+        /// Kubernetes groups of the user. Members of `ha:cluster-admins` have full access; `system:masters` is not allowed.
+        groups: Value<BTreeSet<String>> = optional().default(crate::shared::kubeconfig::administrators()).changes_online().check(crate::shared::kubeconfig::groups()),
+        /// Lifetime of the certificate, from `10m` to `24h`.
+        ttl: Value<Duration> = optional().default("24h").same_when(same_duration).changes_online().check(crate::shared::client_certificate::ttl()),
+        /// Expiry time of the certificate, such as `2027-02-03T04:05:06Z`.
         expires_at: Value<String> = computed(),
-        /// What an apply would repair, in sentences. Empty: all is as planned.
+        /// Problems that the next apply would repair, one sentence each. Empty if there are none.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// How long each operation may take.
+        /// Timeouts of the operations.
         timeouts: Value<Timeouts> = timeouts(300, 300, 30, 30),
     }
 }
 
-/// The resource.
-pub(super) struct KubeconfigFile;
+/// The resource `ha_kubeconfig_file`.
+pub(crate) struct KubeconfigFile;
 
-/// What stands next to the state.
+/// The private state, with which a refresh detects an edited file or a certificate that is due for renewal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PrivateState {
-    /// SHA-256 of the whole file in base64. The file holds too much of chance to be guessed.
+pub(crate) struct PrivateState {
+    /// SHA-256 of the whole file, in base64. The file contains a random key, so the digest does not reveal its contents.
     digest: String,
-    /// Of the certificate, in seconds since 1970.
+    /// The start of the certificate's validity, in Unix seconds. `until` is the end.
     since: i64,
     until: i64,
 }
@@ -103,7 +104,7 @@ impl Resource for KubeconfigFile {
         wanted: Wanted<Self>,
         context: &Context,
     ) -> Created<Self> {
-        match write(client, wanted.planned, context, put_new).await {
+        match write(client, wanted.planned, context, write_new).await {
             Ok((state, private)) => {
                 Created::Made(Applied { state, private, diags: Diagnostics::new() })
             }
@@ -122,7 +123,9 @@ impl Resource for KubeconfigFile {
                 state.drift = Value::Known(drift(&path, &private, is_edited, now));
                 Read::Present(Applied { state, private, diags: Diagnostics::new() })
             }
-            Err(err) => Read::Failed(unusable("The kubeconfig cannot be read", &path, &err).into()),
+            Err(err) => {
+                Read::Failed(file_error("The kubeconfig cannot be read", &path, &err).into())
+            }
         }
     }
 
@@ -155,18 +158,22 @@ impl Resource for KubeconfigFile {
         match removed {
             Ok(Writer::This | Writer::Successor) => Deleted::Gone(Diagnostics::new()),
             Ok(Writer::User) => {
-                let detail = format!("{text} was edited, and may hold what is of use to you.");
-                let warning = Diagnostic::warning("The kubeconfig was left where it is", detail);
-                Deleted::Gone(warning.hint("Remove it when you do not need it any more.").into())
+                let detail = format!(
+                    "{text} was edited outside Terraform, so it may contain settings that you still need."
+                );
+                let warning = Diagnostic::warning("The edited kubeconfig was not deleted", detail);
+                Deleted::Gone(
+                    warning.hint("Delete the file yourself when you no longer need it.").into(),
+                )
             }
             Err(err) => {
-                let diags = unusable("The kubeconfig was not removed", &text, &err).into();
+                let diags = file_error("The kubeconfig was not removed", &text, &err).into();
                 Deleted::Remains(Applied { state, private, diags })
             }
         }
     }
 
-    /// A file contains neither the hosts of its control plane nor the id: the next apply writes it again.
+    /// Imports the file at a path. The file names neither the hosts nor the ID of its control plane, so the next apply rewrites it.
     async fn import(
         &self,
         _: &Client,
@@ -175,16 +182,19 @@ impl Resource for KubeconfigFile {
     ) -> Result<Imported<Self>, Diagnostics> {
         let summary = "The kubeconfig cannot be imported";
         let ImportKey::Id(path) = key else {
-            return Err(Diagnostic::error(summary, "Its id is its path.").into());
+            return Err(
+                Diagnostic::error(summary, "Use the path of the file as the import ID.").into()
+            );
         };
         let found =
-            read_file(FilePath::new(&path)).map_err(|err| unusable(summary, &path, &err))?;
+            read_file(FilePath::new(&path)).map_err(|err| file_error(summary, &path, &err))?;
         let found = found.and_then(|it| {
             let credentials = credentials_in(std::str::from_utf8(&it.content).ok()?)?;
             Some((PrivateState::of(&it.content, &credentials), credentials.expires))
         });
         let Some((private, expires)) = found else {
-            let detail = format!("{path} is not a kubeconfig with a certificate and a key in it.");
+            let detail =
+                format!("{path} is not a kubeconfig with an embedded client certificate and key.");
             return Err(Diagnostic::error(summary, detail).into());
         };
         let state = KubeconfigFileModel {
@@ -198,18 +208,19 @@ impl Resource for KubeconfigFile {
     }
 }
 
-/// Whose the file is that is at the path of an object.
+/// The last writer of the file at the resource's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writer {
-    /// It is as this object has written it.
+    /// This resource wrote the file, and it is unchanged.
     This,
-    /// The object that takes its place has written it: with `create_before_destroy` it comes first.
+    /// The replacement of this resource wrote the file. With `create_before_destroy`, that happens before the destroy.
     Successor,
-    /// It was edited.
+    /// The user edited the file.
     User,
 }
 
-/// An object that goes away before its replacement comes has no private data: then its state decides.
+/// Determines who last wrote `content`. A resource that is destroyed before its replacement is created has no private state, so the
+/// expiry time in its state is compared instead of the digest.
 fn writer_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]) -> Writer {
     let found = written_for(state, content);
     let is_same = if private.digest.is_empty() {
@@ -225,17 +236,17 @@ fn writer_of(state: &KubeconfigFileModel, private: &PrivateState, content: &[u8]
     }
 }
 
-/// The credentials in a file that this resource has written for the same user and control plane. None: it is another file.
+/// Returns the credentials in `content` if it is exactly the file that this resource renders for the same user and control plane.
 fn written_for(model: &KubeconfigFileModel, content: &[u8]) -> Option<Credentials> {
     let found = credentials_in(std::str::from_utf8(content).ok()?)?;
     (content == text(model, &found).as_bytes()).then_some(found)
 }
 
-/// Writes the file of a new object. With `create_before_destroy`, that of the object that it replaces is still there.
-fn put_new(path: &FilePath, text: &[u8], planned: &KubeconfigFileModel) -> io::Result<()> {
+/// Writes the file of a new resource. With `create_before_destroy`, it overwrites the file of the resource that it replaces.
+fn write_new(path: &FilePath, text: &[u8], planned: &KubeconfigFileModel) -> io::Result<()> {
     match read_file(path) {
         Ok(Some(it)) if written_for(planned, &it.content).is_some() => replace_file(path, text),
-        // Refuses whatever else is there.
+        // Fails if any other file exists at the path.
         _ => create_file(path, text),
     }
 }
@@ -247,20 +258,20 @@ fn text(model: &KubeconfigFileModel, credentials: &Credentials) -> String {
     file(&name, &endpoint, &ca, (&model.user.or_default(), credentials))
 }
 
-/// Whether the file has to be made again.
+/// Returns true if the update must rewrite the file with a new certificate.
 fn is_rewritten(before: &KubeconfigFileModel, planned: &KubeconfigFileModel) -> bool {
-    let reported = |it: &KubeconfigFileModel| {
-        let access = it.control_plane.known();
+    let cluster = |model: &KubeconfigFileModel| {
+        let access = model.control_plane.known();
         access.map(|it| (it.endpoint.clone(), it.ca_certificate.clone(), it.id.clone()))
     };
     before.drift.known().is_some_and(|it| !it.is_empty())
         || before.user != planned.user
         || before.groups != planned.groups
         || before.ttl != planned.ttl
-        || reported(before) != reported(planned)
+        || cluster(before) != cluster(planned)
 }
 
-/// What an apply would repair. All times are seconds since 1970.
+/// Returns the drift lines: the file was edited, or its certificate is in the last third of its lifetime. `now` is in Unix seconds.
 fn drift(path: &str, private: &PrivateState, is_edited: bool, now: i64) -> Vec<String> {
     let mut found = Vec::new();
     if is_edited {
@@ -268,7 +279,7 @@ fn drift(path: &str, private: &PrivateState, is_edited: bool, now: i64) -> Vec<S
     }
     if private.until - now <= (private.until - private.since) / 3 {
         let until = OffsetDateTime::from_unix_timestamp(private.until).map(timestamp);
-        found.push(format!("{path} expires on {}", until.unwrap_or_default()));
+        found.push(format!("the certificate in {path} expires at {}", until.unwrap_or_default()));
     }
     found
 }
@@ -288,7 +299,7 @@ async fn write(
     let credentials = credentials(client, &planned.control_plane, subject, context).await?;
     let text = text(&planned, &credentials);
     put(FilePath::new(&path), text.as_bytes(), &planned).map_err(|err| {
-        let diag = unusable(summary, &path, &err);
+        let diag = file_error(summary, &path, &err);
         if err.kind() == io::ErrorKind::AlreadyExists {
             return diag.hint("Choose another `path`, or move away what is there.");
         }
@@ -299,7 +310,7 @@ async fn write(
     Ok((KubeconfigFileModel { id: planned.path.clone(), expires_at, ..planned }, private))
 }
 
-fn unusable(summary: &str, path: &str, err: &io::Error) -> Diagnostic {
+fn file_error(summary: &str, path: &str, err: &io::Error) -> Diagnostic {
     Diagnostic::error(summary, format!("{path}: {err}.")).at(Path::root("path"))
 }
 
@@ -315,7 +326,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::resources::provider::tests::client;
+    use crate::provider::tests::client;
 
     fn model(edit: &Json, access: &Json) -> KubeconfigFileModel {
         let host = json!({"host": {"address": "192.0.2.1"}, "address": "192.0.2.1"});
@@ -361,7 +372,7 @@ mod tests {
         Credentials { begins: signed.not_before, expires: signed.not_after, certificate, key }
     }
 
-    /// With `create_before_destroy`, an engine destroys an object when its replacement has written the same path.
+    /// With `create_before_destroy`, Terraform destroys a resource after its replacement has written the same path.
     #[tokio::test]
     async fn keeps_file_of_replacement() {
         let directory = tempfile::tempdir().unwrap();
@@ -370,10 +381,10 @@ mod tests {
         let mut state = model(&json!({"path": path}), &json!({}));
         state.expires_at = timestamp(old.expires).into();
         let (before, after) = (text(&state, &old), text(&state, &new));
-        put_new(&path, before.as_bytes(), &state).unwrap();
-        put_new(&path, after.as_bytes(), &state).unwrap();
+        write_new(&path, before.as_bytes(), &state).unwrap();
+        write_new(&path, after.as_bytes(), &state).unwrap();
         let of_other_user = model(&json!({"path": path, "user": "b"}), &json!({}));
-        let taken = put_new(&path, b"", &of_other_user).unwrap_err();
+        let taken = write_new(&path, b"", &of_other_user).unwrap_err();
         assert_eq!(taken.kind(), io::ErrorKind::AlreadyExists);
         let private = PrivateState::of(before.as_bytes(), &old);
         let object = Object { state, private, identity: None };
@@ -384,7 +395,7 @@ mod tests {
         assert_eq!(read_file(&path).unwrap().unwrap().content, after.as_bytes());
     }
 
-    /// As an engine destroys what it replaces: with the private data of the new object, which are none yet.
+    /// During a replacement, Terraform destroys the old resource with the private state of the new one, which is still empty.
     #[tokio::test]
     async fn removes_replaced_file_unless_edited() {
         let directory = tempfile::tempdir().unwrap();
@@ -420,7 +431,7 @@ mod tests {
     fn renews_in_last_third() {
         let private = PrivateState { digest: String::new(), since: 0, until: 900 };
         assert_eq!(drift("config", &private, false, 599), [""; 0]);
-        let expires = "config expires on 1970-01-01T00:15:00Z";
+        let expires = "the certificate in config expires at 1970-01-01T00:15:00Z";
         assert_eq!(drift("config", &private, false, 600), [expires]);
         assert_eq!(drift("config", &private, true, 0), ["config was edited"]);
     }

@@ -1,4 +1,4 @@
-//! `ha_load_balancer`: HAProxy or Nginx on hosts, and an address that moves between them.
+//! The `ha_load_balancer` resource: HAProxy or Nginx on each node, and a virtual IP that moves between the nodes.
 
 #[cfg(test)]
 mod fault_injection;
@@ -9,31 +9,31 @@ mod placeholders;
 mod spec;
 mod step_plan;
 #[cfg(test)]
-pub(super) mod tests;
+pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::model::BalancerAccessModel;
-use super::begun::Begun;
-use super::host_key_pins::HostKeyPins;
+pub(crate) use self::model::BalancerAccessModel;
 use crate::engine::ApprovedChanges;
+use crate::shared::host_key_pins::HostKeyPins;
+use crate::shared::unfinished_hosts::UnfinishedHosts;
 
-/// The resource.
-pub(super) struct LoadBalancer;
+/// The `ha_load_balancer` resource.
+pub(crate) struct LoadBalancer;
 
-/// What stands next to the state.
+/// The provider's private data, which Terraform stores next to the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PrivateState {
+pub(crate) struct PrivateState {
     #[serde(rename = "announced")]
     approved: ApprovedChanges,
-    /// The keys that hosts have shown, where none was given.
+    /// The SSH host keys that were trusted on first use, for hosts without a configured key.
     #[serde(rename = "pins")]
     host_key_pins: HostKeyPins,
-    /// Whether each node ran what the state of that time specified.
+    /// A flag for each node, by key, that is true if the node ran the then current spec when it was last observed.
     last: BTreeMap<String, bool>,
-    /// Hosts on which an apply that was stopped has begun a node.
+    /// Hosts on which an interrupted apply started to set up a node.
     #[serde(default)]
-    begun: Begun,
+    begun: UnfinishedHosts,
 }

@@ -1,4 +1,4 @@
-//! `ha_load_balancer_status`: how a load balancer is at this moment.
+//! The `ha_load_balancer_status` data source: the live status of a load balancer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,48 +10,48 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::health::{attributes, deadline};
-use super::host::{known, target};
 use super::load_balancer::BalancerAccessModel;
-use super::provider::{Client, Ha, Unresolved};
-use crate::actions::balancer::{KIND, Report, status};
 use crate::actions::health::Layer;
+use crate::actions::load_balancer::{KIND, Report, status};
 use crate::engine::Fleet;
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::health::{attributes, deadline};
+use crate::shared::host::{known, target};
 
 model! {
     /// Current state of a load balancer, as reported by its nodes.
     ///
-    /// A node that does not answer has `reachable = false` and a warning with the reason; it never fails a plan. Nothing is changed
-    /// on the hosts, and no lock is taken. Values can change from plan to plan, and so can whatever uses them.
+    /// An unreachable node never fails a plan: it has `reachable = false`, and a warning gives the reason. Reading changes nothing on
+    /// the hosts and takes no lock. The values can change between plans, and so can anything that depends on them.
     pub(crate) struct LoadBalancerStatusModel {
-        /// The load balancer: `access` of an `ha_load_balancer`.
+        /// The load balancer to query: the `access` attribute of an `ha_load_balancer`.
         load_balancer: Value<BalancerAccessModel> = required().from_resource(),
-        /// How many hosts can fail now, whichever they are, without an outage. 0 during an outage too.
+        /// Number of hosts, chosen arbitrarily, that can fail right now without causing an outage. Also 0 during an outage.
         tolerated_failures: Value<u64> = computed(),
-        /// Everything that is wrong with the services on the hosts, one sentence each, and the warnings about space and expiry. Empty
-        /// if all is healthy.
+        /// Problems of the services on the hosts, including warnings about disk space and expiry, one sentence each. Empty if everything
+        /// is healthy.
         problems: Value<Vec<String>> = computed(),
-        /// Name of the node that holds the virtual IP; null if none is known, or there is no virtual IP.
+        /// Name of the node that holds the virtual IP. Null if no holder is known, or if there is no virtual IP.
         virtual_ip_holder: Value<String> = computed(),
-        /// The nodes of `load_balancer.hosts`, by name.
+        /// Status of each node in `load_balancer.hosts`, by name.
         nodes: Value<BTreeMap<String, BalancerNodeStatusModel>> = computed(),
-        /// Backends by name, as the node that holds the virtual IP sees them; without one, any node that serves.
+        /// Status of each backend, by name, as seen by the node that holds the virtual IP or, if there is none, by any serving node.
         backends: Value<BTreeMap<String, BackendStatusModel>> = computed(),
     }
 }
 
 model! {
-    /// How a node is.
+    /// Status of a node.
     pub(crate) struct BalancerNodeStatusModel {
-        /// Whether its host answers.
+        /// True if the node's host responds.
         reachable: Value<bool> = computed(),
-        /// Whether its proxy answers.
+        /// True if the node's proxy responds.
         serving: Value<bool> = computed(),
     }
 }
 
 model! {
-    /// How a backend is.
+    /// Status of a backend.
     pub(crate) struct BackendStatusModel {
         /// Status as HAProxy reports it: `UP`, `DOWN`, `DRAIN`, `MAINT`, or `UP 1/2` after a first failed check.
         state: Value<String> = computed(),
@@ -60,8 +60,8 @@ model! {
     }
 }
 
-/// The data source.
-pub(super) struct LoadBalancerStatus;
+/// The `ha_load_balancer_status` data source.
+pub(crate) struct LoadBalancerStatus;
 
 impl DataSource for LoadBalancerStatus {
     const NAME: &'static str = "ha_load_balancer_status";
@@ -81,19 +81,20 @@ impl DataSource for LoadBalancerStatus {
                 let detail = format!("{unknown} is known only after apply.");
                 (model.tolerated_failures, model.problems) =
                     (0.into(), vec![detail.clone()].into());
-                let warning = Diagnostic::warning("The nodes cannot be asked yet", detail);
+                let warning =
+                    Diagnostic::warning("The load balancer's nodes cannot be queried yet", detail);
                 return Ok(api::Answer { value: model, diags: warning.into() });
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
-        // An observation that takes its whole time is an error, and this one never fails.
+        // Stop before the deadline: exceeding it would be an error, and this data source must not fail.
         let limit = context.remaining() * 9 / 10;
         let layer = Layer::LoadBalancer(name.clone());
         let (report, health) =
             tokio::join!(status(&fleet, &name, &id, limit), layer.check(&fleet, deadline(context)));
         (model.tolerated_failures, model.problems) = attributes(&health);
         let unreachable = report.nodes.iter().filter_map(|(key, it)| {
-            let summary = format!("{key} does not answer");
+            let summary = format!("Load balancer node {key} is unreachable");
             Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
         });
         let diags = unreachable.collect();
@@ -102,26 +103,30 @@ impl DataSource for LoadBalancerStatus {
     }
 }
 
-/// What the object means, and the hosts that it names. Nothing is contacted.
-pub(super) fn open(
+/// Parses an `access` object into the load balancer's name, ID and hosts, without contacting any host.
+pub(crate) fn open(
     model: &Value<BalancerAccessModel>,
     client: &Client,
 ) -> Result<(ClusterName, String, Fleet), Unresolved> {
     let at = Path::root("load_balancer");
-    let wrong = |name: &str, detail: &str| {
-        let error = Diagnostic::error("This is not the `access` of a load balancer", detail);
+    let invalid = |name: &str, detail: &str| {
+        let error = Diagnostic::error("Invalid load balancer `access` object", detail);
         let error = error.at(Path::root("load_balancer").attribute(name));
-        Unresolved::Invalid(error.hint("Hand over `access` of an `ha_load_balancer` as it is."))
+        Unresolved::Invalid(
+            error.hint("Pass the `access` attribute of an `ha_load_balancer` unchanged."),
+        )
     };
-    let model = model.known().ok_or_else(|| wrong("name", "It is not there."))?;
+    let model = model.known().ok_or_else(|| invalid("name", "The object is missing."))?;
     let name = known(&model.name, &at, "name")?.and_then(|it| it.parse().ok());
-    let name: ClusterName = name.ok_or_else(|| wrong("name", "It has no name."))?;
+    let name: ClusterName = name.ok_or_else(|| invalid("name", "`name` is missing or invalid."))?;
     let id = known(&model.id, &at, "id")?.cloned().unwrap_or_default();
     let mut targets = BTreeMap::new();
     for (key, host) in known(&model.hosts, &at, "hosts")?.into_iter().flatten() {
         let at = at.attribute("hosts").key(key).attribute("host");
-        let transport =
-            host.host.known().ok_or_else(|| wrong("hosts", "A host of it is not there."))?;
+        let transport = host
+            .host
+            .known()
+            .ok_or_else(|| invalid("hosts", "An entry of `hosts` has no `host`."))?;
         targets.insert(key.clone(), target(transport, key, &at, client, None)?);
     }
     let fleet = Fleet::new(Arc::clone(&client.hosts), targets, &format!("{KIND}-{name}"));
@@ -135,9 +140,9 @@ fn update_state(model: &mut LoadBalancerStatusModel, report: Report) {
         (key, BalancerNodeStatusModel { reachable, serving })
     });
     model.nodes = Value::Known(nodes.collect());
-    let backends = report.backends.into_iter().map(|(key, it)| {
-        let last_check = Some(it.last_check).filter(|it| !it.is_empty()).into();
-        (key, BackendStatusModel { state: it.state.into(), last_check })
+    let backends = report.backends.into_iter().map(|(key, backend)| {
+        let last_check = Some(backend.last_check).filter(|it| !it.is_empty()).into();
+        (key, BackendStatusModel { state: backend.state.into(), last_check })
     });
     model.backends = Value::Known(backends.collect());
 }

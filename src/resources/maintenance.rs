@@ -1,4 +1,4 @@
-//! `ha_maintenance`: a command or a reboot on each host of a cluster, one at a time.
+//! The `ha_maintenance` resource: a command or a reboot on each host of a cluster, one host at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,53 +12,55 @@ use tfplugin::model::{Nothing, Timeouts};
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
-use super::control_plane_access::{ControlPlaneAccessModel, session};
-use super::etcd_access::{self, EtcdAccessModel};
-use super::explain::refused;
-use super::host::{HostModel, target};
 use super::load_balancer::BalancerAccessModel;
+use super::load_balancer_status;
 use super::node_pool::{DrainModel, PoolNodeModel};
-use super::provider::{Client, Ha, Unresolved};
-use super::{explain, load_balancer_status, run};
 use crate::actions::maintenance::{KIND, Maintenance, RunConfig};
 use crate::actions::random_id;
 use crate::engine::{ApprovedChanges, Fleet, converge};
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::control_plane_access::{ControlPlaneAccessModel, session};
+use crate::shared::etcd_access::{self, EtcdAccessModel};
+use crate::shared::explain::explain;
+use crate::shared::explain::refused;
+use crate::shared::explain::run;
+use crate::shared::host::{HostModel, target};
 
-const SUMMARY: &str = "The maintenance was not finished";
+const SUMMARY: &str = "The maintenance did not finish";
 
 model! {
-    /// Runs a command on all hosts of a cluster, reboots them, or both, whenever `triggers` changes. Creating it does nothing.
+    /// Runs a command on all hosts of a cluster, reboots them, or both, whenever `triggers` changes. Creating the resource does nothing.
     ///
-    /// One host at a time is drained, hands over the virtual IP, leaves the load balancers and transfers the leadership of etcd. The
-    /// next one follows when the whole cluster is healthy again. What has no redundancy pauses meanwhile.
+    /// Hosts are maintained one at a time. Each host is drained, hands over the virtual IP, leaves the load balancers and transfers etcd
+    /// leadership. The next host follows when the whole cluster is healthy again. A service without redundancy is unavailable while its
+    /// host is maintained.
     ///
-    /// After a failure or an interruption, the next apply continues with the same host, where the command may run a second time.
+    /// After a failure or an interruption, the next apply continues with the same host, so the command may run there a second time.
     pub(crate) struct MaintenanceModel {
-        /// Assigned at create.
+        /// ID of the resource, assigned at creation.
         id: Value<String> = computed(),
-        /// Any change starts a maintenance.
+        /// Arbitrary values. Any change starts a maintenance.
         triggers: Value<BTreeMap<String, String>> = required().changes("all hosts are maintained, one at a time"),
         /// A binary and its arguments, run as root without a shell, such as `["apt-get", "-y", "upgrade"]`.
         command: Value<Vec<String>> = optional().records_change().check(not_empty()),
-        /// Whether hosts reboot, after the command.
+        /// If `true`, each host reboots after the command.
         reboot: Value<bool> = optional().default(false).records_change(),
-        /// `access` of the `ha_etcd_cluster`. Its hosts come first.
+        /// The `access` attribute of the `ha_etcd_cluster`. Its hosts are maintained first.
         etcd: Value<EtcdAccessModel> = required().from_resource().records_change(),
-        /// `access` of the `ha_control_plane`.
+        /// The `access` attribute of the `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource().records_change(),
-        /// `access` of the `ha_load_balancer`.
+        /// The `access` attribute of the `ha_load_balancer`.
         load_balancer: Value<BalancerAccessModel> = optional().from_resource().records_change(),
-        /// `nodes` of an `ha_node_pool`, or those of several merged. They come last.
+        /// The `nodes` attribute of an `ha_node_pool`, or the merged `nodes` of several pools. These hosts are maintained last.
         nodes: Value<BTreeMap<String, PoolNodeModel>> = optional().records_change(),
-        /// How hosts are drained that are nodes.
+        /// Settings for draining the hosts that are Kubernetes nodes.
         drain: Value<DrainModel> = optional().default(Datum::Map(BTreeMap::new())).records_change(),
-        /// How long each operation may take.
+        /// Timeouts of the operations.
         timeouts: Value<Timeouts> = timeouts(60, 28800, 30, 60),
     }
 }
 
-/// The resource.
-pub(super) struct HostMaintenance;
+pub(crate) struct HostMaintenance;
 
 impl Resource for HostMaintenance {
     const NAME: &'static str = "ha_maintenance";
@@ -68,37 +70,43 @@ impl Resource for HostMaintenance {
     type Private = ();
 
     fn validate(&self, config: &MaintenanceModel) -> Diagnostics {
-        let why = match config.command.or_default().first() {
+        let (title, why) = match config.command.or_default().first() {
             None if config.command.is_null()
                 && !config.reboot.is_unknown()
                 && !config.reboot.or_default() =>
             {
-                "There is nothing to do. Set it, or `reboot = true`."
+                ("The maintenance has nothing to do", "Set `command`, `reboot = true`, or both.")
             }
-            // systemd reads other signs before a binary as options.
+            // systemd would interpret other leading characters as command prefixes.
             Some(it)
                 if it.contains(' ')
                     || !it.starts_with(|it: char| it == '/' || it.is_ascii_alphanumeric()) =>
             {
-                "It begins with the name or absolute path of a binary. For a script, write `[\"sh\", \"-c\", \"…\"]`."
+                (
+                    "Invalid maintenance command",
+                    "The first element of `command` must be the name or absolute path of a binary, without spaces. For a script, write `[\"sh\", \"-c\", \"…\"]`.",
+                )
             }
             _ => return Diagnostics::new(),
         };
-        refused("maintenance", Some(Path::root("command")), why).into()
+        refused(title, Some(Path::root("command")), why).into()
     }
 
     async fn plan(&self, _: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
         let (planned, hosts) = (&change.planned, hosts(&change.planned));
         if let Some((key, _)) = hosts.iter().find(|it| it.1.transport == "local".into()) {
-            return refused("maintenance", None, format!("{key} is a directory of this machine. Only hosts that are reached by SSH can be maintained.")).into();
+            let why = format!(
+                "{key} has `transport = \"local\"`. Only hosts that are reached by SSH can be maintained."
+            );
+            return refused("A local host cannot be maintained", None, why).into();
         }
         if change.prior.as_ref().is_some_and(|it| it.state.triggers != planned.triggers) {
             let command = if planned.command.is_null() { "" } else { "run the command, " };
-            let reboot = if planned.reboot == false.into() { "" } else { "reboot it, " };
+            let reboot = if planned.reboot == false.into() { "" } else { "reboot the host, " };
             change.steps = hosts
                 .iter()
                 .map(|it| {
-                    format!("take {} out of service, {command}{reboot}wait until it serves", it.0)
+                    format!("take {} out of service, {command}{reboot}and wait until the host is healthy again: `triggers` changed", it.0)
                 })
                 .collect();
         }
@@ -108,7 +116,9 @@ impl Resource for HostMaintenance {
     async fn create(&self, _: &Client, wanted: Wanted<Self>, _: &Context) -> Created<Self> {
         match random_id() {
             Ok(id) => Created::Made(applied(MaintenanceModel { id: id.into(), ..wanted.planned })),
-            Err(reason) => Created::Nothing(refused("maintenance", None, reason).into()),
+            Err(reason) => Created::Nothing(
+                refused("Cannot generate an ID for the maintenance", None, reason).into(),
+            ),
         }
     }
 
@@ -140,7 +150,7 @@ fn applied(state: MaintenanceModel) -> Applied<HostMaintenance> {
     Applied { state, private: (), diags: Diagnostics::new() }
 }
 
-/// Each machine once, in their order, by a name of its own.
+/// Returns each machine once, in maintenance order, with a unique name.
 fn hosts(model: &MaintenanceModel) -> Vec<(String, HostModel)> {
     let all = model
         .etcd
@@ -180,7 +190,10 @@ fn hosts(model: &MaintenanceModel) -> Vec<(String, HostModel)> {
     found
 }
 
-fn ready(client: &Client, model: &MaintenanceModel) -> Result<(RunConfig, Fleet), Unresolved> {
+fn prepare_run(
+    client: &Client,
+    model: &MaintenanceModel,
+) -> Result<(RunConfig, Fleet), Unresolved> {
     let hosts = hosts(model);
     let targets = hosts
         .iter()
@@ -209,7 +222,7 @@ async fn maintain(
     model: &MaintenanceModel,
     context: &Context,
 ) -> Result<(), Diagnostic> {
-    let (config, mut fleet) = ready(client, model).map_err(Unresolved::into_error)?;
+    let (config, mut fleet) = prepare_run(client, model).map_err(Unresolved::into_error)?;
     let run = run(context, ApprovedChanges::default());
     fleet.lock(&BTreeSet::new(), run.by).await.map_err(|it| unfinished(&it, &[]))?;
     let mut world = Maintenance::new(&mut fleet, config, &run);
@@ -221,14 +234,14 @@ async fn maintain(
     result
 }
 
-/// Explains why a maintenance has stopped. `down` are the hosts whose services could not be started again.
-pub(super) fn unfinished(stopped: &crate::engine::Stopped, down: &[String]) -> Diagnostic {
-    let error = explain(SUMMARY, stopped, "Hosts that are done are skipped by the next apply.");
+/// Builds the error for a maintenance that has stopped. `down` lists the hosts whose services could not be started again.
+pub(crate) fn unfinished(stopped: &crate::engine::Stopped, down: &[String]) -> Diagnostic {
+    let error = explain(SUMMARY, stopped, "The next apply skips the hosts that are done.");
     if down.is_empty() {
         return error;
     }
     let down = down.join(", ");
     error.hint(&format!(
-        "The services on {down} are still stopped. The next apply starts them; `journalctl -u ha-maintenance` there shows whether the command has ended."
+        "The services on {down} are still stopped. The next apply starts them. To see whether the command has finished, run `journalctl -u ha-maintenance` on that host."
     ))
 }

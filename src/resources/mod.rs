@@ -1,71 +1,26 @@
-//! The Terraform types that the provider serves, one file each, the provider block, and what types have in common.
+//! The Terraform resources, data sources and ephemeral resources of the provider, one module each.
 
-mod begun;
-mod cas;
-mod certificates;
-mod checks;
-mod client_certificate;
-mod control_plane;
-mod control_plane_access;
-mod control_plane_status;
-mod dns;
-mod dns_lookup;
-mod dns_record;
-mod etcd_access;
-mod etcd_backup;
-mod etcd_client;
-mod etcd_cluster;
-mod etcd_snapshots;
-mod etcd_status;
-mod explain;
-#[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]
-mod fake_engine;
-mod fleet;
-mod health;
-pub mod host;
-mod host_key_pins;
-mod host_resource;
-pub mod hosts;
-pub mod import;
-mod inventory;
-mod kubeconfig;
-mod kubeconfig_ephemeral;
-mod kubeconfig_file;
-mod load_balancer;
-mod load_balancer_status;
-mod maintenance;
-#[cfg(test)]
-#[allow(
-    clippy::disallowed_methods,
-    clippy::large_futures,
-    reason = "a test reads files, and asks resources directly"
-)]
-mod messages;
-mod network;
-mod node_join;
-mod node_pool;
-mod pem;
-mod placeholders;
-#[cfg(test)]
-mod planned;
-mod programs;
-pub mod provider;
-mod recorded;
-#[cfg(test)]
-#[allow(clippy::disallowed_methods, reason = "a test reads files")]
-mod released;
-mod secrets;
-pub mod status;
-pub mod support;
-mod timestamp;
+pub(crate) mod control_plane;
+pub(crate) mod control_plane_status;
+pub(crate) mod dns_lookup;
+pub(crate) mod dns_record;
+pub(crate) mod etcd_backup;
+pub(crate) mod etcd_client;
+pub(crate) mod etcd_cluster;
+pub(crate) mod etcd_snapshots;
+pub(crate) mod etcd_status;
+pub(crate) mod kubeconfig_ephemeral;
+pub(crate) mod kubeconfig_file;
+pub(crate) mod load_balancer;
+pub(crate) mod load_balancer_status;
+pub(crate) mod maintenance;
+pub(crate) mod node_join;
+pub(crate) mod node_pool;
 
 use tfplugin::api::Registry;
 
-use self::explain::refused;
-pub use self::explain::{explain, run};
-use self::host_resource::OnHosts;
-pub use self::provider::Ha;
+use crate::provider::Ha;
+use crate::shared::host_resource::OnHosts;
 
 /// The provider with everything it serves.
 pub fn registry() -> Registry<Ha> {

@@ -1,4 +1,4 @@
-//! `ha_node_join`: what a machine needs for `kubeadm join`.
+//! The `ha_node_join` ephemeral resource: credentials for `kubeadm join`.
 
 use std::time::Duration;
 
@@ -11,41 +11,41 @@ use tfplugin::model;
 use tfplugin::path::Path;
 use tfplugin::value::{Secret, Value};
 
-use super::control_plane_access::{ControlPlaneAccessModel, session};
-use super::provider::{Client, Ha, Unresolved};
-use super::timestamp::timestamp;
-use crate::actions::pool::invite;
+use crate::actions::node_pool::create_join_token;
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::control_plane_access::{ControlPlaneAccessModel, session};
+use crate::shared::timestamp::timestamp;
 
-const TTL: Duration = Duration::from_hours(1);
-const FILE: &str = "/run/kubeadm-discovery.conf";
+const DEFAULT_TTL: Duration = Duration::from_hours(1);
+const DISCOVERY_FILE: &str = "/run/kubeadm-discovery.conf";
 
 model! {
-    /// A short-lived token with which machines join by `kubeadm join`: from cloud-init, an autoscaling group or Packer. They need
-    /// containerd, the kubelet and kubeadm.
+    /// A short-lived token with which machines join the cluster through `kubeadm join`, for example from cloud-init, an autoscaling
+    /// group or Packer. The machines need containerd, the kubelet and kubeadm.
     ///
-    /// Each plan and each apply creates a token in the cluster, and updates the ConfigMaps and roles that kubeadm reads. The token
-    /// outlives the run, and is deleted when it expires. kube-proxy and CoreDNS come with an `ha_node_pool`, which may have no nodes.
+    /// Each plan and each apply creates a token in the cluster, and updates the ConfigMaps and roles that kubeadm reads. The token stays
+    /// valid after the run, and is deleted when it expires. To install kube-proxy and CoreDNS, add an `ha_node_pool`, which may have no
+    /// nodes.
     pub(crate) struct NodeJoinModel {
-        /// The control plane: `access` of an `ha_control_plane`.
+        /// The control plane to join: the `access` attribute of an `ha_control_plane`.
         control_plane: Value<ControlPlaneAccessModel> = required().from_resource(),
-        /// How long the token is valid, from `10m` to `24h`.
-        ttl: Value<Duration> = optional().default("1h").check(crate::resources::client_certificate::ttl()),
+        /// Lifetime of the token, from `10m` to `24h`.
+        ttl: Value<Duration> = optional().default("1h").check(crate::shared::client_certificate::ttl()),
         /// The bootstrap token.
         token: Value<Secret<String>> = computed().sensitive(),
-        /// For `--discovery-token-ca-cert-hash`, which needs `/api/v1/namespaces/kube-public/configmaps/cluster-info` in
-        /// `anonymous_paths` of the control plane.
+        /// Value for `--discovery-token-ca-cert-hash`. That discovery method needs
+        /// `/api/v1/namespaces/kube-public/configmaps/cluster-info` in the control plane's `anonymous_paths`.
         ca_certificate_hash: Value<String> = computed(),
-        /// For `kubeadm join --discovery-file`: a kubeconfig with endpoint, CA and token.
+        /// Content of the file for `kubeadm join --discovery-file`: a kubeconfig with the endpoint, the CA and the token.
         discovery_file: Value<Secret<String>> = computed().sensitive(),
-        /// User data for cloud-init that writes this file and runs that command.
+        /// User data for cloud-init that writes the discovery file and runs `kubeadm join` with it.
         cloud_init: Value<Secret<String>> = computed().sensitive(),
-        /// When the token expires, like `2027-02-03T04:05:06Z`.
+        /// Expiry time of the token, such as `2027-02-03T04:05:06Z`.
         expires_at: Value<String> = computed(),
     }
 }
 
-/// The ephemeral resource.
-pub(super) struct NodeJoin;
+pub(crate) struct NodeJoin;
 
 impl Ephemeral for NodeJoin {
     const NAME: &'static str = "ha_node_join";
@@ -60,11 +60,11 @@ impl Ephemeral for NodeJoin {
         _: &Context,
     ) -> Result<Opened<Self>, Diagnostics> {
         let session = session(&model.control_plane, client).map_err(Unresolved::into_error)?;
-        let ttl = model.ttl.known().copied().unwrap_or(TTL);
-        let it = invite(&session, ttl, timestamp).await.map_err(|it| no_token(&it))?;
+        let ttl = model.ttl.known().copied().unwrap_or(DEFAULT_TTL);
+        let it = create_join_token(&session, ttl, timestamp).await.map_err(|it| no_token(&it))?;
         let cloud_init = json!({
-            "write_files": [{ "path": FILE, "permissions": "0600", "content": it.discovery_file }],
-            "runcmd": [["kubeadm", "join", "--discovery-file", FILE], ["rm", FILE]],
+            "write_files": [{ "path": DISCOVERY_FILE, "permissions": "0600", "content": it.discovery_file }],
+            "runcmd": [["kubeadm", "join", "--discovery-file", DISCOVERY_FILE], ["rm", DISCOVERY_FILE]],
         });
         let cas = Certificate::parse_all(session.access.ca.as_bytes()).unwrap_or_default();
         model.ca_certificate_hash =
@@ -78,7 +78,7 @@ impl Ephemeral for NodeJoin {
     }
 }
 
-pub(super) fn no_token(error: &host::HostError) -> Diagnostic {
-    Diagnostic::error("No join token was created", error).at(Path::root("control_plane"))
-        .hint("It needs one API server that is ready. To repair the control plane first, apply it with `-target`.")
+pub(crate) fn no_token(error: &host::HostError) -> Diagnostic {
+    Diagnostic::error("Cannot create a join token", error).at(Path::root("control_plane"))
+        .hint("Creating a token needs at least one ready API server. To repair the control plane first, apply it with `-target`.")
 }

@@ -1,4 +1,4 @@
-//! `ha_node_pool`: kubelets on hosts, and what they need in the cluster.
+//! The `ha_node_pool` resource: kubelets on hosts, and the Kubernetes objects that they need.
 
 mod checks;
 mod model;
@@ -9,42 +9,42 @@ use std::collections::BTreeMap;
 
 use planner::Kind;
 use planner::name::Name;
-use planner::pool::{Files, Health, HostSettings, Observed, Refusal};
+use planner::node_pool::{Files, Health, HostSettings, Observed, Refusal};
 use serde::{Deserialize, Serialize};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-pub(super) use self::model::{DrainModel, PoolNodeModel};
+pub(crate) use self::model::{DrainModel, PoolNodeModel};
 use self::model::{NodePoolModel, nodes};
-use super::explain::refused;
-use super::fleet::{HostSet, Ready, unobserved};
-use super::host_key_pins::HostKeyPins;
-use super::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, join, left_behind, too_short, with_recorded,
-};
-use super::hosts::{HostConfig, check_connections, cluster_address};
-use super::provider::{Client, Unresolved};
-use super::recorded::applied;
 use crate::actions::OwnedResource;
 use crate::actions::health::Layer;
-use crate::actions::pool::{HostObservation, KIND, Pool, RunConfig, read};
+use crate::actions::node_pool::{HostObservation, KIND, Pool, RunConfig, read};
 use crate::engine::preflight::Needs;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge};
-use crate::resources::health::Refreshed;
+use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge, plan_lines};
+use crate::provider::{Client, Unresolved};
+use crate::shared::explain::refused;
+use crate::shared::fleet::{HostSet, RunInputs, unobserved};
+use crate::shared::health::Refreshed;
+use crate::shared::host_key_pins::HostKeyPins;
+use crate::shared::host_resource::{
+    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
+    join, uncleaned_host_warnings, with_recorded,
+};
+use crate::shared::hosts::{HostConfig, check_connections, cluster_address};
+use crate::shared::recorded_config::applied;
 
-/// For a kubelet and a release of containerd.
-const SPACE: u64 = 300 << 20;
+/// Disk space in bytes that a kubelet and a containerd release need.
+const REQUIRED_DISK_BYTES: u64 = 300 << 20;
 
-/// The resource.
-pub(super) struct NodePool;
+pub(crate) struct NodePool;
 
-/// What stands next to the state.
+/// Private data that Terraform stores with the state.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PrivateState {
+pub(crate) struct PrivateState {
     pins: HostKeyPins,
-    /// What the last read has found, by node, for the steps of a plan.
+    /// The repair that each node needs according to the last refresh. Used to predict the steps of a plan.
     needs: BTreeMap<String, Need>,
 }
 
@@ -57,14 +57,15 @@ enum Need {
 impl HostResource for NodePool {
     const NAME: &'static str = "ha_node_pool";
     const KIND: &'static str = KIND;
-    const WHAT: &'static str = "node pool";
-    const REMAINS: &'static str = "`kubelet.service` and `containerd.service` in /etc/systemd/system, /etc/kubelet and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
-    const LOSS: Option<&'static str> = Some("all pods on its nodes would be stopped");
+    const DISPLAY_NAME: &'static str = "node pool";
+    const CREATE_LEFTOVERS: &'static str = "`kubelet.service` and `containerd.service` in /etc/systemd/system, /etc/kubelet and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
+    const DESTROY_CONSEQUENCE: Option<&'static str> =
+        Some("all pods on its nodes would be stopped");
     type Model = NodePoolModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostSettings;
-    type More = ();
+    type Extra = ();
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -84,7 +85,7 @@ impl HostResource for NodePool {
         &mut model.drift
     }
 
-    /// How hosts of the control plane are reached changes nothing on a node.
+    /// Also copies `control_plane.hosts`, because the connection settings of the control plane's hosts do not affect any node.
     fn with_recorded(from: &NodePoolModel, mut of: NodePoolModel) -> NodePoolModel {
         if let (Value::Known(now), Value::Known(it)) = (&from.control_plane, &mut of.control_plane)
         {
@@ -100,50 +101,51 @@ impl HostResource for NodePool {
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics {
         let (prior, planned) = (change.prior.as_ref().map(|it| &it.state), &change.planned);
         let mut errors = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
-        errors.extend(too_short::<Self>(prior, &planned.timeouts));
+        errors.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         let cluster = |it: &NodePoolModel| it.control_plane.or_default().name.into_known();
         if let Some((was, is)) =
             prior.and_then(cluster).zip(cluster(planned)).filter(|it| it.0 != it.1)
         {
             let why = format!(
-                "The nodes belong to {was} and cannot move to {is}. Destroy the pool, and create it again."
+                "The nodes belong to the control plane {was}, but `control_plane` now names {is}. Destroy the pool, and create it again."
             );
-            errors.push(refused(Self::WHAT, Some(Path::root("control_plane")), why));
+            let title = "A node pool cannot move to another control plane";
+            errors.push(refused(title, Some(Path::root("control_plane")), why));
         }
         if let Some(plan) = step_plan::step_plan(prior, planned, &change.private.needs) {
-            change.steps = plan.steps.iter().map(ToString::to_string).collect();
+            change.steps = plan_lines(&plan.steps);
             errors.extend(
-                plan.end.refusal().map(|it| refused(Self::WHAT, Some(Path::root("nodes")), &it)),
+                plan.end.refusal().map(|it| refused(it.title(), Some(Path::root("nodes")), &it)),
             );
         }
         errors
     }
 
-    fn layer(_: &Client, state: &NodePoolModel) -> Option<Layer> {
+    fn health_layer(_: &Client, state: &NodePoolModel) -> Option<Layer> {
         state.name.known().cloned().map(Layer::NodePool)
     }
 
     async fn observe(
         fleet: &Fleet,
-        ready: Work<Self>,
+        inputs: InputsOf<Self>,
         state: &mut NodePoolModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        let report = match read(fleet, &ready.layouts, &ready.run_config).await {
+        let report = match read(fleet, &inputs.layouts, &inputs.run_config).await {
             Ok(report) => report,
             Err(error) => {
-                // An apply could repair no node without the API, so the nodes get no drift either.
+                // Report no drift, because an apply could not repair any node without the API.
                 state.drift = Value::Known(Vec::new());
                 let reason = chain(&error);
                 let unchecked =
-                    ready.layouts.into_keys().map(|key| (key, reason.clone())).collect();
+                    inputs.layouts.into_keys().map(|key| (key, reason.clone())).collect();
                 return Refreshed { unchecked, ..Refreshed::default() };
             }
         };
         state.drift = Value::Known(report.drift);
         private.needs.clear();
         for (key, it) in report.observations {
-            private.pins.trust_on_first_use(&ready.locations, &key, it.host_key.as_deref());
+            private.pins.trust_on_first_use(&inputs.locations, &key, it.host_key.as_deref());
             if it.facts.files == Files::Outdated {
                 private.needs.insert(key, Need::Drain);
             } else if it.facts.health == Health::Down {
@@ -157,13 +159,13 @@ impl HostResource for NodePool {
         }
     }
 
-    fn ready(
+    fn resolve(
         client: &Client,
         wanted: &NodePoolModel,
         prior: Option<&NodePoolModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<Work<Self>, Unresolved> {
+    ) -> Result<InputsOf<Self>, Unresolved> {
         let HostSet { layouts, targets, locations } = HostSet::out(
             client,
             &private.pins,
@@ -189,55 +191,60 @@ impl HostResource for NodePool {
             !wanted.id.is_known(),
             applied(wanted),
         );
-        Ok(Ready {
+        Ok(RunInputs {
             run_config: spec::run_config(client, wanted, own)?,
             layouts,
             targets,
             locations,
-            more: (),
+            extra: (),
         })
     }
 
-    fn own(run_config: &RunConfig) -> &OwnedResource {
+    fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
     }
 
-    /// The planner removes nothing but hosts that the plan has taken out of `nodes`.
+    /// Approves removal on all hosts, because the planner only removes hosts that the plan has taken out of `nodes`.
     fn approved(
         _: &PrivateState,
         prior: Option<&NodePoolModel>,
         _: &NodePoolModel,
     ) -> ApprovedChanges {
-        all_may_go::<Self>(&[Kind::Remove], prior)
+        approve_for_all_hosts::<Self>(&[Kind::Remove], prior)
     }
 
-    async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<End<Self>, Stopped> {
-        let Job { run_config, layouts, leaves, awaited, run, .. } = job;
+    async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<ResultOf<Self>, Stopped> {
+        let Job { run_config, layouts, destroyed, awaited, run, .. } = job;
         let needs = async |key: String, _| {
             Ok(Needs {
                 root: true,
-                space: vec![(layouts[&key].binaries.clone(), SPACE)],
+                space: vec![(layouts[&key].binaries.clone(), REQUIRED_DISK_BYTES)],
                 ..Needs::default()
             })
         };
         fleet.preflight(awaited, needs).await?;
-        let mut world = Pool::new(fleet, run_config, layouts, leaves.is_some(), run);
+        let mut world = Pool::new(fleet, run_config, layouts, destroyed.is_some(), run);
         let converged = converge(&mut world, run).await;
         let mut warnings = Diagnostics::new();
         if let (Some(observed), None) = (&converged.observed, &converged.stopped) {
             let skipped = unreachable(&observed.hosts).map(|it| {
-                (it.to_string(), "It does not answer, and was left unchanged".to_owned())
+                (
+                    it.to_string(),
+                    "The host did not answer, so the apply left it unchanged".to_owned(),
+                )
             });
             warnings.extend(unobserved(&skipped.collect()));
-            warnings.extend(left_behind::<Self>(unreachable(&observed.former).map(still_a_node)));
+            warnings.extend(uncleaned_host_warnings::<Self>(
+                unreachable(&observed.former).map(leftover_kubelet),
+            ));
         }
-        Ok(End::<Self>::ended(world.result(), converged, warnings))
+        Ok(ResultOf::<Self>::ended(world.result(), converged, warnings))
     }
 
-    fn update_state(_: &End<Self>, _: &mut NodePoolModel) {}
+    fn update_state(_: &ResultOf<Self>, _: &mut NodePoolModel) {}
 
     fn private_state(
-        result: &End<Self>,
+        result: &ResultOf<Self>,
         mut private: PrivateState,
         states: &[&NodePoolModel],
     ) -> PrivateState {
@@ -249,10 +256,15 @@ impl HostResource for NodePool {
         private
     }
 
-    /// The state has each host with something of the pool on it, so that a later apply finishes or removes that.
-    fn joined(state: &mut NodePoolModel, planned: &NodePoolModel, observed: Option<&Observed>) {
+    /// Keeps each host that has any part of the pool in the state, so that a later apply can finish or clean up that host.
+    fn update_hosts(
+        state: &mut NodePoolModel,
+        planned: &NodePoolModel,
+        observed: Option<&Observed>,
+    ) {
         let is_begun = |key: &String| {
-            observed.is_none_or(|it| it.seen().any(|it| it.0.as_str() == key && it.1.owner.is_us()))
+            observed
+                .is_none_or(|pool| pool.seen().any(|it| it.0.as_str() == key && it.1.owner.is_us()))
         };
         let remains = |key: &String| {
             observed
@@ -265,14 +277,14 @@ impl HostResource for NodePool {
         join(&mut state.nodes, &planned.nodes, is_begun, remains);
     }
 
-    fn found_on(stopped: &Stopped) -> Option<&str> {
+    fn existing_host(stopped: &Stopped) -> Option<&str> {
         let Refusal::Foreign(name, _) = stopped.refusal()? else { return None };
         Some(name.as_str())
     }
 
-    fn left(_: &NodePoolModel, observed: Option<&Observed>) -> Diagnostics {
-        left_behind::<Self>(
-            observed.into_iter().flat_map(|it| unreachable(&it.hosts)).map(still_a_node),
+    fn destroy_warnings(_: &NodePoolModel, observed: Option<&Observed>) -> Diagnostics {
+        uncleaned_host_warnings::<Self>(
+            observed.into_iter().flat_map(|it| unreachable(&it.hosts)).map(leftover_kubelet),
         )
         .collect()
     }
@@ -282,6 +294,8 @@ fn unreachable<T>(hosts: &BTreeMap<Name, Option<T>>) -> impl Iterator<Item = &Na
     hosts.iter().filter(|it| it.1.is_none()).map(|it| it.0)
 }
 
-fn still_a_node(name: &Name) -> String {
-    format!("The former host of {name} still has its kubelet, with a certificate for that name")
+fn leftover_kubelet(name: &Name) -> String {
+    format!(
+        "The former host of {name} still has its kubelet, with a certificate for that node name"
+    )
 }

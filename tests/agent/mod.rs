@@ -1,4 +1,4 @@
-//! The agent as a child process, spoken to as the provider does it.
+//! Tests of the agent as a child process, called over gRPC as by the provider.
 
 mod artifacts;
 mod server;
@@ -30,8 +30,8 @@ use tonic::Code;
 use tonic::codegen::tokio_stream::iter;
 
 const NONCE: &str = "0123456789abcdef";
-/// Everything here takes milliseconds on a machine with nothing else to do.
-const LONG: Duration = Duration::from_secs(20);
+/// A generous timeout: on an idle machine, each operation takes milliseconds.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running agent and its client. The process is killed when this is dropped.
 struct Agent {
@@ -55,7 +55,7 @@ impl Agent {
         let mut output = process.stdout.take().unwrap();
         let mut line = Vec::new();
         while !line.ends_with(b"\n") {
-            line.push(timeout(LONG, output.read_u8()).await.unwrap().unwrap());
+            line.push(timeout(TIMEOUT, output.read_u8()).await.unwrap().unwrap());
         }
         assert_eq!(line, format!("ha-agent {NONCE} 1\n").as_bytes());
         let stream = tokio::io::join(output, process.stdin.take().unwrap());
@@ -89,7 +89,7 @@ impl Agent {
     }
 
     async fn ended(&mut self) -> std::process::ExitStatus {
-        timeout(LONG, self.process.wait()).await.unwrap().unwrap()
+        timeout(TIMEOUT, self.process.wait()).await.unwrap().unwrap()
     }
 }
 
@@ -305,7 +305,7 @@ async fn echo(
     let mut answers = agent.client.forward(iter(messages)).await?.into_inner();
     let mut echoed = Vec::new();
     let (mut opened, mut ended) = (0, 0);
-    while let Some(answer) = timeout(LONG, answers.message()).await.unwrap()? {
+    while let Some(answer) = timeout(TIMEOUT, answers.message()).await.unwrap()? {
         match answer.message.unwrap() {
             forward_reply::Message::Opened(_) => opened += 1,
             forward_reply::Message::Data(data) => echoed.extend_from_slice(&data),
@@ -324,7 +324,7 @@ async fn ends_with_client() {
     let Agent { mut process, client } = agent;
     let began = Instant::now();
     drop(client);
-    assert!(timeout(LONG, process.wait()).await.unwrap().unwrap().success());
+    assert!(timeout(TIMEOUT, process.wait()).await.unwrap().unwrap().success());
     eprintln!("client's end to agent's end: {:?}", began.elapsed());
     assert!(began.elapsed() < Duration::from_secs(2));
 }
@@ -349,10 +349,10 @@ async fn ends_after_unanswered_ping() {
     let root = root();
     let mut process = command(root.path(), &[]).stdin(Stdio::piped()).spawn().unwrap();
     let mut input = process.stdin.take().unwrap();
-    // The preface and empty settings; then nothing, as after a partition.
+    // Sends the HTTP/2 preface and empty settings, and then nothing more, as after a network partition.
     input.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
     let began = Instant::now();
-    timeout(LONG, process.wait()).await.unwrap().unwrap();
+    timeout(TIMEOUT, process.wait()).await.unwrap().unwrap();
     eprintln!("partition to agent's end: {:?}", began.elapsed());
     assert!(began.elapsed() < Duration::from_secs(12));
 }
@@ -396,9 +396,9 @@ async fn replaces_file_atomically() {
         let watching = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
             let mut observations = 0;
-            // In the middle of writing, and in each round a little later.
-            while observations <= round % 6 && began.elapsed() < LONG {
-                assert!(is_whole(), "seen while it was written");
+            // Waits until a write is in progress. The number of observations varies the moment of the kill between rounds.
+            while observations <= round % 6 && began.elapsed() < TIMEOUT {
+                assert!(is_whole(), "a partly written file was visible");
                 observations += u32::from(is_writing(&dir));
             }
             is_whole
@@ -415,10 +415,10 @@ async fn replaces_file_atomically() {
     let sibling = fs::read_dir(root.path()).unwrap().map(|it| it.unwrap().file_name());
     let mut names: Vec<_> = sibling.collect();
     names.sort();
-    assert_eq!(names, ["a", "var"], "what was left there was swept");
+    assert_eq!(names, ["a", "var"], "temporary files were not removed");
 }
 
-/// Whether there is a file next to it that will become the target.
+/// Checks whether the directory contains a temporary file of the agent.
 fn is_writing(dir: &Path) -> bool {
     let mut names = fs::read_dir(dir).unwrap().map(|it| it.unwrap().file_name());
     names.any(|it| it.to_string_lossy().starts_with(".ha-agent-"))
@@ -446,6 +446,6 @@ async fn serves_on_socket() {
     near.set_nonblocking(true).unwrap();
     let mut near = tokio::net::UnixStream::from_std(near).unwrap();
     let mut line = vec![0; format!("ha-agent {NONCE} 1\n").len()];
-    timeout(LONG, near.read_exact(&mut line)).await.unwrap().unwrap();
+    timeout(TIMEOUT, near.read_exact(&mut line)).await.unwrap().unwrap();
     client(near).await.heartbeat(HeartbeatRequest {}).await.unwrap();
 }

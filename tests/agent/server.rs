@@ -1,4 +1,4 @@
-//! A web server of a few lines, which does what servers do on bad days.
+//! A minimal HTTP server that simulates failing downloads.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// Answers every request by its path, until it is dropped.
+/// A server that chooses each response by the request's path. It stops when dropped.
 pub(crate) struct Server {
     address: String,
     task: JoinHandle<()>,
 }
 
 impl Server {
-    /// `/file` has the content; the other paths are the bad days.
+    /// Starts a server that serves `content` at `/file`. The other paths simulate redirects and faults.
     pub(crate) async fn start(content: Vec<u8>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -37,7 +37,7 @@ impl Drop for Server {
     }
 }
 
-/// One request on a connection. What cannot be written went to a client that has read enough.
+/// Serves one request. Write errors are ignored, because the client may disconnect early.
 async fn answer(mut stream: TcpStream, content: Vec<u8>) {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
@@ -46,7 +46,7 @@ async fn answer(mut stream: TcpStream, content: Vec<u8>) {
     }
     let request = String::from_utf8(request).unwrap();
     let path = request.split(' ').nth(1).unwrap();
-    // As a proxy is asked: with the whole URL.
+    // A request to a proxy has the full URL as its target.
     let path = path.strip_prefix("http://mirror.invalid").unwrap_or(path);
     let length = content.len();
     let head = |status: &str, more: &str| {

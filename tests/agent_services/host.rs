@@ -1,4 +1,4 @@
-//! A host in a directory with one service, and what runs because of it.
+//! A local host with one service, and helpers to inspect its processes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,11 +15,11 @@ use tonic::Status;
 use crate::support::agent_client::Agent;
 
 pub(crate) const UNIT: &str = "a.service";
-pub(crate) const LONG: Duration = Duration::from_secs(20);
-/// More than a binary is watched after its start.
-pub(crate) const BRIEFLY: Duration = Duration::from_millis(200);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+/// Longer than the supervisor watches a new process before it counts as started.
+pub(crate) const PAST_STARTUP: Duration = Duration::from_millis(200);
 
-/// A host in a directory. Whatever still runs on it is killed at the end of the test.
+/// A local host in a temporary directory. Its remaining processes are killed when it is dropped.
 pub(crate) struct Host {
     _directory: TempDir,
     pub(crate) root: PathBuf,
@@ -34,7 +34,7 @@ impl Host {
 
     pub(crate) async fn below(path: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        // Without the `/` that joining nothing adds.
+        // Removes the trailing `/` that joining an empty path adds.
         let root: PathBuf = dir.path().join(path).components().collect();
         fs::create_dir_all(root.join("etc/systemd/system")).unwrap();
         let mut agent = Agent::start(&root).await;
@@ -42,7 +42,7 @@ impl Host {
         Self { _directory: dir, root, agent, claim }
     }
 
-    /// A host whose service is a script of the shell.
+    /// Creates a host whose service is a shell script.
     pub(crate) async fn with(script: &str, change: impl FnOnce(&mut Service)) -> Self {
         let host = Self::new().await;
         host.write(script, change);
@@ -79,18 +79,18 @@ impl Host {
         self.act(Action::Observe).await.unwrap()
     }
 
-    pub(crate) async fn words(&mut self) -> String {
-        words(&self.observe().await)
+    pub(crate) async fn states(&mut self) -> String {
+        states(&self.observe().await)
     }
 
-    pub(crate) async fn until(&mut self, is_so: impl Fn(&Unit) -> bool) -> Unit {
+    pub(crate) async fn until(&mut self, condition: impl Fn(&Unit) -> bool) -> Unit {
         let began = Instant::now();
         loop {
             let unit = self.observe().await;
-            if is_so(&unit) {
+            if condition(&unit) {
                 return unit;
             }
-            assert!(began.elapsed() < LONG, "still {unit:?}\n{}", self.logs().await);
+            assert!(began.elapsed() < TIMEOUT, "still {unit:?}\n{}", self.logs().await);
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -101,13 +101,13 @@ impl Host {
         String::from_utf8(text.to_vec()).unwrap()
     }
 
-    /// By its own word.
+    /// Returns the supervisor's process ID, from its state file.
     pub(crate) fn supervisor(&self) -> i32 {
         supervisor(&self.root.join("var/lib/ha-agent/supervise").join(format!("{UNIT}.state")))
             .unwrap()
     }
 
-    /// What runs because of this host, but for the agent: its directory is in the arguments or is where it runs.
+    /// Lists the processes, except the agent, that have the host's directory in their arguments or as their working directory.
     pub(crate) fn running(&self) -> Vec<i32> {
         let agent = self.agent.process.id().unwrap_or_default().cast_signed();
         let is_ours = |id: &i32| {
@@ -128,7 +128,7 @@ impl Drop for Host {
     }
 }
 
-pub(crate) fn words(unit: &Unit) -> String {
+pub(crate) fn states(unit: &Unit) -> String {
     format!("{} {} {}", unit.load, unit.active, unit.sub)
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn processes() -> Vec<i32> {
     entries.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// State, parent: the third and fourth field of proc_pid_stat(5).
+/// Returns the state and the parent of a process: the third and fourth fields of proc_pid_stat(5).
 pub(crate) fn stat(id: i32) -> Option<(String, i32)> {
     let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     let mut fields = text.rsplit_once(')')?.1.split_whitespace();

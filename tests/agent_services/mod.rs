@@ -1,6 +1,6 @@
 //! Services under the agent's own supervisor, as the provider starts and stops them.
 
 mod host;
-mod life;
+mod lifecycle;
 mod starts;
 mod units;

@@ -1,4 +1,4 @@
-//! When a service counts as started, and when it does not.
+//! The conditions under which a service counts as started.
 
 use std::fs;
 use std::time::Instant;
@@ -8,7 +8,7 @@ use agent_api::service_request::Action;
 use formats::service::{Restart, Start};
 use tonic::Code;
 
-use crate::agent_services::host::{BRIEFLY, Host, LONG, UNIT, words};
+use crate::agent_services::host::{Host, PAST_STARTUP, TIMEOUT, UNIT, states};
 use crate::support::agent_client::Agent;
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn starts_service_once() {
         };
         let (first, second) = tokio::join!(host.act(Action::Start), other.client.service(request));
         let (first, second) = (first.unwrap(), second.unwrap().into_inner().unit.unwrap());
-        assert_eq!((words(&first), &first), ("loaded active running".to_owned(), &second));
+        assert_eq!((states(&first), &first), ("loaded active running".to_owned(), &second));
         assert_eq!(host.running().len(), 3, "the other agent, one supervisor, one program");
         host.act(Action::Stop).await.unwrap();
     }
@@ -34,20 +34,20 @@ async fn starts_service_once() {
 
 #[tokio::test]
 async fn detects_immediate_exit() {
-    let mut host = Host::with("echo no; exit 3", |it| it.restart_delay = LONG).await;
+    let mut host = Host::with("echo no; exit 3", |it| it.restart_delay = TIMEOUT).await;
     let refused = host.act(Action::Start).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert_eq!(refused.message(), "a.service did not start: exit status 3");
-    assert_eq!(host.words().await, "loaded activating auto-restart");
+    assert_eq!(host.states().await, "loaded activating auto-restart");
     let refused = host.act(Action::Start).await.unwrap_err();
     assert_eq!(refused.message(), "a.service did not start: exit status 3");
     assert!(host.logs().await.starts_with("no\n"));
     host.act(Action::Stop).await.unwrap();
-    assert_eq!(host.words().await, "loaded inactive dead");
+    assert_eq!(host.states().await, "loaded inactive dead");
 
     host.write("exit 3", |it| {
         it.program = "/none/at/all".to_owned();
-        it.restart_delay = LONG;
+        it.restart_delay = TIMEOUT;
     });
     host.act(Action::Start).await.unwrap_err();
     let logs = host.logs().await;
@@ -56,7 +56,7 @@ async fn detects_immediate_exit() {
 
     fs::remove_file(host.unit()).unwrap();
     let refused = host.act(Action::Start).await.unwrap_err();
-    assert_eq!(refused.message(), "the unit a.service is not there");
+    assert_eq!(refused.message(), "the unit a.service does not exist");
     assert_eq!(host.running(), Vec::<i32>::new());
 }
 
@@ -66,7 +66,7 @@ async fn runs_commands_around_service() {
     let mut host = Host::with("echo main; exec sleep 600", |it| {
         it.start_pre = vec![argv("echo one"), argv("echo two; test -e ready")];
         it.stop_post = vec![argv("echo after")];
-        it.restart_delay = LONG;
+        it.restart_delay = TIMEOUT;
     })
     .await;
     let refused = host.act(Action::Start).await.unwrap_err();
@@ -80,7 +80,7 @@ async fn runs_commands_around_service() {
     assert!(logs.contains("one\ntwo\nmain\nafter\n"), "{logs}");
 }
 
-/// The binary of the next test: it reports that it is ready, later than a binary that sends nothing would count as
+/// Serves as the program of the next test. It reports readiness only after a service without notification would already count as
 /// started.
 #[test]
 #[ignore = "runs as a service"]
@@ -91,9 +91,9 @@ fn notifies_as_service() {
     let Ok(address) = std::env::var("NOTIFY_SOCKET") else { return };
     let name = address.strip_prefix('@').unwrap();
     let address = SocketAddr::from_abstract_name(name).unwrap();
-    std::thread::sleep(2 * BRIEFLY);
+    std::thread::sleep(2 * PAST_STARTUP);
     UnixDatagram::unbound().unwrap().send_to_addr(b"READY=1", &address).unwrap();
-    std::thread::sleep(30 * LONG);
+    std::thread::sleep(30 * TIMEOUT);
 }
 
 #[tokio::test]
@@ -109,19 +109,22 @@ async fn waits_for_notification_below_long_root() {
         it.working_directory = None;
     });
     let began = Instant::now();
-    assert_eq!(words(&host.act(Action::Start).await.unwrap()), "loaded active running");
-    assert!(began.elapsed() >= 2 * BRIEFLY);
+    assert_eq!(states(&host.act(Action::Start).await.unwrap()), "loaded active running");
+    assert!(began.elapsed() >= 2 * PAST_STARTUP);
     host.act(Action::Stop).await.unwrap();
-    assert_eq!(host.words().await, "loaded inactive dead");
+    assert_eq!(host.states().await, "loaded inactive dead");
 
     host.write("sleep 0.2", |it| {
         it.start = Start::Notify;
         it.working_directory = None;
         it.restart = Restart::OnFailure;
-        it.restart_delay = LONG;
+        it.restart_delay = TIMEOUT;
     });
     let refused = host.act(Action::Start).await.unwrap_err();
-    assert_eq!(refused.message(), "a.service did not start: it ended before it was ready");
+    assert_eq!(
+        refused.message(),
+        "a.service did not start: the process exited before it was ready"
+    );
     host.act(Action::Stop).await.unwrap();
     assert_eq!(host.running(), Vec::<i32>::new());
 }

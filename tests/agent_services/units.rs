@@ -1,4 +1,4 @@
-//! Units as files: read again, enabled, masked, and as systemd reads them.
+//! Unit files: reloading, enabling and masking them, and their validity for systemd.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent_api::service_request::Action;
 use agent_api::{EnsureUserRequest, MakeDirectoryRequest, PutRequest, Unit};
 use formats::service::{
-    self, Definition, Hardening, Restart, Service, Signal as Asked, Start, render,
+    self, Definition, Hardening, Restart, Service, Signal as UnitSignal, Start, render,
 };
 use tonic::Code;
 
@@ -16,21 +16,21 @@ use crate::agent_services::host::Host;
 #[tokio::test]
 async fn reloads_running_service() {
     let script = "trap 'echo again' HUP; echo first; while :; do sleep 0.02; done";
-    let mut host = Host::with(script, |it| it.reload = Some(Asked::Hup)).await;
+    let mut host = Host::with(script, |it| it.reload = Some(UnitSignal::Hup)).await;
     assert_eq!(host.act(Action::Reload).await.unwrap_err().code(), Code::FailedPrecondition);
     let unit = host.act(Action::Start).await.unwrap();
     assert_eq!(host.act(Action::Reload).await.unwrap(), unit);
     assert_eq!(host.logs().await, "first\nagain\n");
     host.act(Action::Stop).await.unwrap();
-    // A binary that does not know the signal ends by it, and that is reported.
-    host.write("exec sleep 600", |it| it.reload = Some(Asked::Hup));
+    // A program that does not handle the reload signal dies from it, and the reload fails.
+    host.write("exec sleep 600", |it| it.reload = Some(UnitSignal::Hup));
     host.act(Action::Start).await.unwrap();
     let refused = host.act(Action::Reload).await.unwrap_err();
-    assert_eq!(refused.message(), "a.service has ended while it was reloaded");
+    assert_eq!(refused.message(), "a.service exited during the reload");
     host.write("exec sleep 600", |_| ());
     host.act(Action::ReadUnits).await.unwrap();
     let refused = host.act(Action::Reload).await.unwrap_err();
-    assert_eq!(refused.message(), "a.service cannot be reloaded");
+    assert_eq!(refused.message(), "a.service does not support reloading");
 }
 
 #[tokio::test]
@@ -40,10 +40,10 @@ async fn marks_edited_unit_stale() {
     host.write("echo new; exec sleep 700", |_| ());
     assert_eq!(host.observe().await, Unit { stale: true, ..unit.clone() });
     host.act(Action::ReadUnits).await.unwrap();
-    assert_eq!(host.observe().await, unit, "it still runs as it was started");
+    assert_eq!(host.observe().await, unit, "rereading the unit must not restart the service");
     host.act(Action::Restart).await.unwrap();
     assert_eq!(host.logs().await.lines().last(), Some("new"));
-    // What cannot be started is not stopped for it.
+    // A restart with an invalid unit file leaves the running process alone.
     let before = host.observe().await;
     fs::write(host.unit(), "[Service]\nType=forking\n").unwrap();
     let refused = host.act(Action::Restart).await.unwrap_err();
@@ -55,9 +55,9 @@ async fn marks_edited_unit_stale() {
     );
     fs::remove_file(host.unit()).unwrap();
     host.act(Action::ReadUnits).await.unwrap();
-    assert_eq!(host.words().await, "not-found active running");
+    assert_eq!(host.states().await, "not-found active running");
     host.act(Action::Stop).await.unwrap();
-    assert_eq!(host.words().await, "not-found inactive dead");
+    assert_eq!(host.states().await, "not-found inactive dead");
 }
 
 #[tokio::test]
@@ -107,7 +107,7 @@ async fn maps_all_users_to_one() {
     assert!(client.make_directory(request).await.unwrap().into_inner().changed);
 }
 
-/// Skipped, with a note, where there is no systemd to ask.
+/// Prints a note and passes if `systemd-analyze` is not installed.
 #[test]
 fn renders_units_that_systemd_reads() {
     let dir = tempfile::tempdir().unwrap();
@@ -121,7 +121,7 @@ fn renders_units_that_systemd_reads() {
         working_directory: Some("/tmp".to_owned()),
         restart: Restart::OnFailure,
         restart_delay: Duration::from_millis(1500),
-        reload: Some(Asked::Hup),
+        reload: Some(UnitSignal::Hup),
         start: Start::Notify,
         after: words(&["network-online.target"]),
         wants: words(&["network-online.target"]),

@@ -1,14 +1,14 @@
-//! A plugin with next to nothing in it, for the tests of the process contract.
+//! A minimal plugin for testing the handshake, signals and shutdown of a plugin process.
 //!
-//! `ReadResource` answers with the state that it got; for the type `loud` it logs a lot, for `panics` it panics in a
-//! task of its own, and for `crashes` outside of it. `ApplyResourceChange` keeps a diary in the directory that
-//! `planned_private` names: the file `started`, and then `finished` once there is a file `release`, or `cancelled`.
-#![allow(clippy::disallowed_methods, reason = "keeps a diary for the tests")]
+//! `ReadResource` returns the state that it received. For the type `loud` it writes many log lines, for `panics` it panics in an
+//! isolated task, and for `crashes` it panics outside of one. `ApplyResourceChange` records its progress as files in the directory that
+//! `planned_private` names: first `started`, then either `finished`, once the test has created the file `release`, or `cancelled`.
+#![allow(clippy::disallowed_methods, reason = "records its progress in files for the tests")]
 #![allow(
     clippy::expect_used,
     clippy::panic,
     clippy::wildcard_imports,
-    reason = "a plugin that breaks on request, and speaks of most messages"
+    reason = "a test plugin that panics on request and uses most protocol messages"
 )]
 
 use std::fs;
@@ -33,7 +33,7 @@ struct Bare {
     lifecycle: Lifecycle,
 }
 
-/// What is not served here.
+/// Implements `Provider`. The listed RPCs return the status `Unimplemented`.
 macro_rules! unimplemented {
     ($($name:ident: $message:ident,)*) => {
         #[tonic::async_trait]
@@ -72,15 +72,15 @@ macro_rules! unimplemented {
                 &self,
                 request: Request<apply_resource_change::Request>,
             ) -> Result<Response<apply_resource_change::Response>, Status> {
-                let diary = String::from_utf8_lossy(&request.get_ref().planned_private).into_owned();
+                let progress = String::from_utf8_lossy(&request.get_ref().planned_private).into_owned();
                 let (token, mutation) = (self.lifecycle.token(), self.lifecycle.begin_mutation());
                 let done = isolate(async move {
                     let _mutation = mutation;
-                    let diary = PathBuf::from(diary);
-                    note(&diary, "started");
+                    let progress = PathBuf::from(progress);
+                    record(&progress, "started");
                     tokio::select! {
-                        () = token.cancelled() => note(&diary, "cancelled"),
-                        () = released(&diary) => note(&diary, "finished"),
+                        () = token.cancelled() => record(&progress, "cancelled"),
+                        () = released(&progress) => record(&progress, "finished"),
                     }
                 });
                 done.await.map_err(|error| Status::internal(error.to_string()))?;
@@ -112,12 +112,12 @@ unimplemented! {
     call_function: call_function,
 }
 
-fn note(diary: &std::path::Path, what: &str) {
-    fs::write(diary.join(what), "").expect("the test gave a directory");
+fn record(progress: &std::path::Path, what: &str) {
+    fs::write(progress.join(what), "").expect("the test gave a directory");
 }
 
-async fn released(diary: &std::path::Path) {
-    while !diary.join("release").exists() {
+async fn released(progress: &std::path::Path) {
+    while !progress.join("release").exists() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Another party changed an object.
+//! Drift: changes made to an object outside of Terraform.
 
 use harness::workspace::Workspace;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! A value that lives only while a run needs it.
+//! Ephemeral resources: opening, renewing and closing a value during a run.
 
 use harness::workspace::Workspace;
 
@@ -26,7 +26,7 @@ fn opens_renews_and_closes_ephemeral_value(at: &Workspace) {
     let events = at.events();
     let tokens = || events.iter().filter(|it| it.ends_with(" t"));
     let count = |event: &str| tokens().filter(|it| *it == event).count();
-    // Once in the plan and once in the apply, which takes as long as the delay.
+    // The token is opened once for the plan and once for the apply. The apply lasts longer than the token's TTL.
     assert_eq!((count("open t"), count("close t")), (2, 2), "{events:?}");
     assert!(1 <= count("renew t"), "{events:?}");
     let last_renewal = events.iter().rposition(|it| it == "renew t");

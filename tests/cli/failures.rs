@@ -1,4 +1,4 @@
-//! What is saved when an operation fails, and how the next apply continues.
+//! Failed operations: the state that they save, and the recovery by the next apply.
 
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
@@ -20,7 +20,7 @@ fn records_nothing_after_failed_create(at: &Workspace) {
     at.thing("fail = \"create\"");
     at.apply_fails()
         .prints("Error: The thing was not created")
-        .prints("Nothing was written. Take `fail` away and apply again.");
+        .prints("Nothing was written. Remove `fail` and apply again.");
     assert!(at.stored("a").is_none(), "nothing is recorded");
     at.thing("");
     assert_eq!(at.plan().actions("a"), "create");
@@ -30,7 +30,7 @@ fn records_nothing_after_failed_create(at: &Workspace) {
 
 fn replaces_partly_created_object(at: &Workspace) {
     at.thing("fail = \"create-partial\"");
-    at.apply_fails().prints("Error: The thing is created in part");
+    at.apply_fails().prints("Error: The thing was only partly created");
     let stored = at.stored("a").unwrap();
     assert_eq!(stored["status"], "tainted");
     assert_eq!(stored["attributes"]["id"], "thing-a");
@@ -48,9 +48,9 @@ fn saves_partial_update(at: &Workspace) {
     at.apply();
     at.thing("note = \"new\"\nsize = 5\nfail = \"update\"");
     at.apply_fails()
-        .prints("Error: The thing is not as planned")
+        .prints("Error: The update of the thing did not complete")
         .prints("note = \"new\"") // the line of the attribute that is at fault
-        .prints("The size is reached, the note is not.");
+        .prints("The size was updated, but the note was not.");
     let stored = at.stored("a").unwrap();
     assert!(stored.get("status").is_none(), "a failed update taints nothing");
     assert_eq!(stored["attributes"]["size"], 5);
@@ -58,7 +58,7 @@ fn saves_partial_update(at: &Workspace) {
     at.thing("note = \"new\"\nsize = 5");
     let plan = at.plan();
     assert_eq!(plan.actions("a"), "update");
-    // The size is reached: it restarts nothing any more.
+    // The new size was saved, so the plan has no restart.
     plan.run.prints("note = \"old\" -> \"new\"").never_prints("Planned steps for");
     at.apply_until_clean();
     assert_eq!(at.object("a").unwrap()["note"], "new");
@@ -88,7 +88,9 @@ fn keeps_state_after_failed_read(at: &Workspace) {
     at.thing("fail = \"read\"");
     at.apply();
     let before = at.stored("a").unwrap();
-    at.plan_fails().prints("Error: The thing cannot be read").prints("What is stored stays.");
+    at.plan_fails()
+        .prints("Error: The thing cannot be read")
+        .prints("The stored state is unchanged.");
     at.apply_fails();
     assert_eq!(at.stored("a").unwrap(), before);
     at.thing("");
@@ -101,7 +103,7 @@ fn stops_between_steps_at_timeout(at: &Workspace) {
     at.apply();
     at.thing("note = \"new\"\ndelay = \"20s\"\ntimeouts = { update = \"200ms\" }");
     at.apply_fails()
-        .prints("Error: The time is over")
+        .prints("Error: The operation timed out")
         .prints("of 400 steps were done. Apply again.")
         .prints("Raise `timeouts.create` or `timeouts.update`.");
     assert_eq!(at.attributes()["note"], "old");
@@ -110,7 +112,7 @@ fn stops_between_steps_at_timeout(at: &Workspace) {
 }
 
 fn survives_panic_in_create(at: &Workspace) {
-    // The other thing is under way in the same process when the panic comes.
+    // The same provider process is still creating `b` when the creation of `a` panics.
     at.config(&(thing("a", "fail = \"panic\"") + &thing("b", "delay = \"500ms\"")));
     at.run(&["apply", "-auto-approve"])
         .fails_and_lives()

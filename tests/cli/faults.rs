@@ -1,4 +1,4 @@
-//! Interrupts, kills, crowds and pipes that no process reads.
+//! Process-level faults: interrupts, killed processes, high concurrency and unread pipes.
 
 use std::fs;
 use std::process::{Child, Command};
@@ -26,7 +26,7 @@ for_each_engine![
     tolerates_slow_log_reader,
 ];
 
-/// How many steps a slow operation takes; it is never waited for to its end.
+/// The number of steps of a `SLOW` operation. No test waits for all of them.
 const STEPS: usize = 400;
 const SLOW: &str = "delay = \"20s\"";
 
@@ -34,7 +34,7 @@ fn steps(at: &Workspace) -> usize {
     at.events().iter().filter(|it| it.starts_with("step a ")).count()
 }
 
-/// An apply in the middle of its steps.
+/// Starts an apply, and returns once the provider has begun its third step.
 fn during_an_apply(at: &Workspace) -> Running {
     let running = Running::new(at.spawn_apply(|_| ()));
     until("the third step", || (3 <= steps(at)).then_some(()));
@@ -52,7 +52,7 @@ fn pid(running: &Running) -> Pid {
     Pid::from_raw(running.pid().try_into().unwrap()).unwrap()
 }
 
-/// What Ctrl-C does: the whole group gets it, the provider too.
+/// Sends SIGINT to the whole process group, including the provider, as Ctrl-C does.
 fn interrupt(running: &Running) {
     kill_process_group(pid(running), Signal::INT).unwrap();
 }
@@ -63,7 +63,7 @@ fn stops_update_at_safe_point(at: &Workspace) {
     stops_at_a_safe_point(at, running);
 }
 
-/// As a service manager or a build server does it.
+/// Sends SIGTERM to the process group, as a service manager or a CI server does.
 fn saves_partial_result_after_sigterm(at: &Workspace) {
     let running = during_an_update(at);
     kill_process_group(pid(&running), Signal::TERM).unwrap();
@@ -76,7 +76,7 @@ fn stops_at_a_safe_point(at: &Workspace, running: Running) {
         .prints("Error: Interrupted at a safe point")
         .prints(&format!("Stopped after step {} of {STEPS}. Apply again.", steps(at)));
     assert!(steps(at) < STEPS);
-    // What was reached is saved, and the rest is in the next plan.
+    // The completed part of the update is saved, and the next plan contains the rest.
     let stored = at.stored("a").unwrap();
     assert_eq!(stored["attributes"]["size"], 4);
     assert_eq!(stored["attributes"]["note"], "old");
@@ -103,7 +103,7 @@ fn leaves_no_process_after_second_interrupt(at: &Workspace) {
     let plugins = children(running.pid());
     assert!(!plugins.is_empty());
     interrupt(&running);
-    // Whether it comes before or after the provider has stopped by the first one: all must be well.
+    // The second interrupt may arrive before or after the provider has stopped. The test must pass in both cases.
     let _ = kill_process_group(pid(&running), Signal::INT);
     let output = running.end();
     assert!(!output.status.success());
@@ -120,7 +120,7 @@ fn leaves_no_process_after_killed_engine(at: &Workspace) {
     kill_process(pid(&running), Signal::KILL).unwrap();
     until("the end of the provider", || plugins.iter().all(|it| is_gone(*it)).then_some(()));
     drop(running.end());
-    // It stopped at a step; the object is whole, although no client heard of it.
+    // The provider stopped between two steps and wrote the object, but the engine did not live to save the state.
     assert!(steps(at) < STEPS);
     assert_eq!(at.object("a").unwrap()["size"], json!(4));
     assert_eq!(at.attributes()["size"], json!(1));
@@ -164,7 +164,7 @@ fn applies_fifty_objects_at_once(at: &Workspace) {
     let events = at.events();
     let created = events.iter().filter(|it| it.starts_with("create many-")).count();
     assert_eq!(created, 50);
-    // At once: many had begun before the first one was done, how many depends on the machine.
+    // Many creations began before the first one finished. The exact number depends on the machine.
     let first = events.iter().position(|it| it.starts_with("create ")).unwrap();
     let begun = events[..first].iter().filter(|it| it.ends_with(" 1")).count();
     assert!(10 < begun, "{:?}", &events[..first]);
@@ -206,7 +206,8 @@ fn writes_to_engine_log(at: &Workspace) {
     assert!(line("tf_rpc=PlanResourceChange").contains("[DEBUG]"));
 }
 
-/// The engine itself waits for a reader then, whatever a provider does. Nothing may be lost by it.
+/// Leaves the engine's log unread until the pipe fills. The engine then blocks regardless of the provider, and the apply must still
+/// succeed.
 fn tolerates_slow_log_reader(at: &Workspace) {
     at.thing("delay = \"1s\"");
     let mut child: Child = at.spawn_apply(|command| {
@@ -216,11 +217,11 @@ fn tolerates_slow_log_reader(at: &Workspace) {
     // A pipe holds 16 pages, and fewer bytes when lines do not fill them.
     let waiting = || rustix::io::ioctl_fionread(&stderr).unwrap();
     until("a pipe that fills", || (32 << 10 < waiting()).then_some(()));
-    assert!(child.try_wait().unwrap().is_none(), "it waits");
+    assert!(child.try_wait().unwrap().is_none(), "the engine must block on the full pipe");
     let late = thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()).unwrap());
     let mut stdout = child.stdout.take().unwrap();
     thread::spawn(move || std::io::copy(&mut stdout, &mut std::io::sink()));
     assert!(ended(child).success());
-    assert!(64 << 10 < late.join().unwrap(), "it had to wait");
+    assert!(64 << 10 < late.join().unwrap(), "the log must be larger than the pipe");
     at.plan_is_empty();
 }

@@ -1,4 +1,4 @@
-//! What guides, examples and the first page show is what the provider takes: the blocks of each are one configuration.
+//! Validation of the Terraform code in the README, the guides and the examples. All code blocks of a page form one configuration.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -7,20 +7,20 @@ use std::path::Path;
 use harness::directory::Directory;
 use harness::engine::Engine;
 
-/// The blocks of a page in this language, one at a time.
+/// Returns the page's fenced code blocks in the given language.
 fn blocks(page: &str, language: &str) -> Vec<String> {
     let begin = format!("```{language}\n");
     let parts = page.split(begin.as_str()).skip(1);
     parts.map(|it| it.split_once("```\n").unwrap().0.to_owned()).collect()
 }
 
-/// For both engines, and written as they would write it.
+/// Asserts that both engines accept the configuration, and that it is formatted as `fmt` would format it.
 #[track_caller]
 fn is_valid(repository: &Path, configuration: &str) {
     for engine in [Engine::Terraform, Engine::Tofu] {
         let at = Directory::with_ha(engine);
         at.config(configuration);
-        // As in a clone of the repository.
+        // Makes `./modules` available, as in a clone of the repository.
         symlink(repository.join("modules"), at.path("modules")).unwrap();
         at.run(&["fmt", "-check", "-diff", "main.tf"]).succeeds();
         at.run(&["get"]).succeeds();
@@ -32,7 +32,9 @@ fn is_valid(repository: &Path, configuration: &str) {
 fn validates_first_example() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(repository.join("README.md")).unwrap();
-    let [example] = &blocks(&page, "terraform")[..] else { panic!("not one example:\n{page}") };
+    let [example] = &blocks(&page, "terraform")[..] else {
+        panic!("expected exactly one example:\n{page}")
+    };
     is_valid(repository, example);
 }
 
@@ -42,7 +44,7 @@ fn validates_each_example() {
     for example in ["floating-ip", "local", "ssh", "stacked"] {
         let files = fs::read_dir(repository.join("examples").join(example)).unwrap();
         let files = files.map(|it| it.unwrap().path());
-        let files = files.filter(|it| it.extension().is_some_and(|it| it == "tf"));
+        let files = files.filter(|path| path.extension().is_some_and(|it| it == "tf"));
         let texts: Vec<_> = files.map(|it| fs::read_to_string(it).unwrap()).collect();
         is_valid(repository, &texts.join("\n").replace("\"../../modules/", "\"./modules/"));
     }

@@ -1,4 +1,4 @@
-//! An object that exists comes under control.
+//! Imports of existing objects.
 
 use std::fs;
 
@@ -15,7 +15,7 @@ for_each_engine![
     refuses_import_of_missing_object,
 ];
 
-/// An object of which nothing is stored any more, and a configuration that describes it.
+/// Creates an object, deletes the state file, and returns the object's configuration.
 fn existing(at: &Workspace) -> String {
     let config = thing(
         "a",
@@ -37,7 +37,7 @@ fn existing(at: &Workspace) -> String {
     config
 }
 
-/// The import changed nothing, and nothing is to be changed.
+/// Asserts that the import did not modify the object and that the plan is empty.
 fn is_imported(at: &Workspace) {
     at.plan_is_empty();
     assert_eq!(at.events(), ["create a"]);
@@ -63,7 +63,7 @@ fn imports_by_block(at: &Workspace) {
 
 fn imports_by_identity(at: &Workspace) {
     if !at.engine.knows_identity() {
-        eprintln!("left out: this {:?} is older than 1.12 and knows no identity", at.engine);
+        eprintln!("skipped: {:?} before 1.12 does not support resource identity", at.engine);
         return;
     }
     let config = existing(at);
@@ -88,7 +88,7 @@ fn refuses_import_of_missing_object(at: &Workspace) {
     at.thing("");
     at.run(&["import", "probe_thing.a", "a"])
         .fails()
-        .prints("Error: There is no such thing")
+        .prints("Error: The thing does not exist")
         .prints("There is no a.json in");
     assert!(!at.path("terraform.tfstate").exists() || at.stored("a").is_none());
 }

@@ -1,4 +1,4 @@
-//! What `init` finds: the provider as `make install` copies it, with what was built for the tests, and the module by its tag.
+//! Installation with `init`: of the test build of the provider, copied as by `make install`, and of the module from a Git tag.
 
 use std::fs;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn installs_for_both_engines() {
         let at = Directory::new(engine);
         let root = at.path("host");
         fs::create_dir(&root).unwrap();
-        // Read by an agent, which has to be found next to the provider.
+        // This data source needs an agent, so the plan also checks that the provider finds the agent binary next to its own.
         at.config(&format!(
             "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
              data \"ha_etcd_snapshots\" \"this\" {{\n  directory = \"/backups\"\n  \
@@ -42,7 +42,7 @@ fn installs_for_both_engines() {
     }
 }
 
-/// Neither a provider that runs nor a network is needed until after `init`.
+/// Stops after `init`, so the test needs neither a working provider binary nor a network.
 #[test]
 fn fetches_module_by_tag() {
     const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -50,7 +50,7 @@ fn fetches_module_by_tag() {
     let run = |program: &str, arguments: &[&str]| {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&repository);
-        // Not the settings of who runs the tests, which may want signatures.
+        // Ignores the user's Git configuration, which may require signed commits.
         command.env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_CONFIG_NOSYSTEM", "1");
         let output = command.output().unwrap();
         assert!(output.status.success(), "{program} {arguments:?}: {output:?}");

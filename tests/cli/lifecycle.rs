@@ -1,4 +1,4 @@
-//! From nothing to nothing, when all goes well.
+//! The lifecycle of a resource without faults: create, update, replace and destroy.
 
 use std::fs;
 
@@ -27,7 +27,7 @@ fn creates_updates_and_destroys(at: &Workspace) {
     at.apply_until_clean()
         .prints("0 added, 1 changed, 0 destroyed")
         .prints("Planned steps for probe_thing \"a\"")
-        .prints("1. restart the thing, one host at a time, for `size`");
+        .prints("1. restart the thing, one host at a time: `size` changed");
     let object = at.object("a").unwrap();
     assert_eq!((&object["note"], &object["size"]), (&json!("hello again"), &json!(3)));
     let stored = at.attributes();

@@ -1,4 +1,4 @@
-//! Mistakes of the user: reported before anything is changed, at the attribute, with the way out.
+//! Diagnostics for configuration mistakes. Each is reported before any change, points to the attribute and gives advice.
 
 use harness::workspace::Workspace;
 use serde_json::json;
@@ -21,7 +21,7 @@ fn explains_refused_change(at: &Workspace) {
     let before = at.stored("a");
     at.thing("kind = \"large\"");
     at.apply_fails()
-        .prints("Error: `kind` cannot be changed")
+        .prints("Error: `kind` is immutable")
         .prints("kind = \"large\"")
         .prints("It is \"small\" and would become \"large\".")
         .prints("Create a second thing of the other kind.");
@@ -39,11 +39,11 @@ fn names_attribute_of_invalid_value(at: &Workspace) {
     );
     at.run(&["validate"])
         .fails()
-        .prints("Error: `size` has a wrong value")
+        .prints("Error: Invalid value for `size`")
         .prints("size = 11")
-        .prints("`size` must be from 1 to 10, and is 11.")
+        .prints("`size` must be from 1 to 10, but is 11.")
         .prints("`settings.mode` must be one of")
-        .prints("Error: `members[\"x\"].address` has a wrong value");
+        .prints("Error: Invalid value for `members[\"x\"].address`");
 }
 
 fn checks_late_value_in_apply(at: &Workspace) {
@@ -59,8 +59,8 @@ fn checks_late_value_in_apply(at: &Workspace) {
         "#,
     );
     let refused =
-        at.apply_fails().prints("Error: `size` has a wrong value").prints("with probe_thing.b,");
-    assert_eq!(refused.text.matches("has a wrong value").count(), 1, "{}", refused.text);
+        at.apply_fails().prints("Error: Invalid value for `size`").prints("with probe_thing.b,");
+    assert_eq!(refused.text.matches("Invalid value for").count(), 1, "{}", refused.text);
     assert!(at.stored("b").is_none(), "nothing is recorded");
     assert_eq!(at.events(), ["create a"]);
 }
@@ -77,7 +77,7 @@ fn names_nested_path(at: &Workspace) {
     at.run(&["validate"])
         .fails()
         .prints("Error: Two members share an address")
-        .prints("`members[\"x\"].address` is taken by another member; each needs one of its own.");
+        .prints("`members[\"x\"].address` is also used by another member. Each member needs its own address.");
 }
 
 fn warns_of_deprecated_attribute(at: &Workspace) {
@@ -106,7 +106,7 @@ fn refuses_move_from_other_type(at: &Workspace) {
     );
     at.plan_fails()
         .prints("Error: Moving between resource types is not supported")
-        .prints("An object of terraform_data cannot become one of probe_thing.")
+        .prints("A resource of type terraform_data cannot be moved to type probe_thing.")
         .prints("Remove the `moved` block; import the object under its new type instead.");
     assert_eq!(at.state()["resources"][0]["type"], json!("terraform_data"));
 }
@@ -124,7 +124,7 @@ fn names_missing_provider_attribute(at: &Workspace) {
     );
     at.thing("");
     at.plan_fails()
-        .prints("Error: The probe does not know where its objects are")
+        .prints("Error: No object directory is configured")
         .prints("provider[\"")
         .prints("provider \"probe\" {}")
         .prints("Set `directory`, or the environment variable PROBE_DIRECTORY.");

@@ -1,9 +1,8 @@
-//! What a user sees: real Terraform and real OpenTofu drive the test provider.
+//! End-to-end tests in which real Terraform and OpenTofu binaries drive the test provider.
 //!
-//! Each test is a function of a [`Workspace`](workspace::Workspace), and runs once for each engine; what OpenTofu does as
-//! Terraform does it is left to `make soak` (`.config/nextest.toml`). The engines are the binaries named by the environment
-//! variables TERRAFORM and TOFU, by default `terraform` and `tofu` on PATH. What is about processes looks into /proc, and is
-//! left out on other systems.
+//! Each test is a function of a [`Workspace`](workspace::Workspace), and is generated once for each engine. Where OpenTofu behaves like
+//! Terraform, only `make soak` runs the OpenTofu variant (`.config/nextest.toml`). The environment variables TERRAFORM and TOFU name the
+//! binaries; the defaults are `terraform` and `tofu` on PATH. Tests of processes read /proc, and are skipped on systems without it.
 
 mod drift;
 mod ephemeral;
@@ -22,5 +21,5 @@ mod unknowns;
 mod upgrades;
 mod values;
 
-// Where `for_each_engine!` looks for it.
+// `for_each_engine!` refers to `workspace` through this module.
 use harness::workspace;

@@ -1,4 +1,4 @@
-//! Nested objects change in place, element by element.
+//! In-place updates of nested objects and collections.
 
 use harness::workspace::Workspace;
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ fn updates_map_elements_in_place(at: &Workspace) {
     plan.run
         .prints("Warning: Planned steps for probe_thing \"a\"")
         .prints(
-            "1. restart the thing, one host at a time, for `size` 2. member m3 joins 3. member m1 leaves",
+            "1. restart the thing, one host at a time: `size` changed 2. member m3 joins 3. member m1 leaves",
         );
     at.apply_until_clean();
     let members = at.attributes()["members"].clone();
@@ -72,14 +72,14 @@ fn updates_collections_in_place(at: &Workspace) {
     assert_eq!(plan.actions("a"), "update");
     let change = plan.change("a");
     assert_eq!(change["after_unknown"]["settings"], json!({ "effective": true }));
-    assert_eq!(change["after_unknown"].get("fingerprint"), None, "nothing it follows changes");
+    assert_eq!(change["after_unknown"].get("fingerprint"), None, "none of its inputs changes");
     at.apply_until_clean();
     let stored = at.attributes();
     assert_eq!(stored["settings"]["effective"], "fast/1");
     assert_eq!(stored["rules"][0], json!({ "match": "new", "weight": null }));
     assert_eq!(stored["tags"], json!({ "b": "3", "c": "4" }));
 
-    // And away again, to nothing and to what is empty.
+    // Clears the values again: some become null, the others empty.
     at.thing("rules = []\ngroups = []\ntags = {}\nlabels = []\nmembers = {}");
     at.apply_until_clean();
     let stored = at.attributes();

@@ -1,4 +1,4 @@
-//! `protected`: what must not be destroyed is not, however it is asked for.
+//! The `protected` attribute, which blocks every way to destroy or replace an object.
 
 use harness::workspace::Workspace;
 
@@ -28,7 +28,7 @@ fn refuses_destroy_in_plan(at: &Workspace) {
         .fails()
         .prints(REFUSAL)
         .prints("Set `protected` to false and apply, then destroy.");
-    // Also when the block is gone.
+    // Removing the resource block is refused too.
     at.config("");
     at.plan_fails().prints(REFUSAL);
     is_untouched(at);
@@ -41,7 +41,7 @@ fn refuses_replacement_in_plan(at: &Workspace) {
     protected(at);
     at.config("resource \"probe_thing\" \"a\" {\n  name = \"b\"\n  protected = true\n}");
     at.plan_fails().prints(REFUSAL).prints("protected = true");
-    // What counts is what is stored: one cannot take the protection away and destroy in one go.
+    // The stored value decides, so one apply cannot both remove the protection and destroy the object.
     at.config("resource \"probe_thing\" \"a\" {\n  name = \"b\"\n  protected = false\n}");
     at.plan_fails().prints(REFUSAL);
     is_untouched(at);

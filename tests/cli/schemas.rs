@@ -1,4 +1,4 @@
-//! What an engine makes of the schemas.
+//! The provider's schemas, as `providers schema -json` prints them.
 
 use harness::workspace::Workspace;
 use serde_json::Value;

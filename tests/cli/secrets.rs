@@ -1,4 +1,4 @@
-//! What must not be seen is not seen, and what must not be stored is not stored.
+//! Sensitive values, which are never printed, and write-only values, which are never stored.
 
 use std::fs;
 
@@ -28,12 +28,12 @@ fn hides_sensitive_value(at: &Workspace) {
 fn never_stores_write_only_value(at: &Workspace) {
     at.thing("password = \"first-word\"\npassword_version = 1");
     at.plan().run.never_prints("first-word").prints("password = (write-only attribute)");
-    // By a plan that was stored, which is another way for the configuration to reach the provider.
+    // Applies a saved plan, because the configuration then reaches the provider by a different path.
     at.run(&["apply", "plan.out"]).succeeds().never_prints("first-word");
     at.plan_is_empty();
     assert_eq!(at.object("a").unwrap()["password"], "first-word");
 
-    // Nothing can determine that the word alone changed: the version shows it.
+    // A change of the password alone cannot be detected. Raising `password_version` triggers the update.
     at.thing("password = \"other-word\"\npassword_version = 1");
     at.plan_is_empty();
     at.thing("password = \"other-word\"\npassword_version = 2");

@@ -1,4 +1,4 @@
-//! Values that are known only after something else was applied.
+//! Unknown values, which become known only when another resource is applied.
 
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
@@ -27,7 +27,7 @@ fn plans_dependent_objects(at: &Workspace) {
     at.apply_until_clean();
     assert_eq!(at.stored("c").unwrap()["attributes"]["note"], "b:5:1");
 
-    // What was known becomes unknown and known again.
+    // In an update, known values become unknown in the plan and known again in the apply.
     chain("longer");
     let plan = at.plan();
     assert_eq!([plan.actions("a"), plan.actions("b"), plan.actions("c")], ["update"; 3]);
@@ -101,7 +101,7 @@ fn accepts_unknown_objects(at: &Workspace) {
     assert_eq!(stored["groups"][0]["title"], "x");
 }
 
-/// A thing `a`, and a thing `b` in a directory that is named after it.
+/// Configures thing `a`, and thing `b` with a provider whose directory is named after the ID of `a`.
 fn a_directory_named_after_a_thing(at: &Workspace, name: &str) {
     at.config(&format!(
         r#"
@@ -129,12 +129,12 @@ fn accepts_unknown_provider_configuration(at: &Workspace) {
 fn keeps_state_while_provider_is_unknown(at: &Workspace) {
     a_directory_named_after_a_thing(at, "a");
     at.apply();
-    // The first thing is replaced, so the directory of the second one is unknown until then.
+    // Thing `a` is replaced, so the directory of `b` is unknown in the plan.
     a_directory_named_after_a_thing(at, "c");
     let plan = at.plan();
     assert_eq!([plan.actions("a"), plan.actions("b")], ["delete, create", "no-op"]);
     plan.run.prints("Warning: The thing was not checked").prints("with probe_thing.b,");
-    // The apply follows that plan. The next one looks into the new directory, and nothing is there.
+    // The apply leaves `b` alone, as planned. The next plan reads the new directory and does not find `b` there.
     at.apply();
     assert_eq!(at.plan().actions("b"), "create");
     at.apply_until_clean();

@@ -1,4 +1,4 @@
-//! States that were written by other versions: each version leaves a fixture, and all must be read.
+//! State upgrades. Each schema version has a state fixture, and the provider must read all of them.
 
 use std::fs;
 
@@ -15,14 +15,14 @@ for_each_engine![
     moves_from_other_registry,
 ];
 
-/// A configuration, and the states of all versions that were stored for it.
+/// The configuration that all of `STATES` belong to.
 const CONFIG: &str = include_str!("../fixtures/state/probe_thing.tf");
 const STATES: [&str; 2] = [
     include_str!("../fixtures/state/probe_thing_v0.json"),
     include_str!("../fixtures/state/probe_thing_v1.json"),
 ];
 
-/// Puts a stored state in place, with the object that it is about.
+/// Writes a state file, the object that it describes, and the configuration.
 fn restore(at: &Workspace, state: &str) {
     let state = state.replace("registry.terraform.io", at.engine.registry());
     fs::write(at.path("terraform.tfstate"), state).unwrap();
@@ -30,7 +30,7 @@ fn restore(at: &Workspace, state: &str) {
     at.config(CONFIG);
 }
 
-/// The state of the present version, changed.
+/// Like `restore`, with the state of the current schema version after `change` has modified it.
 fn restore_with(at: &Workspace, change: impl FnOnce(&mut Value)) {
     let mut state = serde_json::from_str(STATES[1]).unwrap();
     change(&mut state);
@@ -42,7 +42,7 @@ fn reads_states_of_all_versions(at: &Workspace) {
         restore(at, state);
         at.plan_is_empty();
     }
-    // What is read is stored in the present form.
+    // A refresh stores the upgraded state in the current schema version.
     restore(at, STATES[0]);
     at.run(&["apply", "-auto-approve", "-refresh-only"]).succeeds();
     let stored = at.stored("a").unwrap();
@@ -69,7 +69,7 @@ fn refuses_later_state_version(at: &Workspace) {
     at.plan_fails().prints("newer");
 }
 
-/// The provider came from another registry, which either engine takes that of the other one for.
+/// Moves a resource whose state names the provider in the other engine's registry.
 fn moves_from_other_registry(at: &Workspace) {
     let others = match at.engine {
         Engine::Terraform => Engine::Tofu.registry(),
@@ -80,7 +80,7 @@ fn moves_from_other_registry(at: &Workspace) {
     fs::write(at.path("terraform.tfstate"), state.replace(at.engine.registry(), others)).unwrap();
     let moved = "moved {\n  from = probe_thing.a\n  to = probe_thing.b\n}\n";
     at.config(&format!("{}{moved}", CONFIG.replace("\"a\" {", "\"b\" {")));
-    // An engine also wants the provider that the state names.
+    // The engine also requires the provider that the state names.
     at.run(&["init"]).succeeds();
     at.apply().prints("0 added, 0 changed, 0 destroyed");
     at.plan_is_empty();

@@ -1,4 +1,4 @@
-//! Values as they were written: exact numbers, and values of any type.
+//! Round trips of exact numbers and dynamically typed values.
 
 use harness::workspace::{Workspace, thing};
 use serde_json::json;
@@ -8,7 +8,7 @@ use crate::support::engines::for_each_engine;
 for_each_engine![numbers_stay_exact, changes_type_of_dynamic_attribute];
 
 fn numbers_stay_exact(at: &Workspace) {
-    // Binary fractions have no 0.1, floating point has no such digits, and 64 bits no such sizes.
+    // Most of these numbers have no exact representation as a float or a 64-bit integer.
     let numbers = [
         "0.1",
         "1.1234567890123456789012345678901234567891",
@@ -19,10 +19,10 @@ fn numbers_stay_exact(at: &Workspace) {
         "0",
     ];
     let mut things = String::new();
-    for (at, number) in numbers.iter().enumerate() {
+    for (index, number) in numbers.iter().enumerate() {
         let rules = format!("rules = [{{ match = \"x\", weight = {number} }}]");
         let arguments = format!("ratio = {number}\n{rules}\nanything = [{number}]");
-        things += &thing(&format!("n{at}"), &arguments);
+        things += &thing(&format!("n{index}"), &arguments);
     }
     at.config(&things);
     at.apply_until_clean();
@@ -44,7 +44,7 @@ fn changes_type_of_dynamic_attribute(at: &Workspace) {
         "tomap({ a = 1 })",
         "null",
     ];
-    // Each thing has one of the values, and then the next one.
+    // Each thing gets one of the values in the first round, and the next value in the second.
     for round in 0..2 {
         let mut things = String::new();
         for (index, value) in values.iter().cycle().skip(round).take(values.len()).enumerate() {

@@ -1,4 +1,4 @@
-//! The module as a company sets it up, on one node: login, admission, audit, monitoring, and a second address family.
+//! A test of the module with a company's settings on one node: login, admission, audit, monitoring and dual-stack networking.
 
 use std::fs;
 use std::net::TcpListener;
@@ -15,7 +15,7 @@ fn configure(on: &ControlPlaneEnv, webhook: &TcpListener, more: &str) {
     let (address, root, webhook) = (on.address("a"), on.root("a"), webhook.local_addr().unwrap());
     fs::create_dir_all(&root).unwrap();
     let root = root.display();
-    // Another one with each apply.
+    // Each call generates a new serving certificate.
     let made = rcgen::generate_simple_self_signed(["k8s.example.test".to_owned()]).unwrap();
     fs::write(on.path("api.crt"), made.cert.pem()).unwrap();
     fs::write(on.path("api.key"), made.signing_key.serialize_pem()).unwrap();
@@ -71,7 +71,7 @@ fn logs_in_admits_and_monitors() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
     let Some(dex) = Dex::start(&on) else { return };
     symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("modules"), on.path("modules")).unwrap();
-    // An audit webhook that accepts connections and never answers. Later it is gone.
+    // An audit webhook that accepts connections and never responds. It is closed later in the test.
     let webhook = TcpListener::bind((on.number(41), 0)).unwrap();
     configure(&on, &webhook, "");
     assert!(on.bare().arg("get").output().unwrap().status.success());

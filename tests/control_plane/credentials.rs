@@ -1,4 +1,4 @@
-//! Who gets in, with what, and what is reported.
+//! Tests of kubeconfigs, the permissions that they grant, and the status data source.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,7 +17,7 @@ ephemeral "ha_kubeconfig" "somebody" {
   control_plane = ha_control_plane.this.access
 }
 
-# Leaves them outside, where they can be tried.
+# Writes the ephemeral values to files, so that the test can use them.
 resource "terraform_data" "eve" {
   provisioner "local-exec" {
     environment = {
@@ -43,7 +43,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     assert_eq!(status["nodes"]["a"]["version"], "1.34.4", "{status}");
     assert!(status["scheduler_leader"].as_str().is_some_and(|it| it.contains('_')), "{status}");
 
-    // What is used where nothing is set is reported.
+    // Without `groups`, the ephemeral resource reports the default group.
     let groups = fs::read_to_string(on.path("groups")).unwrap();
     assert_eq!(groups, r#"["ha:cluster-admins"]"#);
 
@@ -65,7 +65,7 @@ pub(super) fn issues_credentials_outside_state(on: &ControlPlaneEnv) {
     let state = fs::read_to_string(on.path("terraform.tfstate")).unwrap();
     assert!(!state.contains(key) && !state.contains("PRIVATE KEY"));
 
-    // A file that was edited, or is gone, is made again; one of another party is left alone.
+    // An edited or deleted kubeconfig is written again. A file that the provider did not write is left unchanged.
     fs::write(&path, format!("{text}# mine\n")).unwrap();
     on.spec(&["a"], "", "");
     on.plan().prints("kubeconfig was edited");

@@ -1,4 +1,4 @@
-//! From bare hosts to a control plane that works, through changes and a repair, to none.
+//! The lifecycle of a control plane: create, change, repair and destroy.
 
 use std::fs;
 
@@ -23,14 +23,17 @@ spec:
 fn creates_changes_repairs_and_destroys_control_plane() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform) else { return };
     on.spec(&NODES, "", "");
-    on.plan().prints("start the first API servers on a, b, c").prints("record on a, b, c");
+    on.plan()
+        .prints("start the first API servers on a, b, c")
+        .prints("start kube-controller-manager, kube-scheduler on a, b, c")
+        .never_prints("record the applied configuration");
     on.apply_until_clean();
     let state = on.attributes();
     assert_eq!(state["api_servers"]["b"], format!("{}:6443", on.address("b")));
     assert_eq!(state["access"]["id"], state["id"]);
 
     objects_match_on_all_nodes(&on);
-    only_health_is_for_everybody(&on);
+    only_health_endpoints_are_anonymous(&on);
     controllers_work(&on);
     an_argument_restarts_its_component_alone(&on);
     a_version_without_programs_restarts_nothing(&on);
@@ -40,8 +43,8 @@ fn creates_changes_repairs_and_destroys_control_plane() {
 
     let text = fs::read_to_string(on.root("a").join("var/log/kubernetes-prod/audit.log")).unwrap();
     assert!(text.contains("\"resource\":\"secrets\""), "the log has no Secret");
-    assert!(!text.contains("Sesame"), "the log has what is in a Secret");
-    assert!(!text.contains("\"requestURI\":\"/readyz\""), "the log has checks of health");
+    assert!(!text.contains("Sesame"), "the log has the content of a Secret");
+    assert!(!text.contains("\"requestURI\":\"/readyz\""), "the log has health checks");
 
     on.destroy_all().prints("The keys of the control plane were kept");
     for node in NODES {
@@ -61,11 +64,11 @@ fn objects_match_on_all_nodes(on: &ControlPlaneEnv) {
     let raw = on.raw("/registry/secrets/default/cave");
     assert!(raw.starts_with(b"k8s:enc:secretbox:v1:k1:"), "{raw:?}");
     let word = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
-    // In base64.
+    // "Sesame" in base64.
     assert_eq!(on.kubectl("c", &word), "U2VzYW1l");
 }
 
-fn only_health_is_for_everybody(on: &ControlPlaneEnv) {
+fn only_health_endpoints_are_anonymous(on: &ControlPlaneEnv) {
     for path in ["/livez", "/readyz", "/healthz"] {
         assert_eq!(on.status("b", path), "200", "{path}");
     }
@@ -78,7 +81,7 @@ fn controllers_work(on: &ControlPlaneEnv) {
     fs::write(on.path("workload.yaml"), WORKLOAD).unwrap();
     let file = on.path("workload.yaml").display().to_string();
     on.kubectl("a", &["create", "namespace", "shop"]);
-    // Pods need the account that a controller makes.
+    // Pods need the default service account, which a controller creates.
     on.until_kubectl(
         "a",
         &["get", "serviceaccount", "default", "-n", "shop", "-o", "name"],
@@ -90,7 +93,7 @@ fn controllers_work(on: &ControlPlaneEnv) {
     let token = on.kubectl("c", &["create", "token", "default", "-n", "shop"]);
     let who = ["auth", "whoami", "-o", "jsonpath={.status.userInfo.username}"];
     let by_token = format!("--token={token}");
-    // The certificate in the file would come first.
+    // The kubeconfig is not used, because its client certificate would take precedence over the token.
     let output = std::process::Command::new(on.path("programs/kubectl"))
         .args([by_token.as_str(), "--kubeconfig=/dev/null"])
         .arg(format!("--server=https://{}:6443", on.address("a")))
@@ -109,12 +112,12 @@ fn controllers_work(on: &ControlPlaneEnv) {
 fn an_argument_restarts_its_component_alone(on: &ControlPlaneEnv) {
     let before = NODES.map(|it| on.components(it));
     on.spec(&NODES, "scheduler = { extra_args = [\"--v=1\"] }", "");
-    on.plan().prints("restart kube-scheduler on b with 1.34.4 and new settings");
+    on.plan().prints("restart kube-scheduler on b: `scheduler` changed");
     on.apply_until_clean();
     let after = NODES.map(|it| on.components(it));
     for (before, after) in before.iter().zip(after) {
-        assert_eq!(before[..2], after[..2], "more was restarted");
-        assert_ne!(before[2], after[2], "the scheduler runs on");
+        assert_eq!(before[..2], after[..2], "another component was restarted");
+        assert_ne!(before[2], after[2], "the scheduler was not restarted");
     }
 }
 

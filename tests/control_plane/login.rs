@@ -1,4 +1,4 @@
-//! A login with a token of Dex, over TLS.
+//! Helpers for an OIDC login with a token from Dex, over TLS.
 
 use std::fs;
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use harness::local_control_plane::ControlPlaneEnv;
 use harness::processes::{Daemon, until, until_within};
 use serde_json::{Value, json};
 
-/// It ends when this is dropped.
+/// A running Dex server. Dropping it ends the process.
 pub(super) struct Dex {
     url: String,
     _process: Daemon,
@@ -30,7 +30,7 @@ impl Dex {
         Some(dex)
     }
 
-    /// The argument that makes API servers trust it.
+    /// Returns the `authentication` argument that makes API servers trust this issuer.
     pub(super) fn authentication(&self) -> String {
         format!(
             r#"authentication = {{ jwt = [{{
@@ -51,7 +51,8 @@ impl Dex {
         assert!(!fs::read_to_string(file).unwrap().contains(url));
     }
 
-    /// By the authorization code flow, with curl as the browser. Dex copies `nonce` into the claim of that name.
+    /// Fetches an ID token through the authorization code flow, with curl as the browser. Dex copies `nonce` into the claim of that
+    /// name.
     pub(super) fn token(&self, on: &ControlPlaneEnv, nonce: &str) -> Value {
         let curl = |arguments: &[&str]| {
             let mut command = Command::new("curl");
@@ -70,7 +71,8 @@ impl Dex {
         serde_json::from_str::<Value>(&answer).expect(&answer)["id_token"].take()
     }
 
-    /// With the kubeconfig of the module. The plugin of kubectl is a stand-in that hands the token over.
+    /// Logs in with the module's kubeconfig and checks the group's permissions. A stub replaces the kubectl plugin and returns the
+    /// token.
     pub(super) fn grants_rights_of_group(&self, on: &ControlPlaneEnv) {
         let credential = json!({
             "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",

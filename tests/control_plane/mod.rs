@@ -1,10 +1,9 @@
-//! What a user of control planes sees: real engines, local hosts, real etcd, and real Kubernetes.
+//! End-to-end tests of control planes with Terraform or OpenTofu, local hosts, real etcd and real Kubernetes.
 //!
-//! Without the binaries (`scripts/lab-binaries kubernetes 1.34.4`, and etcd 3.6.16) the tests are left out with a word about
-//! it; where the environment variable CI is set they fail. Each scenario runs with one engine: what differs between engines is
-//! tested with what starts faster.
+//! Without the binaries (`scripts/lab-binaries kubernetes 1.34.4`, and etcd 3.6.16) the tests print a notice and are skipped, or fail if
+//! the environment variable CI is set. Each scenario runs with one engine: faster tests cover the differences between engines.
 
-mod cas;
+mod ca_rotation;
 mod company;
 mod credentials;
 mod lifecycle;

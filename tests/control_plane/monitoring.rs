@@ -1,4 +1,4 @@
-//! `examples/monitoring` with a real Prometheus.
+//! Tests of `examples/monitoring` with a real Prometheus.
 
 use std::fs;
 use std::process::Command;
@@ -10,7 +10,7 @@ use harness::processes::{Daemon, until_within};
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/monitoring");
 const ALERTS: &str = include_str!("../../examples/monitoring/alerts.yml");
 
-/// A controller manager has to win an election first.
+/// The timeout of each wait. It includes the leader election of the controller manager.
 const LIMIT: Duration = Duration::from_mins(1);
 
 pub(super) const HAPROXY_TOKEN: &str = "for-prometheus";
@@ -24,7 +24,7 @@ fn fires_each_alert() {
     assert_eq!(ALERTS.matches("- alert:").count(), expected, "an alert has no test");
 }
 
-/// HAProxy wants both an allowed address and the token.
+/// Asserts that HAProxy serves metrics only to a client that has both an allowed address and the token.
 pub(super) fn refuses_other_clients(on: &ControlPlaneEnv) {
     let (allowed, other) = (on.address("a"), on.number(43).to_string());
     for (from, token, status) in [
@@ -43,7 +43,7 @@ pub(super) fn refuses_other_clients(on: &ControlPlaneEnv) {
     }
 }
 
-/// All components are on the node `a`. Each metric that an alert needs is there.
+/// Asserts that Prometheus scrapes every component on the node `a`, and finds every metric that an alert uses.
 pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     on.kubectl("a", &["apply", "-f", &format!("{EXAMPLE}/rbac.yml")]);
     for file in ["token", "ca.crt"] {
@@ -58,7 +58,7 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     for address in ["10.0.0.11", "10.0.0.12", "10.0.0.13"] {
         config = config.replace(address, &on.address("a"));
     }
-    assert!(!config.contains("\"10."), "a target is not of this test: {config}");
+    assert!(!config.contains("\"10."), "a target is outside this test: {config}");
     let blackbox = format!("{}:9115", on.number(42));
     let config = config.replace("127.0.0.1:9115", &blackbox);
     fs::write(on.path("prometheus.yml"), config.replace("15s", "3s").replace("2m", "3s")).unwrap();

@@ -1,4 +1,4 @@
-//! Nodes that join and leave, and a state that is lost.
+//! A test of adding and removing nodes, and of importing a control plane after its state was lost.
 
 use std::fs;
 
@@ -23,7 +23,7 @@ fn adds_and_removes_nodes_and_recovers_state() {
     for node in NODES {
         assert_eq!(on.kubectl(node, &read), "apple", "{node}");
     }
-    // What one of them signs the others trust.
+    // All nodes share the service account key, so each accepts the tokens that the others sign.
     let keys =
         NODES.map(|it| fs::read(on.root(it).join("etc/kubernetes-prod/pki/sa.pub")).unwrap());
     assert!(keys.iter().all(|it| *it == keys[0]));
@@ -38,7 +38,7 @@ fn adds_and_removes_nodes_and_recovers_state() {
     assert_eq!(on.attributes()["id"], id);
     on.plan_is_empty();
 
-    // The first can leave like any other.
+    // The first node can be removed like any other.
     on.spec(&NODES[2..], "", "");
     on.plan().prints("stop the control plane on a permanently and wipe its keys");
     on.apply_until_clean();

@@ -1,4 +1,4 @@
-//! Scenarios for which one node is enough, one at a time on the same.
+//! Scenarios that need only one node. They run in sequence on the same control plane.
 
 use harness::engine::Engine;
 use harness::local_control_plane::ControlPlaneEnv;

@@ -1,4 +1,4 @@
-//! The module and the example where they are in the repository, as users get them.
+//! Tests of the published module and example, run from their directories in the repository.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -16,10 +16,10 @@ use harness::run::Run;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 
-/// The last number of the address of the load balancer.
+/// The last octet of the load balancer's address.
 const FRONT: u8 = 30;
 
-/// The module with everything but a DNS record. A plan connects to no host.
+/// A configuration of the module with everything except a DNS record. Planning it connects to no host.
 const THREE_HOSTS: &str = r#"
 terraform {
   required_providers {
@@ -44,10 +44,10 @@ module "control_plane" {
 }
 "#;
 
-/// Lines of its first plan: no change may add some without notice.
-const MOST_LINES: usize = 520;
+/// The maximum number of lines in the first plan of [`THREE_HOSTS`], so that the plan cannot grow unnoticed.
+const MAX_LINES: usize = 520;
 
-/// False is reported.
+/// Returns true if HAProxy is installed. Otherwise prints a notice, or fails in CI.
 fn has_haproxy() -> bool {
     let has = Path::new("/usr/sbin/haproxy").exists();
     if !has {
@@ -75,7 +75,7 @@ fn runs_local_example() {
     let applied = example.apply_until_clean();
     applied.prints("start the first API servers on a, b, c").prints("start HAProxy on front");
 
-    // A name for it, which becomes one in the certificates; and one of the servers behind it dies.
+    // Add a DNS name, which is also added to the certificates. Then kill one API server behind the load balancer.
     example.variables.insert("dns_zone", "example.test".to_owned());
     example.variables.insert("dns_server", bind.server.to_string());
     example.secret = Some(bind.secret.clone());
@@ -94,7 +94,7 @@ fn runs_local_example() {
     for pid in on.processes("b", "kube-apiserver") {
         kill_process(pid, Signal::KILL).unwrap();
     }
-    // One may meet it while it goes.
+    // One request may still reach the API server that is being killed.
     let answers: Vec<_> = (0..5).map(|_| through("api.example.test")).collect();
     assert!(4 <= answers.iter().filter(|it| *it == "ok").count(), "{answers:?}");
 
@@ -104,7 +104,7 @@ fn runs_local_example() {
     example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("6 destroyed");
     assert_eq!(bind.shows("api", "A"), "-");
     for node in NODES.into_iter().chain(["front"]) {
-        // The agent of a local host goes with the provider, which the engine does not wait for.
+        // The agent of a local host exits with the provider, and the engine does not wait for that.
         until("the last process", || on.processes(node, "").is_empty().then_some(()));
         assert!(!on.root(node).join("var/lib/etcd/local").exists(), "{node}");
         assert!(!on.root(node).join("etc/kubernetes-local").exists(), "{node}");
@@ -112,7 +112,7 @@ fn runs_local_example() {
     }
 }
 
-/// Tests of the module that need no hosts.
+/// Runs test files of the module that need no hosts.
 fn passes(engine: Engine, files: &[&str]) {
     let Some(on) = ControlPlaneEnv::new(engine) else { return };
     let module = Published::new(&on, "modules/control-plane", &on.path("programs"));
@@ -128,13 +128,13 @@ fn passes_module_tests() {
     passes(Engine::Tofu, &["mock", "plan", "refuse"]);
 }
 
-/// Conditions of variables are the same for both; what a plan reports is not left to one of them.
+/// Omits `refuse`, because variable validation is the same in both engines. The plans are checked with both.
 #[test]
 fn passes_module_tests_with_terraform() {
     passes(Engine::Terraform, &["mock", "plan"]);
 }
 
-/// Those that make clusters on this machine.
+/// Runs the module's tests that create clusters on this machine.
 #[test]
 fn passes_module_tests_on_hosts() {
     let Some(on) = ControlPlaneEnv::new(Engine::Tofu) else { return };
@@ -173,8 +173,9 @@ fn validates_module_usage() {
         let plan = on.plan();
         let (_, shown) = plan.text.split_once("used the selected providers").unwrap();
         let lines = shown.lines().count();
-        assert!(lines <= MOST_LINES, "{lines} lines:\n{shown}");
-        for step in ["start the first members a, b, c", "start the first API servers on a, b, c"] {
+        assert!(lines <= MAX_LINES, "{lines} lines:\n{shown}");
+        for step in ["start the initial members a, b, c", "start the first API servers on a, b, c"]
+        {
             assert_eq!(shown.matches(step).count(), 1, "{step}:\n{shown}");
         }
         let addresses =

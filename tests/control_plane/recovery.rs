@@ -1,4 +1,4 @@
-//! All nodes are lost, and a bundle brings their keys back: what was encrypted is read again, and tokens are trusted.
+//! A test of recovering the keys from a bundle after all nodes are lost: Secrets are readable again, and earlier tokens stay valid.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use harness::local_control_plane::ControlPlaneEnv;
 use harness::run::Run;
 
 const NODES: [&str; 2] = ["a", "b"];
-/// Of `age-keygen`.
+/// An identity in the format of `age-keygen`.
 pub(super) const IDENTITY: &str =
     "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 pub(super) const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
@@ -20,12 +20,12 @@ const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0
 const WORD: [&str; 5] = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
 
 fn spec_with_bundle(on: &ControlPlaneEnv, recipients: &[&str], from: &str) {
-    let them: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
-    let more = format!("recovery_recipients = [{}]\n  {from}", them.join(", "));
+    let quoted: Vec<_> = recipients.iter().map(|it| format!("{it:?}")).collect();
+    let more = format!("recovery_recipients = [{}]\n  {from}", quoted.join(", "));
     on.spec(&NODES, &more, "");
 }
 
-/// What the engine prints to a user who has set an identity, and who logs everything.
+/// Runs the engine with `HA_RECOVERY_IDENTITY` set and with trace logging.
 fn with_identity(on: &ControlPlaneEnv, verb: &str, arguments: &[&str], identity: &str) -> Run {
     let mut command = on.bare();
     command.args([verb, "-no-color", "-input=false"]).args(arguments);
@@ -38,14 +38,14 @@ fn stored_bundle(on: &ControlPlaneEnv) -> String {
     on.attributes()["recovery_bundle"].as_str().unwrap().to_owned()
 }
 
-/// A file of a node, below its keys.
+/// Reads a file from the PKI directory of a node.
 fn key(on: &ControlPlaneEnv, node: &str, file: &str) -> String {
     let keys = on.root(node).join("etc/kubernetes-prod/pki");
     fs::read_to_string(keys.join(file)).unwrap()
 }
 
-/// Whether a user is who the token names, for whom who signed it is not asked.
-fn who(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
+/// Returns the name of the user that the token authenticates. The server's certificate is not verified.
+fn user_of_token(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
     let output = Command::new(on.path("programs/kubectl"))
         .args([&format!("--token={token}"), "--kubeconfig=/dev/null"])
         .arg(format!("--server=https://{}:6443", on.address(node)))
@@ -56,9 +56,9 @@ fn who(on: &ControlPlaneEnv, node: &str, token: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// No secret is in what an engine keeps, reports and logs.
+/// Asserts that no secret appears in the engine's output, state, log or saved plan.
 #[track_caller]
-fn reported_no_secret(on: &ControlPlaneEnv, secrets: &[String], run: &Run) {
+fn assert_no_secret_leaked(on: &ControlPlaneEnv, secrets: &[String], run: &Run) {
     let mut texts = vec![("output".to_owned(), run.text.clone())];
     for file in ["terraform.tfstate", "terraform.tfstate.backup", "log", "plan"] {
         if let Ok(bytes) = fs::read(on.path(file)) {
@@ -73,7 +73,7 @@ fn reported_no_secret(on: &ControlPlaneEnv, secrets: &[String], run: &Run) {
     }
 }
 
-/// Lines of which no other member has one like it.
+/// Returns the lines of a key file that are long enough to identify the key, without the PEM delimiters.
 fn lines(text: &str) -> impl Iterator<Item = String> {
     let lines = text.lines().filter(|it| 40 <= it.len() && !it.starts_with("-----"));
     lines.map(str::to_owned)
@@ -96,7 +96,7 @@ fn recovers_lost_nodes_from_bundle() {
     on.until_kubectl("a", &account, "serviceaccount/default");
     let token = on.kubectl("b", &["create", "token", "default"]);
 
-    // The bundle holds what is on the nodes, and nothing else.
+    // The bundle holds exactly the keys and CA certificates of the nodes.
     let bundles = stored_bundle(&on);
     fs::write(on.path("kept.age"), &bundles).unwrap();
     let bundle = opened(&bundles, IDENTITY);
@@ -113,15 +113,15 @@ fn recovers_lost_nodes_from_bundle() {
     let copies = NODES.map(|it| fs::read(on.root(it).join(record)).unwrap());
     assert_eq!(copies[0], copies[1]);
 
-    // Another reader: nothing restarts.
+    // Adding a recipient restarts nothing.
     let before = NODES.map(|it| on.components(it));
     spec_with_bundle(&on, &[RECIPIENT, OTHER_RECIPIENT], "");
-    on.plan().prints("seal the keys in a recovery bundle, and keep it on a, b");
+    on.plan().prints("seal the keys in a recovery bundle and store it on a, b");
     on.apply_until_clean();
     assert_eq!(opened(&stored_bundle(&on), OTHER_IDENTITY).files, bundle.files);
     assert_eq!(NODES.map(|it| on.components(it)), before);
 
-    // One machine is built again, and of the other the keys are lost.
+    // The machine b is rebuilt, and a loses its keys.
     for node in NODES {
         on.end(node);
     }
@@ -130,30 +130,31 @@ fn recovers_lost_nodes_from_bundle() {
     let left = || fs::read_dir(on.root("a").join("etc")).unwrap().count();
     let untouched = left();
     let plan = |identity: &str| with_identity(&on, "plan", &["-out=plan"], identity);
-    // A warning: before a destroy an engine makes the same plan.
+    // The plan only warns, because an error would also block the plan that precedes a destroy.
     let hint = "set recover_from to its recovery bundle";
-    plan(IDENTITY).succeeds().prints(hint).prints("a destroy continues with what is left");
+    plan(IDENTITY)
+        .succeeds()
+        .prints(hint)
+        .prints("A destroy still works and removes the remaining services");
     with_identity(&on, "apply", &["plan"], IDENTITY).fails().prints(hint);
     let from = format!("recover_from = file({:?})", on.path("kept.age"));
     spec_with_bundle(&on, &[RECIPIENT], &from);
     let wrong = plan(OTHER_IDENTITY).fails();
-    wrong.prints("it is not encrypted to this identity").prints("recover_from");
+    wrong.prints("the bundle is not encrypted to this identity").prints("recover_from");
     assert_eq!(left(), untouched);
     plan(IDENTITY)
         .succeeds()
-        .prints(
-            "stop what is left of the control plane on a, b and rename its files to `*.aside-*`",
-        )
-        .prints("restore the keys of the recovery bundle on a, b");
+        .prints("stop the control plane on a, b and rename its files to `*.aside-*`")
+        .prints("restore the keys from the recovery bundle on a, b");
     let run = with_identity(&on, "apply", &["plan"], IDENTITY).succeeds();
-    reported_no_secret(&on, &secrets, &run);
-    // Nothing needs the identity any more.
+    assert_no_secret_leaked(&on, &secrets, &run);
+    // The identity is no longer needed.
     on.plan_is_empty();
-    back(&on, &token);
+    assert_recovered(&on, &token);
     let again = opened(&stored_bundle(&on), IDENTITY);
     assert_eq!((again.files, again.id), (bundle.files, bundle.id));
 
-    // And if the state is lost with them: what is in etcd is no resource's without the bundle.
+    // The state is lost together with the nodes. Without the bundle, the objects in etcd count as another control plane's.
     for node in NODES {
         on.end(node);
     }
@@ -162,12 +163,12 @@ fn recovers_lost_nodes_from_bundle() {
     }
     on.forget("ha_control_plane.this");
     spec_with_bundle(&on, &[RECIPIENT], "");
-    on.apply_fails().prints("etcd holds objects below /registry");
+    on.apply_fails().prints("etcd already holds objects below /registry");
     spec_with_bundle(&on, &[RECIPIENT], &from);
     let run = with_identity(&on, "apply", &["-auto-approve"], IDENTITY).succeeds();
-    reported_no_secret(&on, &secrets, &run);
+    assert_no_secret_leaked(&on, &secrets, &run);
     on.plan_is_empty();
-    back(&on, &token);
+    assert_recovered(&on, &token);
     on.destroy_all();
     for node in NODES {
         assert!(!on.root(node).join(record).exists(), "{node}");
@@ -175,17 +176,21 @@ fn recovers_lost_nodes_from_bundle() {
     assert!(Path::new(&on.path("kept.age")).exists());
 }
 
-/// From its image, in which nothing of ours is.
+/// Empties the root directory of a node, as if its machine were reinstalled.
 fn rebuild(on: &ControlPlaneEnv, node: &str) {
     fs::remove_dir_all(on.root(node)).unwrap();
     fs::create_dir(on.root(node)).unwrap();
 }
 
-/// Everybody reads what was written, and trusts what was signed.
+/// Asserts that every node decrypts the earlier Secret and accepts the earlier token.
 #[track_caller]
-fn back(on: &ControlPlaneEnv, token: &str) {
+fn assert_recovered(on: &ControlPlaneEnv, token: &str) {
     for node in NODES {
         assert_eq!(on.kubectl(node, &WORD), "U2VzYW1l", "{node}");
-        assert_eq!(who(on, node, token), "system:serviceaccount:default:default", "{node}");
+        assert_eq!(
+            user_of_token(on, node, token),
+            "system:serviceaccount:default:default",
+            "{node}"
+        );
     }
 }

@@ -1,15 +1,15 @@
-//! What an administrator deleted comes back, and everybody who works with it notices.
+//! A test of restoring etcd under a control plane: deleted objects return, and API servers and controllers use the restored data.
 
 use std::fs;
 
 use harness::engine::Engine;
 use harness::local_control_plane::{ControlPlaneEnv, NODES};
-use planner::kubernetes::EncryptionKey;
+use planner::control_plane::EncryptionKey;
 use serde_json::{Value, json};
 
 const SHOP: [&str; 4] = ["get", "namespace", "shop", "-o"];
 
-/// With a backup, and with this in the block of the cluster.
+/// Configures two nodes and a backup. `cluster` holds further arguments of the etcd cluster.
 fn spec(on: &ControlPlaneEnv, trigger: &str, cluster: &str) {
     let backup = format!(
         "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
@@ -40,7 +40,7 @@ fn restores_namespace_for_controllers() {
     on.kubectl("a", &cave);
     spec(&on, "1", "");
     on.apply_until_clean();
-    names_owner_of_missing_key(&on);
+    assert_manifest_has_key_fingerprint(&on);
     on.kubectl("b", &["delete", "namespace", "shop"]);
     on.kubectl("b", &["create", "configmap", "later"]);
     let last = on
@@ -58,20 +58,20 @@ fn restores_namespace_for_controllers() {
     for (node, before) in NODES[..2].iter().zip(before) {
         on.until_kubectl(node, &[&SHOP[..], &["name"]].concat(), "namespace/shop");
         let word = ["get", "secret", "cave", "-n", "shop", "-o", "jsonpath={.data.word}"];
-        // In base64: its key is on the nodes.
+        // "Sesame" in base64. The Secret is readable because the nodes still have its encryption key.
         assert_eq!(on.kubectl(node, &word), "U2VzYW1l");
         assert!(!on.ask(node, &["get", "configmap", "later"]).status.success(), "{node}");
-        // All have begun again, and before that the API server was stopped.
+        // Every component was restarted, and the API server was stopped for the restore.
         for (now, before) in on.components(node).iter().zip(before) {
             assert_ne!(*now, before, "{node}");
         }
         let journal = journal(&on, node);
         assert!(journal.contains("STOP \"kube-apiserver-prod.service\""), "{journal}");
     }
-    // The client that watches knows nothing newer.
+    // Resource versions continue above those from before the restore, so watching clients do not miss changes.
     on.kubectl("a", &["label", "namespace", "shop", "is=back"]);
     assert!(last.parse::<u64>().unwrap() < version_of_shop(&on, "b"));
-    // Controllers work on what is there now.
+    // The controllers work with the restored data.
     on.kubectl("a", &["create", "namespace", "fair"]);
     let account = ["get", "serviceaccount", "default", "-n", "fair", "-o", "name"];
     on.until_kubectl("b", &account, "serviceaccount/default");
@@ -79,11 +79,11 @@ fn restores_namespace_for_controllers() {
     on.destroy_all();
 }
 
-/// The manifest of the newest snapshot names the key of Secrets by its fingerprint, and reports nothing else of it.
-fn names_owner_of_missing_key(on: &ControlPlaneEnv) {
+/// Asserts that the newest snapshot's manifest has the fingerprint of the encryption key, but not the key itself.
+fn assert_manifest_has_key_fingerprint(on: &ControlPlaneEnv) {
     let manifests = fs::read_dir(on.root("etcd").join("srv/etcd")).unwrap();
     let manifests = manifests.map(|it| it.unwrap().path());
-    let newest = manifests.filter(|it| it.extension().is_some_and(|it| it == "json")).max();
+    let newest = manifests.filter(|path| path.extension().is_some_and(|it| it == "json")).max();
     let text = fs::read_to_string(newest.unwrap()).unwrap();
     let key = on.root("a").join("etc/kubernetes-prod/pki/secretbox.key");
     let key = fs::read_to_string(key).unwrap();
@@ -93,7 +93,7 @@ fn names_owner_of_missing_key(on: &ControlPlaneEnv) {
     assert!(!text.contains(key.trim_end()));
 }
 
-/// What agents have noted on a node.
+/// Returns the agent's journal of a node.
 fn journal(on: &ControlPlaneEnv, node: &str) -> String {
     let file = on.root(node).join("var/lib/ha-agent/journal/entries");
     String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()

@@ -1,4 +1,4 @@
-//! New keys with a real API server: what is in etcd, which tokens are accepted, and what a snapshot from before needs.
+//! Tests of key rotations with a real API server: the encryption of Secrets in etcd, accepted tokens, and restores of older snapshots.
 
 use std::fs;
 use std::process::Command;
@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::control_plane::recovery::{IDENTITY, RECIPIENT};
 
-/// More than one page of a list.
+/// The number of Secrets. It exceeds one page of a list request.
 const SECRETS: usize = 120;
 
 const BACKUP: &str = r#"resource "ha_etcd_backup" "this" {
@@ -50,7 +50,7 @@ fn with_secrets(engine: Engine) -> Option<ControlPlaneEnv> {
     Some(on)
 }
 
-/// All Secrets can be read, and the first and the last one are stored by this provider and key.
+/// Asserts that all Secrets are readable, and that the first and the last are encrypted with this provider and key.
 #[track_caller]
 fn assert_encrypted(on: &ControlPlaneEnv, by: &str) {
     let words = ["get", "secrets", "-o", "jsonpath={.items[*].data.word}"];
@@ -101,20 +101,20 @@ fn rotates_keys_and_restores_older_snapshot() {
     let identity = format!("provider \"ha\" {{ recovery_identity = \"{IDENTITY}\" }}");
     fs::write(on.path("provider_override.tf"), identity).unwrap();
     configure(&on, &format!("{last}\nrecover_from = {old_bundle}"));
-    on.plan_fails().prints("sealed before `rotations.encryption_key` was 2");
+    on.plan_fails().prints("sealed before `rotations.encryption_key` was raised to 2");
     configure(&on, &format!("{last}\nrecover_from = {new_bundle}"));
     on.apply_until_clean();
     assert_encrypted(&on, "secretbox:v1:k2");
     assert!(!accepts(&on, &old_token) && accepts(&on, &new_token));
 }
 
-/// With the most connections ended that an API server allows, so that a rewrite has to connect again.
+/// Returns the KMS arguments. They include the highest allowed `--goaway-chance`, so that the re-encryption has to reconnect.
 fn kms(on: &ControlPlaneEnv) -> String {
     let goaway = "api_server = { extra_args = [\"--goaway-chance=0.02\"] }";
     format!("{goaway}\nkms = {{ socket = \"{}\" }}", on.path("kms.sock").display())
 }
 
-/// The plugin speaks the real protocol; its key service is a mock.
+/// Uses a plugin that implements the real KMS protocol with a mock key service.
 #[test]
 fn moves_secrets_to_kms_and_back() {
     let (Some(plugin), Some(on)) = (binaries("kms", "0.34.4"), with_secrets(Engine::Tofu)) else {

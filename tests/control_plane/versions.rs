@@ -1,4 +1,4 @@
-//! Binaries in a directory that are another version than the configuration asks for.
+//! A test of Kubernetes binaries whose version differs from the configured one.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use crate::support::relabeled::{digest, mislabel, relabel};
 
 const LATER: &str = "1.34.9";
 
-/// `on` has one node, `a`, with [`VERSION`].
+/// Expects `on` to have one node, `a`, that runs [`VERSION`].
 pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
     let spec = |version: &str| {
         on.spec(&["a"], "", "");
@@ -39,7 +39,7 @@ pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
     on.apply_until_clean();
     runs(on, LATER);
 
-    // An earlier provider took the files for what was asked for.
+    // Simulate an earlier provider version, which installed binaries without checking their version.
     let installed = on.root("a").join("usr/local/lib/ha/kubernetes").join(LATER);
     mislabel(&installed, &sources, &COMPONENTS);
     for pid in COMPONENTS.iter().flat_map(|it| on.processes("a", it)) {
@@ -49,7 +49,8 @@ pub(super) fn refuses_and_repairs_mislabeled_kubernetes(on: &ControlPlaneEnv) {
     let are_back = || COMPONENTS.iter().all(|it| on.processes("a", it).len() == 1);
     until("all were started again", || are_back().then_some(()));
     runs(on, VERSION);
-    let drift = |it: &str| format!("a: {it}-prod.service runs {VERSION}, not {LATER}");
+    let drift =
+        |it: &str| format!("a: {it}-prod.service runs version {VERSION} instead of {LATER}");
     COMPONENTS.iter().fold(on.plan(), |plan, it| plan.prints(&drift(it)));
     on.apply_until_clean();
     runs(on, LATER);

@@ -1,4 +1,4 @@
-# What `make demo-plugin` applies. The provider is the test provider: each thing is a JSON file in a directory.
+# The configuration that `make demo-plugin` applies. The test provider stores each thing as a JSON file in a directory.
 
 terraform {
   required_version = ">= 1.11"
@@ -29,7 +29,7 @@ variable "fail" {
 }
 
 variable "delay" {
-  description = "How long an update takes."
+  description = "Duration of an update."
   type        = string
   default     = null
 }

@@ -1,4 +1,4 @@
-//! What another party has put there.
+//! Tests of conflicts with records that were created or changed outside Terraform.
 
 use crate::dns::workspace::{Workspace, record};
 use crate::support::engines::for_each_engine;
@@ -17,8 +17,8 @@ fn refuses_foreign_record_with_import_command(at: &Workspace) {
     at.record("records = [\"10.0.0.1\"]");
     at.apply_fails()
         .prints("The DNS record was not created")
-        .prints("it exists already, and holds 10.0.0.9 for 120 s")
-        .prints("import it with the id `example.test/api/a`");
+        .prints("the record set already exists with 10.0.0.9 (TTL 120 s)")
+        .prints("import it with the ID `example.test/api/a`");
     assert_eq!(bind.shows("api", "A"), "120: 10.0.0.9");
     assert_eq!(at.stored("api"), None);
     at.run(&["import", "ha_dns_record.api", "example.test/api/a"]).succeeds();
@@ -64,7 +64,9 @@ fn keeps_record_changed_after_plan(at: &Workspace) {
     bind.put("api", "A", 30, &["10.0.0.9"]);
     at.run(&["apply", "plan.out"])
         .fails()
-        .prints("it was changed outside Terraform meanwhile: it holds 10.0.0.9 for 30 s")
+        .prints(
+            "the record set was changed outside Terraform, and now contains 10.0.0.9 (TTL 30 s)",
+        )
         .prints("Plan again");
     assert_eq!(bind.shows("api", "A"), "30: 10.0.0.9");
     at.run(&["destroy", "-auto-approve", "-refresh=false"])

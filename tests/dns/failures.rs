@@ -1,4 +1,4 @@
-//! Servers that do not do what they are asked to do.
+//! Tests with DNS servers that refuse requests, fail or do not respond.
 
 use harness::bind::{Bind, Special, keygen};
 
@@ -16,36 +16,39 @@ for_each_engine![
 ];
 
 const RECORD: &str = "records = [\"10.0.0.1\"]";
-const HURRIED: &str =
+const SHORT_TIMEOUTS: &str =
     "records = [\"10.0.0.1\"]\ntimeouts = { create = \"2s\", update = \"2s\", delete = \"2s\" }";
 
 fn explains_each_server_refusal(at: &Workspace) {
     let Some((mut at, bind)) = Workspace::with_bind(at.engine) else { return };
     at.record(RECORD);
-    let fails = |at: &Workspace, code: &str, alternative: &str| {
-        let run =
-            at.apply_fails().prints(&bind.server.to_string()).prints(code).prints(alternative);
-        run.prints("Nothing was created, and nothing is recorded").never_prints(&bind.secret);
+    let fails = |at: &Workspace, code: &str, advice: &str| {
+        let run = at.apply_fails().prints(&bind.server.to_string()).prints(code).prints(advice);
+        run.prints("Nothing was created, and nothing was saved in the state")
+            .never_prints(&bind.secret);
         assert_eq!(at.stored("api"), None);
     };
     at.servers(&[&bind.server], "key_name = \"other\"");
-    fails(&at, "it answered BADKEY", "`dns.rfc2136.key_name`");
+    fails(&at, "the server returned BADKEY", "`dns.rfc2136.key_name`");
     at.servers(&[&bind.server], "key_name = \"reader\"");
-    fails(&at, "it answered REFUSED", "`allow-update`");
+    fails(&at, "the server returned REFUSED", "`allow-update`");
     at.servers(&[&bind.server], "key_algorithm = \"hmac-sha512\"");
-    fails(&at, "it answered BADKEY", "`key_algorithm`");
+    fails(&at, "the server returned BADKEY", "`key_algorithm`");
     at.servers(&[&bind.server], "");
     at.secret(&keygen("ha"));
-    fails(&at, "it answered BADSIG", "`dns.rfc2136.key_secret`");
+    fails(&at, "the server returned BADSIG", "`dns.rfc2136.key_secret`");
     at.secret(&bind.secret);
     at.record(&format!("zone = \"elsewhere.test\"\n{RECORD}"));
-    fails(&at, "it answered NOTAUTH", "Check the name of the `zone`");
+    fails(&at, "the server returned NOTAUTH", "Check that `zone` is correct");
     at.record(RECORD);
     at.apply_until_clean();
 
-    // What was there stays in the state while it cannot be read.
+    // The record stays in the state while it cannot be read.
     at.secret(&keygen("ha"));
-    at.run(&["plan"]).fails().prints("A DNS record cannot be read").prints("it answered BADSIG");
+    at.run(&["plan"])
+        .fails()
+        .prints("DNS servers rejected the query for a record")
+        .prints("the server returned BADSIG");
     at.run(&["destroy", "-auto-approve", "-refresh=false"])
         .fails()
         .prints("The DNS record was not removed");
@@ -55,11 +58,11 @@ fn explains_each_server_refusal(at: &Workspace) {
 fn retries_broken_zone_until_timeout(at: &Workspace) {
     let special = Special { is_broken: true, ..Special::default() };
     let Some((at, _bind)) = Workspace::with_server(at.engine, special) else { return };
-    at.record(HURRIED);
+    at.record(SHORT_TIMEOUTS);
     at.apply_fails()
-        .prints("it answered SERVFAIL")
+        .prints("the server returned SERVFAIL")
         .prints("the zone may be frozen, expired or not writable")
-        .prints("Nothing is recorded; apply again");
+        .prints("Nothing was saved in the state. Apply again");
     assert_eq!(at.stored("api"), None);
 }
 
@@ -73,20 +76,20 @@ fn reports_clock_difference(at: &Workspace) {
     at.clock_behind();
     at.record(RECORD);
     at.apply_fails()
-        .prints("it answered BADTIME: its clock is 7")
+        .prints("the server returned BADTIME (its clock is 7")
         .prints("seconds ahead of this machine's")
-        .prints("Set the clocks");
+        .prints("Synchronise the clocks");
 }
 
 fn warns_in_plan_and_fails_in_apply_without_server(at: &Workspace) {
     let Some((at, bind)) = Workspace::with_bind(at.engine) else { return };
-    at.record(HURRIED);
+    at.record(SHORT_TIMEOUTS);
     at.apply_until_clean();
     bind.freeze();
     at.run(&["plan", "-detailed-exitcode"])
         .succeeds()
-        .prints("Warning: A DNS record cannot be checked")
-        .prints("it did not answer within 500ms");
+        .prints("Warning: Cannot refresh a DNS record")
+        .prints("no response within 500ms");
     at.run(&["destroy", "-auto-approve"]).fails().prints("The DNS record was not removed");
     assert_eq!(at.attributes()["records"][0], "10.0.0.1");
     bind.thaw();
@@ -96,13 +99,11 @@ fn warns_in_plan_and_fails_in_apply_without_server(at: &Workspace) {
 
 fn keeps_state_after_failed_update(at: &Workspace) {
     let Some((at, bind)) = Workspace::with_bind(at.engine) else { return };
-    at.record(HURRIED);
+    at.record(SHORT_TIMEOUTS);
     at.apply_until_clean();
-    at.record(&HURRIED.replace("10.0.0.1", "10.0.0.2"));
+    at.record(&SHORT_TIMEOUTS.replace("10.0.0.1", "10.0.0.2"));
     bind.freeze();
-    at.apply_fails()
-        .prints("The DNS record is not as planned")
-        .prints("The state keeps what it had");
+    at.apply_fails().prints("The DNS record was not updated").prints("The state is unchanged");
     assert_eq!(at.attributes()["records"][0], "10.0.0.1");
     bind.thaw();
     at.apply_until_clean();
@@ -119,7 +120,7 @@ fn falls_back_to_next_server(at: &Workspace) {
     at.apply();
     assert_eq!(bind.shows("api", "A"), "30: 10.0.0.1");
     at.plan_is_empty();
-    // The second one may lag behind: that it lacks the record is no proof.
+    // The second server may be out of date, so its response does not prove that the record is gone.
     bind.put("api", "A", 0, &[]);
     at.run(&["plan", "-detailed-exitcode"]).succeeds().prints("A DNS record may have changed");
 }
@@ -131,5 +132,5 @@ fn names_missing_dns_settings(at: &Workspace) {
     )
     .unwrap();
     at.record(RECORD);
-    at.apply_fails().prints("No DNS server is known that takes updates");
+    at.apply_fails().prints("No DNS server is configured for updates");
 }

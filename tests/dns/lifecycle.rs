@@ -1,4 +1,4 @@
-//! From nothing to nothing, when all goes well.
+//! The lifecycle of a DNS record: create, update, drift, import and destroy.
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,7 +49,7 @@ fn creates_updates_and_destroys_record(at: &Workspace) {
 
     at.record("ttl = 60\nrecords = [\"10.0.0.2\", \"10.0.0.3\"]\non_conflict = \"adopt\"");
     bind.freeze();
-    // What is only recorded needs no server; that it does not answer is reported, and no more.
+    // A change that affects only the state needs no server.
     at.run(&["apply", "-auto-approve", "-refresh=false"]).succeeds().prints("0 added, 1 changed");
     bind.thaw();
     at.plan_is_empty();
@@ -75,7 +75,7 @@ fn changes_records_and_ttl_together(at: &Workspace) {
     assert_eq!(seen, ["30: 10.0.0.1 10.0.0.2", "60: 10.0.0.2 10.0.0.3"]);
 }
 
-/// Everything that was seen until the end, in order, each once.
+/// Queries the record until `is_over` is set, and returns the responses in order, without consecutive duplicates.
 fn watch(bind: &Bind, is_over: &AtomicBool) -> Vec<String> {
     let mut seen = Vec::new();
     while !is_over.load(Ordering::Relaxed) {
@@ -146,7 +146,7 @@ fn reports_drift(at: &Workspace) {
     at.apply_until_clean();
     assert_eq!(bind.shows("api", "A"), "30: 10.0.0.1");
 
-    // A wildcard shows itself where the record was: the record is made again all the same.
+    // A wildcard answers for the deleted record. The apply creates the record again nevertheless.
     bind.put("*", "A", 300, &["10.0.0.8"]);
     bind.put("api", "A", 0, &[]);
     at.apply_until_clean();
@@ -178,7 +178,7 @@ fn imports_record(at: &Workspace) {
     let missing = |id: &str, printed: &str| {
         at.run(&["import", "ha_dns_record.api", id]).fails().prints(printed);
     };
-    missing("example.test/api/AAAA", "There is no such DNS record");
+    missing("example.test/api/AAAA", "The DNS record to import does not exist");
     missing("api.example.test", "is not of the form `<zone>/<name>/<type>`");
 }
 
@@ -198,7 +198,7 @@ fn hides_tsig_key(at: &Workspace) {
         }
     }
     let trace = fs::read_to_string(&log).unwrap();
-    assert!(trace.contains("example.test/api/a"), "the log shows what was done");
+    assert!(trace.contains("example.test/api/a"), "the log does not mention the record");
     for file in ["trace.log", "terraform.tfstate", "terraform.tfstate.backup"] {
         let text = fs::read_to_string(at.path(file)).unwrap();
         assert!(!text.contains(&bind.secret), "{file}");
@@ -211,7 +211,7 @@ fn sends_large_sets_by_tcp(at: &Workspace) {
         let addresses: Vec<_> = (0..count).map(|it| format!("\"10.0.1.{it}\"")).collect();
         format!("timeouts = {{ create = \"5s\" }}\nrecords = [{}]", addresses.join(", "))
     };
-    // As many as BIND takes (`max-records-per-type`), and more than 1232 bytes.
+    // The maximum that BIND accepts (`max-records-per-type`). The message exceeds 1232 bytes.
     at.record(&arguments(100));
     at.apply_until_clean();
     assert_eq!(bind.ask("api", "A").unwrap().data.len(), 100);

@@ -1,4 +1,4 @@
-//! `ha_dns_lookup`.
+//! Tests of the data source `ha_dns_lookup`.
 
 use harness::bind::Bind;
 use serde_json::{Value, json};
@@ -37,18 +37,18 @@ fn queries_each_server(at: &Workspace) {
     let printed = answers(&at);
     assert_eq!(printed[&one], found);
     let error = printed[&other]["error"].as_str().unwrap();
-    assert!(error.starts_with("it did not answer within 500ms. Check that"), "{error}");
+    assert!(error.starts_with("no response within 500ms. Check that"), "{error}");
     assert_eq!(printed[&other]["records"], Value::Null);
 
     lookup(&at, "name = \"nothing.example.test\"\ntype = \"A\"");
     assert_eq!(answers(&at)[&one], json!({ "records": [], "ttl": null, "error": null }));
     lookup(&at, "name = \"elsewhere.test\"\ntype = \"A\"");
     let refused = &answers(&at)[&one]["error"];
-    assert!(refused.as_str().unwrap().starts_with("it answered REFUSED"), "{refused}");
+    assert!(refused.as_str().unwrap().starts_with("the server returned REFUSED"), "{refused}");
 }
 
 fn servers_that_are_none_are_refused(at: &Workspace) {
     at.servers(&[&dead_server()], "key_name = \"ha\"\nkey_secret = \"c2VjcmV0\"");
     lookup(at, "name = \"api.example.test\"\ntype = \"A\"\nservers = [\"10.0.0.1:x\"]");
-    at.run(&["validate"]).fails().prints("\"10.0.0.1:x\" is neither a name nor an IP address");
+    at.run(&["validate"]).fails().prints("\"10.0.0.1:x\" is not a host name or an IP address");
 }

@@ -1,7 +1,6 @@
-//! What a user of DNS records sees: real Terraform and real OpenTofu, and a real BIND that each test starts for itself.
+//! End-to-end tests of DNS records with Terraform and OpenTofu. Each test starts its own BIND.
 //!
-//! Without BIND (`named`, Debian package bind9) the tests are left out with a word about it; where the environment
-//! variable CI is set they fail.
+//! Without BIND (`named`, Debian package bind9) the tests print a notice and are skipped, or fail if the environment variable CI is set.
 
 mod workspace;
 

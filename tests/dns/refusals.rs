@@ -1,4 +1,4 @@
-//! What a plan refuses, at the attribute that is at fault. No server is asked.
+//! Tests of validation errors and warnings, and of the attributes that they point to. No server is queried.
 
 use crate::dns::workspace::{Workspace, dead_server, record};
 use crate::support::engines::for_each_engine;
@@ -31,14 +31,18 @@ fn refuses_invalid_configuration(at: &Workspace) {
     check(
         &format!("name = \"@\"\ntype = \"CNAME\"\n{}", a("\"a.test\"")),
         "type = \"CNAME\"",
-        "a zone itself cannot be a CNAME",
+        "the zone apex cannot be a CNAME",
     );
     check(
         &format!("name = \"a..b\"\n{}", a("\"10.0.0.1\"")),
         "name = \"a..b\"",
-        "`@`, or a name of the DNS",
+        "`@`, or a DNS name",
     );
-    check(&format!("zone = \"a b\"\n{}", a("\"10.0.0.1\"")), "zone = \"a b\"", "a name of the DNS");
+    check(
+        &format!("zone = \"a b\"\n{}", a("\"10.0.0.1\"")),
+        "zone = \"a b\"",
+        "must be a DNS name",
+    );
     check(&format!("ttl = -1\n{}", a("\"10.0.0.1\"")), "ttl = -1", "from 0 to 2147483647");
     check(
         &format!("on_conflict = \"merge\"\n{}", a("\"10.0.0.1\"")),
@@ -50,9 +54,9 @@ fn refuses_invalid_configuration(at: &Workspace) {
         "wait_for = \"me\"",
         "one of `primary`, `all`",
     );
-    // A mocked load balancer has no address either, so that `validate` leaves it to the plan.
+    // A mocked load balancer also has no addresses, so only the plan rejects an empty list, not `validate`.
     at.config(&record("api", &a("")));
-    at.plan_fails().prints("records = []").prints("must be not empty");
+    at.plan_fails().prints("records = []").prints("must be non-empty");
 }
 
 fn warns_of_unusual_settings(at: &Workspace) {
@@ -62,7 +66,7 @@ fn warns_of_unusual_settings(at: &Workspace) {
         let run = at.run(&["validate"]).succeeds();
         match warning {
             Some(warning) => run.prints(&format!("Warning: {warning}")),
-            // The overridden installation is a warning of its own.
+            // The development override of the provider always causes a warning, so check only for the record's own warnings.
             None => run.never_prints("A TTL of").never_prints("ends with its zone"),
         };
     };

@@ -1,4 +1,4 @@
-//! A zone with a second name server.
+//! Tests of a zone with a secondary name server.
 
 use std::net::Ipv6Addr;
 
@@ -14,14 +14,14 @@ for_each_engine![
     warns_of_unreachable_name_server,
 ];
 
-/// A primary that notifies its secondary of changes, or does not.
-fn pair(engine: Engine, is_reported: bool) -> Option<(Workspace, Bind, Bind)> {
+/// Starts a primary and a secondary server. The primary notifies the secondary of changes only if `notifies` is true.
+fn pair(engine: Engine, notifies: bool) -> Option<(Workspace, Bind, Bind)> {
     if !has_ipv6() {
         return None;
     }
     let address = Ipv6Addr::LOCALHOST.into();
     let port = free_port(address);
-    let special = Special { secondary: is_reported.then_some(port), ..Special::default() };
+    let special = Special { secondary: notifies.then_some(port), ..Special::default() };
     let (at, primary) = Workspace::with_server(engine, special)?;
     let special = Special { primary: Some(&primary), ..Special::default() };
     let secondary = Bind::at(address, port, special)?;
@@ -47,9 +47,12 @@ fn reports_lagging_name_server(at: &Workspace) {
     let hurried = format!("{ALL}\ntimeouts = {{ create = \"3s\" }}");
     at.record(&hurried);
     at.apply_fails()
-        .prints("A name server of the zone lags behind")
-        .prints(&format!("ns2.example.test ({}) still shows no such record set", secondary.server))
-        .prints("Nothing is recorded, though the primary has the record set");
+        .prints("The DNS change has not reached a name server")
+        .prints(&format!(
+            "ns2.example.test ({}) still returns no such record set",
+            secondary.server
+        ))
+        .prints("The record set exists on the primary server, but was not saved in the state");
     assert_eq!(primary.shows("api", "A"), "30: 10.0.0.1");
     at.record("records = [\"10.0.0.1\"]");
     at.apply_until_clean().prints("An existing DNS record was adopted");
@@ -60,7 +63,7 @@ fn warns_of_unreachable_name_server(at: &Workspace) {
     secondary.freeze();
     at.record(ALL);
     at.apply()
-        .prints("A name server of the zone cannot be asked")
-        .prints("it did not answer within 500ms. It was not waited for");
+        .prints("Cannot query a name server of the zone")
+        .prints("no response within 500ms. The apply did not wait for this server");
     at.plan_is_empty();
 }

@@ -1,4 +1,4 @@
-//! A directory with a configuration and a state, next to a name server.
+//! A Terraform working directory for DNS tests, with an optional name server.
 
 use std::fs;
 use std::ops::Deref;
@@ -10,19 +10,19 @@ use harness::directory::Directory;
 use harness::engine::Engine;
 use serde_json::Value;
 
-/// A [`Directory`] with the provider that is shipped. The key is in the environment.
+/// A [`Directory`] with the `ha` provider. The TSIG secret is passed in the environment.
 pub(crate) struct Workspace {
     directory: Directory,
 }
 
 impl Workspace {
-    /// A directory with nothing in it.
+    /// Creates an empty workspace.
     pub(crate) fn new(engine: Engine) -> Self {
         Self { directory: Directory::with_ha(engine) }
     }
 
-    /// The clock of the provider is two hours behind. It is not BIND's: libfaketime does not get along with the
-    /// allocator that Debian builds it with.
+    /// Runs the provider with a clock that is two hours behind. BIND's clock cannot be faked instead, because libfaketime is
+    /// incompatible with the allocator of Debian's build.
     pub(crate) fn clock_behind(&self) {
         let (dir, provider) = (self.path("skewed"), env!("CARGO_BIN_EXE_terraform-provider-ha"));
         fs::create_dir(&dir).unwrap();
@@ -35,7 +35,7 @@ impl Workspace {
         self.overrides(&dir);
     }
 
-    /// The same next to a primary, which its provider knows.
+    /// Creates a workspace and starts a primary server that its provider block uses.
     pub(crate) fn with_bind(engine: Engine) -> Option<(Self, Bind)> {
         Self::with_server(engine, Special::default())
     }
@@ -48,7 +48,7 @@ impl Workspace {
         Some((at, bind))
     }
 
-    /// The provider block.
+    /// Writes the provider block. `more` holds further arguments of `rfc2136`.
     pub(crate) fn servers(&self, servers: &[&Server], more: &str) {
         let servers: Vec<_> = servers.iter().map(|it| format!("\"{it}\"")).collect();
         let servers = servers.join(", ");
@@ -74,24 +74,23 @@ impl Workspace {
         self.provider(&text);
     }
 
-    /// The key in base64.
+    /// Sets the TSIG secret, in base64.
     pub(crate) fn secret(&mut self, secret: &str) {
         self.directory.environment = vec![("HA_TSIG_SECRET".to_owned(), secret.into())];
     }
 
-    /// A configuration of nothing but `ha_dns_record.api`: the name `api` of `example.test`, of type A unless the
-    /// arguments specify otherwise.
+    /// Writes a configuration with only `ha_dns_record.api`. It defaults to the A record `api` in the zone `example.test`.
     pub(crate) fn record(&self, arguments: &str) {
         self.config(&record("api", arguments));
     }
 
-    /// What is stored of `ha_dns_record.<name>`.
+    /// Returns the state of `ha_dns_record.<name>`.
     pub(crate) fn stored(&self, name: &str) -> Option<Value> {
         let has_state = self.path("terraform.tfstate").exists();
         has_state.then(|| self.stored_of("ha_dns_record", name))?
     }
 
-    /// The stored attributes of `ha_dns_record.api`.
+    /// Returns the attributes of `ha_dns_record.api` in the state.
     #[track_caller]
     pub(crate) fn attributes(&self) -> Value {
         self.stored("api").expect("the record is in the state")["attributes"].clone()
@@ -114,7 +113,7 @@ pub(crate) fn record(name: &str, arguments: &str) -> String {
     format!("resource \"ha_dns_record\" \"{name}\" {{\n{zone}\n{label}\n{ty}\n{arguments}\n}}\n")
 }
 
-/// A server for what needs none.
+/// Returns an address at which nothing listens, for tests that query no server.
 pub(crate) fn dead_server() -> Server {
     Server { address: "127.0.0.1".to_owned(), port: 1 }
 }

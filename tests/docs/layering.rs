@@ -1,4 +1,4 @@
-//! Which layer of the provider may use which, and a few rules for all crates that a compiler does not know.
+//! Checks of the dependencies between the provider's layers, and of a few rules for all crates that the compiler cannot enforce.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -11,11 +11,19 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The modules at the root of the provider, and which others each may use.
-const MAY_USE: &[(&str, &[&str])] =
-    &[("engine", &[]), ("actions", &["engine"]), ("resources", &["engine", "actions"])];
+const MAY_USE: &[(&str, &[&str])] = &[
+    ("engine", &[]),
+    ("actions", &["engine"]),
+    ("provider", &["engine", "actions", "shared"]),
+    ("shared", &["engine", "actions", "provider"]),
+    // `tests` is compiled only for tests, so the compiler keeps it out of the product.
+    ("resources", &["engine", "actions", "provider", "shared", "tests"]),
+    ("commands", &["engine", "actions", "provider", "shared"]),
+    ("tests", &["engine", "actions", "provider", "shared", "resources", "commands"]),
+];
 
-/// Lines of a file that are not tests.
-const MOST_LINES: usize = 400;
+/// The maximum number of lines in a file, excluding its tests.
+const MAX_LINES: usize = 400;
 
 const EFFECTS: &str = "clippy::disallowed_methods";
 
@@ -33,8 +41,8 @@ fn limits_file_length() {
     let long: Vec<_> = sources()
         .iter()
         .map(|(path, text)| (path, code(text).lines().count()))
-        .filter(|(_, lines)| *lines > MOST_LINES)
-        .map(|(path, lines)| format!("{path}: {lines} lines without its tests, of {MOST_LINES}"))
+        .filter(|(_, lines)| *lines > MAX_LINES)
+        .map(|(path, lines)| format!("{path}: {lines} lines without its tests, of {MAX_LINES}"))
         .collect();
     assert!(long.is_empty(), "{}", long.join("\n"));
 }
@@ -45,30 +53,30 @@ fn requires_notice_of_effects() {
         .iter()
         .filter(|(_, text)| !admits_effects_first(text))
         .map(|(path, _)| {
-            format!("{path}: `#![expect({EFFECTS}, …)]` belongs before the first item")
+            format!("{path}: `#![expect({EFFECTS}, …)]` must come before the first item")
         })
         .collect();
     assert!(late.is_empty(), "{}", late.join("\n"));
 }
 
-/// Of a crate that `src/main.rs` does not name, only warnings and errors are logged.
+/// Checks that `src/main.rs` names every crate that logs. For other crates, only warnings and errors are logged.
 #[test]
 fn logs_events_of_every_library() {
     let sources = sources();
     let (_, main) = sources.iter().find(|(path, _)| path == "src/main.rs").unwrap();
     let logging = sources.iter().filter(|(_, text)| text.contains("\nuse tracing::"));
     let libraries = logging.filter_map(|(path, _)| path.strip_prefix("crates/")?.split('/').next());
-    let undocumented: Vec<_> =
+    let missing: Vec<_> =
         libraries.filter(|it| *it != "tfplugin" && !main.contains(&format!("\"{it}\""))).collect();
-    assert!(undocumented.is_empty(), "not among the `crates` of src/main.rs: {undocumented:?}");
+    assert!(missing.is_empty(), "not among the `crates` of src/main.rs: {missing:?}");
 }
 
-/// Every use of another layer in this file that the table does not allow.
+/// Returns an error for each layer that the file uses although `MAY_USE` does not allow it.
 fn layering(path: &str, text: &str) -> Vec<String> {
     let module: Vec<_> =
         path.trim_end_matches(".rs").split('/').filter(|it| *it != "mod").collect();
     let layer = module[0];
-    // The crate root declares the layers; the binary is made of all of them.
+    // The crate root declares the layers, and the binary may use all of them.
     if ["lib", "main"].contains(&layer) {
         return Vec::new();
     }
@@ -84,7 +92,7 @@ fn layering(path: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// The first names after `crate::`, the crate's own name, or as many `super::` as lead to the root.
+/// Returns the first name after each `crate::`, `terraform_provider_ha::`, or chain of `super::` that reaches the crate root.
 fn layers_used(tokens: &[String], depth: usize) -> Vec<String> {
     let at = |i: usize| tokens.get(i).map_or("", String::as_str);
     let (mut found, mut braces, mut inline) = (Vec::new(), 0_usize, Vec::new());
@@ -118,7 +126,7 @@ fn layers_used(tokens: &[String], depth: usize) -> Vec<String> {
     found
 }
 
-/// The name at `start`, or each first name of a `{…}` group there.
+/// Returns the name at `start`, or the first name of each path in a `{…}` group there.
 fn heads(tokens: &[String], start: usize) -> Vec<String> {
     let Some(first) = tokens.get(start) else { return Vec::new() };
     if first != "{" {
@@ -139,11 +147,11 @@ fn heads(tokens: &[String], start: usize) -> Vec<String> {
     names
 }
 
-/// Names, `::` and single signs; comments, strings and characters are left out.
+/// Splits source code into names, `::` and single punctuation characters. Skips comments, strings and character literals.
 fn tokens(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = text;
-    while let Some(sign) = rest.chars().next() {
+    while let Some(character) = rest.chars().next() {
         let name = rest.len()
             - rest.trim_start_matches(|it: char| it.is_alphanumeric() || it == '_').len();
         let skipped = if name > 0 {
@@ -162,12 +170,12 @@ fn tokens(text: &str) -> Vec<String> {
             rest.find('\n').unwrap_or(rest.len())
         } else if rest.starts_with("/*") {
             rest.find("*/").map_or(rest.len(), |at| at + 2)
-        } else if sign == '"' {
+        } else if character == '"' {
             1 + quoted(&rest[1..], '"')
-        } else if sign == '\'' {
+        } else if character == '\'' {
             // A lifetime has no second quote right after its first character.
-            let mut signs = rest[1..].chars();
-            let (first, second) = (signs.next(), signs.next());
+            let mut characters = rest[1..].chars();
+            let (first, second) = (characters.next(), characters.next());
             if first == Some('\\') || second == Some('\'') {
                 1 + quoted(&rest[1..], '\'')
             } else {
@@ -177,34 +185,34 @@ fn tokens(text: &str) -> Vec<String> {
             found.push("::".to_owned());
             2
         } else {
-            if !sign.is_whitespace() {
-                found.push(sign.to_string());
+            if !character.is_whitespace() {
+                found.push(character.to_string());
             }
-            sign.len_utf8()
+            character.len_utf8()
         };
         rest = &rest[skipped..];
     }
     found
 }
 
-/// How many bytes up to and with the closing sign.
+/// Returns the number of bytes up to and including the first unescaped `closing`.
 fn quoted(text: &str, closing: char) -> usize {
     let mut escaped = false;
-    for (at, sign) in text.char_indices() {
-        if sign == closing && !escaped {
+    for (at, character) in text.char_indices() {
+        if character == closing && !escaped {
             return at + 1;
         }
-        escaped = sign == '\\' && !escaped;
+        escaped = character == '\\' && !escaped;
     }
     text.len()
 }
 
-/// A file without its tests, which stand last.
+/// Returns the part of a file before its tests.
 fn code(text: &str) -> &str {
     text.find("\n#[cfg(test)]").map_or(text, |at| &text[..at])
 }
 
-/// Whether every admission of effects stands above the first item of the file.
+/// Checks that the `EFFECTS` lint is mentioned only before the file's first item, or in its tests.
 fn admits_effects_first(text: &str) -> bool {
     let is_head = |line: &&str| {
         let line = line.trim_end();
@@ -216,7 +224,7 @@ fn admits_effects_first(text: &str) -> bool {
     !code(text).get(head..).unwrap_or("").contains(EFFECTS)
 }
 
-/// Every Rust file of the provider and its libraries, by its path in the repository.
+/// Returns the path in the repository and the text of every Rust file of the provider and its libraries.
 fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let libraries = fs::read_dir(root.join("crates")).unwrap();

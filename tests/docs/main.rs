@@ -5,13 +5,14 @@
 
 mod layering;
 mod module;
+mod module_readme;
 mod sample;
 mod tree;
 
 use std::fs;
 use std::path::Path;
 
-use planner::kubernetes::{MINORS, Minor};
+use planner::control_plane::{MINORS, Minor};
 use terraform_provider_ha::resources::registry;
 use tfplugin::api::Registry;
 use tfplugin::docs::{PAGE_LIMIT, Page, contract, pages};
@@ -58,26 +59,6 @@ fn pairs_types_with_examples() {
 }
 
 #[test]
-fn documents_every_module_variable() {
-    let dir = repository().join("modules/control-plane");
-    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
-    let page = read("README.md");
-    let (_, inputs) = page.split_once("\n## Inputs\n").unwrap();
-    let (inputs, outputs) = inputs.split_once("\n## Outputs\n").unwrap();
-    for (file, word, section) in
-        [("variables.tf", "variable", inputs), ("outputs.tf", "output", outputs)]
-    {
-        let reported = section.lines().filter_map(|it| it.strip_prefix("| ")?.split(" | ").next());
-        let reported = reported.flat_map(|it| it.split(", ")).filter(|it| it.starts_with('`'));
-        let reported: Vec<_> = reported.map(|it| it.trim_matches('`').to_owned()).collect();
-        let text = read(file);
-        let named = text.lines().filter_map(|it| it.strip_prefix(word)?.strip_prefix(" \""));
-        let named: Vec<_> = named.map(|it| it.trim_end_matches("\" {").to_owned()).collect();
-        assert_eq!(reported, named, "{file} and the page");
-    }
-}
-
-#[test]
 fn lists_supported_minors() {
     let page = fs::read_to_string(repository().join("docs/guides/day-2.md")).unwrap();
     let row = |it: &Minor| format!("| 1.{} | {} |\n", it.number, it.etcd);
@@ -99,13 +80,13 @@ fn finds_test_of_each_claim() {
             let target = target.split(')').next().unwrap();
             let (path, heading) = target.split_once('#').unwrap_or((target, ""));
             let text = fs::read_to_string(guides.join(path)).unwrap();
-            let is_heading = |it: &str| {
-                let title = it.strip_prefix("## ").map(str::to_lowercase);
+            let is_heading = |line: &str| {
+                let title = line.strip_prefix("## ").map(str::to_lowercase);
                 title.is_some_and(|it| it.replace(' ', "-") == heading)
             };
             let name = name.trim_matches('`');
-            let is_word = |it: &str| {
-                it.split(|it: char| it != '_' && !it.is_alphanumeric()).any(|it| it == name)
+            let is_word = |line: &str| {
+                line.split(|it: char| it != '_' && !it.is_alphanumeric()).any(|it| it == name)
             };
             let exists = if heading.is_empty() {
                 text.lines().any(is_word)
@@ -135,7 +116,7 @@ fn documents_every_rule() {
 fn names_location_of_each_flaw() {
     let flawed = [
         "resource sample_flawed: count: the name is reserved",
-        "identity of sample_flawed: tags: an identity holds primitives and lists of them",
+        "identity of sample_flawed: tags: an identity may contain only primitives and lists of primitives",
     ];
     check_flaws(&Registry::new(sample::Sample).resource(sample::Flawed), &flawed);
 }

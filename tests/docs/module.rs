@@ -1,4 +1,4 @@
-//! The module passes on what its resources can be configured with: their schemas against its `.tf` files, read as text.
+//! Tests that the Terraform module exposes every configurable attribute of its resources. The `.tf` files are read as text.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use tfplugin::docs::contract;
 
 use crate::repository;
 
-/// What the module does not set, by how the paths begin, and why.
+/// Path prefixes of the attributes that the module deliberately does not set, each with the reason.
 const LEFT_OUT: [(&str, &str); 7] = [
     ("ha_node_pool.control_plane.", "`access` is passed whole"),
     ("ha_maintenance.control_plane.", "`access` is passed whole"),
@@ -27,16 +27,16 @@ fn passes_every_attribute() {
     let forgotten: Vec<_> = missing.iter().filter(|it| !is_left_out(it)).collect();
     assert!(
         forgotten.is_empty(),
-        "modules/control-plane sets none of these: pass a variable, or add a reason to LEFT_OUT: \
-         {forgotten:#?}"
+        "modules/control-plane does not set these attributes: pass a variable, or add a \
+         reason to LEFT_OUT: {forgotten:#?}"
     );
     for (start, reason) in LEFT_OUT {
         let is_needed = missing.iter().any(|it| it.starts_with(start));
-        assert!(is_needed, "LEFT_OUT has {start} ({reason}), of which nothing is missing");
+        assert!(is_needed, "LEFT_OUT entry {start} ({reason}) matches no unset attribute");
     }
 }
 
-/// Both come from this repository, so an older provider may lack what the module sets.
+/// The module and the provider are released together, so an older provider may lack attributes that the module sets.
 #[test]
 fn requires_provider_version() {
     let wanted = format!("version = \">= {}\"\n", env!("CARGO_PKG_VERSION"));
@@ -68,7 +68,7 @@ resource "x" "this" {
     assert_eq!(found.join(" "), wanted);
 }
 
-/// All that a configuration can set, such as `ha_control_plane.audit.max_age`.
+/// Returns the paths of all configurable resource attributes, such as `ha_control_plane.audit.max_age`.
 fn configurable() -> Vec<String> {
     let mut found = Vec::new();
     for page in contract(&registry(), "ha") {
@@ -85,7 +85,7 @@ fn configurable() -> Vec<String> {
     found
 }
 
-/// The `.tf` files of the module, one after another.
+/// Returns the concatenated `.tf` files of the module.
 fn module() -> String {
     let mut text = String::new();
     for entry in fs::read_dir(repository().join("modules/control-plane")).unwrap() {
@@ -98,7 +98,8 @@ fn module() -> String {
     text
 }
 
-/// What the resources in a text set, with what the objects of variables have.
+/// Returns the paths of the attributes that the resources in `text` set. An attribute that is set from an object variable also
+/// contributes the fields of that object.
 fn passed(text: &str) -> BTreeSet<String> {
     let mut fields = Vec::new();
     for (variable, block) in blocks(text, "variable") {
@@ -118,17 +119,19 @@ fn passed(text: &str) -> BTreeSet<String> {
     passed
 }
 
-/// The blocks of a kind, each with its first label. `terraform fmt` indents all but their last line.
-fn blocks<'a>(text: &'a str, kind: &str) -> Vec<(&'a str, &'a str)> {
+/// Returns the first label and the remaining text of each top-level block of `kind`. Relies on `terraform fmt`, which indents
+/// everything between a block's first line and its closing brace.
+pub(crate) fn blocks<'a>(text: &'a str, kind: &str) -> Vec<(&'a str, &'a str)> {
     let start = format!("\n{kind} \"");
     let blocks = text.split(start.as_str()).skip(1);
     blocks.map(|it| it.split("\n}").next().unwrap().split_once('"').unwrap()).collect()
 }
 
-/// Each name that a block sets, such as `nodes.host`, and again with each variable in its value, such as `backup.retention`.
+/// Returns pairs of an attribute path that `block` sets, such as `nodes.host`, and a variable that its value refers to, such as
+/// `backup.retention`. Every path also appears once with an empty variable.
 fn settings(block: &str) -> Vec<(String, String)> {
     let lines: Vec<_> = block.lines().filter(|it| !it.trim_start().starts_with('#')).collect();
-    // Every second part is a string.
+    // Drop the string literals: they are every second part between quotes.
     let mut code: String = lines.join("\n").split('"').step_by(2).collect();
     for sign in ["{", "}", "(", ")", "[", "]", ","] {
         code = code.replace(sign, &format!(" {sign} "));

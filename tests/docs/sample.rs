@@ -1,4 +1,4 @@
-//! A provider that serves nothing and declares everything: each rule that documentation shows.
+//! A provider without behaviour, whose schemas use every rule that the generated documentation can show.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(crate) fn registry() -> Registry<Sample> {
     Registry::new(Sample).resource(Rack).resource(Bare).data_source(Book).ephemeral(Card)
 }
 
-/// The files that would lie under `examples/`.
+/// Returns the sample's example file for a path under `examples/`.
 pub(crate) fn example(path: &str) -> Option<String> {
     let text = match path {
         "examples/provider/provider.tf" => "provider \"sample\" {\n  user = \"ops\"\n}\n",
@@ -49,9 +49,9 @@ model! {
     ///
     /// It is a sample: `sample` stands for any provider.
     pub(crate) struct Settings {
-        /// Who asks.
+        /// User name for the login.
         user: Value<String> = optional().check(not_empty()),
-        /// How the user is known.
+        /// Password of the user.
         password: Value<Secret<String>> = optional().sensitive(),
     }
 }
@@ -85,17 +85,17 @@ model! {
             .default("oak")
             .restarts("carpenter")
             .check(one_of(&["oak", "pine"])),
-        /// How often it is dusted.
+        /// Interval between dustings.
         dusting: Value<Duration> = optional().default("24h").changes_online(),
-        /// Whether it may be removed.
+        /// Prevents the removal of the shelf.
         protected: Value<bool> = optional().default(true).records_change(),
         /// Label on its side.
         label: Value<String> = optional().default("a \"${b}\" `c`").same_when(|_, _| true),
         /// Number in the catalogue.
         number: Value<u16> = optional().or_computed().changes_with(&["name", "room"]),
-        /// The user that may open it.
+        /// Key that unlocks the shelf.
         key: Value<Secret<String>> = optional().write_only().sensitive(),
-        /// Grows whenever `key` changes.
+        /// Increase this number whenever `key` changes.
         key_version: Value<i64> = optional().changes("the lock is changed, with the *old* key"),
         /// Old name of `room`.
         place: Value<String> = optional().deprecated("Use `room` instead").records_change(),
@@ -103,7 +103,7 @@ model! {
         names: Value<BTreeMap<String, String>> = optional().default(Datum::Map(BTreeMap::new())),
         /// Words on its back.
         words: Value<Vec<String>> = optional().default(Datum::List(Vec::new())),
-        /// Anything at all.
+        /// A value of any type.
         anything: Value<Datum> = optional(),
         /// Its lamp.
         lamp: Value<Lamp> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
@@ -115,13 +115,13 @@ model! {
         books: Value<BTreeMap<String, BookModel>> = required(),
         /// Rows of plain objects, which have types but no rules.
         rows: Value<Vec<Vec<Foot>>> = optional(),
-        /// What is not as planned.
+        /// Differences from the configuration.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// When it was last seen.
+        /// Time of the last refresh.
         seen: Value<String> = computed().changes_always(),
-        /// What others need of it.
+        /// Values that other resources need to use the shelf.
         access: Value<Access> = computed().changes_with(&["name"]).sensitive(),
-        /// Limits.
+        /// Timeouts of the operations.
         timeouts: Value<Timeouts> = timeouts(1200, 3600, 30, 600),
     }
 }
@@ -155,7 +155,7 @@ model! {
 model! {
     /// A foot.
     pub(crate) struct Foot {
-        /// Where it stands. Its own rule is not reported, for an element of a set has no address.
+        /// Corner that the foot stands under. Its change rule is not documented, because set elements have no path.
         corner: Value<String> = required().records_change(),
     }
 }
@@ -171,7 +171,7 @@ model! {
 }
 
 model! {
-    /// What others need.
+    /// Values that other resources need to use a shelf.
     pub(crate) struct Access {
         /// Id of the shelf.
         id: Value<String> = required(),
@@ -181,11 +181,11 @@ model! {
 }
 
 model! {
-    /// Where a shelf is found.
+    /// The identity of a shelf.
     pub(crate) struct RackIdentity {
         /// Name of the shelf.
         name: Value<String> = required(),
-        /// Room, when there are more shelves of that name.
+        /// Room of the shelf, if several shelves have the same name.
         room: Value<String> = optional(),
     }
 }
@@ -200,7 +200,7 @@ model! {
     pub(crate) struct Catalogued {
         /// Title of the book.
         title: Value<String> = required().check(not_empty()),
-        /// Whether it is there.
+        /// True if the book is available.
         present: Value<bool> = computed(),
     }
 }
@@ -208,7 +208,7 @@ model! {
 model! {
     /// A card that opens the library for a while.
     pub(crate) struct CardModel {
-        /// How long it opens.
+        /// Validity period of the card.
         ttl: Value<Duration> = optional().default("1h"),
         /// The number on the card.
         number: Value<Secret<String>> = computed().sensitive(),
@@ -216,7 +216,7 @@ model! {
 }
 
 model! {
-    /// Two mistakes.
+    /// An invalid schema, with a reserved attribute name.
     pub(crate) struct FlawedModel {
         /// Reserved.
         count: Value<i64> = optional(),
@@ -224,7 +224,7 @@ model! {
 }
 
 model! {
-    /// No primitive.
+    /// An invalid identity, with an attribute that is not a primitive.
     pub(crate) struct FlawedIdentity {
         /// A map.
         tags: Value<BTreeMap<String, String>> = optional(),
@@ -246,7 +246,7 @@ impl Provider for Sample {
     }
 }
 
-/// A resource of which only the schema matters.
+/// Declares a resource that has a schema but no behaviour.
 macro_rules! documented {
     ($resource:ident, $name:literal, $model:ty, $identity:ty) => {
         pub(crate) struct $resource;

@@ -1,4 +1,4 @@
-//! Pages against the files of a directory.
+//! Comparison of generated pages with the files in a directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,8 +6,8 @@ use std::path::Path;
 
 use tfplugin::docs::Page;
 
-/// Fails with every file that is not as its page, is missing, or has no page. With this word in `UPDATE` it
-/// writes and deletes them instead. Files that are not `ours` are left alone.
+/// Fails with a list of the files that differ from their page, are missing, or have no page. If the environment variable `UPDATE` equals
+/// `word`, writes and deletes those files instead. Ignores files that `ours` rejects.
 pub(crate) fn compare(word: &str, root: &Path, pages: &[Page], ours: impl Fn(&str) -> bool) {
     let wanted: BTreeMap<_, _> = pages.iter().map(|it| (it.path.clone(), &it.text)).collect();
     assert_eq!(wanted.len(), pages.len(), "two pages have the same path");
@@ -24,7 +24,7 @@ pub(crate) fn compare(word: &str, root: &Path, pages: &[Page], ours: impl Fn(&st
         })
         .collect();
     let orphans = found.iter().filter(|it| !wanted.contains_key(*it));
-    errors.extend(orphans.map(|it| format!("{it} is of nothing that is served")));
+    errors.extend(orphans.map(|it| format!("{it} has no generated page")));
     assert!(
         errors.is_empty(),
         "in {}:\n{}\n`UPDATE={word} cargo test --test docs` writes all of them again",
@@ -57,10 +57,10 @@ fn first_difference(file: &str, wanted: &str) -> String {
             }
         }
     }
-    "in its line ends".to_owned()
+    "its line endings differ".to_owned()
 }
 
-/// The paths of all files below a directory that may not exist, with `/` on every system.
+/// Lists the files under a directory recursively, with `/` as the separator. A missing directory counts as empty.
 fn files(root: &Path, below: &str) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root.join(below)) else { return Vec::new() };
     let entries = entries.map(Result::unwrap).map(|it| {
@@ -70,14 +70,14 @@ fn files(root: &Path, below: &str) -> Vec<String> {
     entries.flatten().collect()
 }
 
-/// The names of the directories in a directory that may not exist.
+/// Lists the names of the subdirectories. A missing directory counts as empty.
 pub(crate) fn directories(root: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root) else { return Vec::new() };
     let directories = entries.map(Result::unwrap).filter(|it| it.file_type().unwrap().is_dir());
     directories.map(|it| it.file_name().to_str().unwrap().to_owned()).collect()
 }
 
-/// A directory of its own for a test.
+/// Writes the pages to a new temporary directory.
 fn scratch(pages: &[Page]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let wanted = pages.iter().map(|it| (it.path.clone(), &it.text)).collect();
@@ -109,7 +109,7 @@ fn reports_stale_missing_and_extra_files() {
     for part in [
         "index.md is stale: line 2 is\n  b\nand would become\n  c",
         "resources/new.md is missing",
-        "resources/old.md is of nothing that is served",
+        "resources/old.md has no generated page",
         "`UPDATE=1 cargo test --test docs`",
     ] {
         assert!(reported.contains(part), "{reported}");

@@ -1,4 +1,4 @@
-//! Backups that hosts take automatically: from the first snapshot to the last.
+//! Tests of backups to a directory on the hosts: scheduling, verification, retention and destroy.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,10 +20,10 @@ for_each_engine_with_etcd![
 ];
 
 pub(crate) const ABC: [&str; 3] = ["a", "b", "c"];
-/// Two slots of every minute, and what they wait for each other.
-const LONG: Duration = Duration::from_secs(200);
+/// The timeout of [`wait_for`]: two slots of a schedule that runs every minute, plus the time that hosts wait for each other.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 
-/// A cluster of three and its backup; `more` are arguments of the backup.
+/// Configures a cluster of three members and its backup. `more` holds further arguments of the backup.
 fn spec(on: &Local, schedule: &str, more: &str) {
     let member = |it: &&str| on.element(it, on.address(it));
     let members: String = ABC.iter().map(member).collect();
@@ -38,7 +38,7 @@ fn spec(on: &Local, schedule: &str, more: &str) {
     ));
 }
 
-/// Manifests of all hosts, the oldest first, each with the data next to it.
+/// Returns the manifests on all hosts, oldest first, each with the path of its data file.
 fn manifests(on: &Local) -> Vec<(Value, PathBuf)> {
     let mut found = Vec::new();
     for node in NODES {
@@ -55,7 +55,7 @@ fn manifests(on: &Local) -> Vec<(Value, PathBuf)> {
 }
 
 fn takes_verifies_and_expires_snapshots(on: &Local) {
-    // Once a year: only what is asked for is taken.
+    // With a yearly schedule, only applies take snapshots.
     let yearly = "0 0 1 1 *";
     spec(on, yearly, "retention = { last = 3 }");
     on.apply().prints("Snapshots are stored on the hosts of the cluster only");
@@ -72,7 +72,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     let state = fs::read_to_string(on.path("terraform.tfstate")).unwrap();
     assert!(state.contains(manifest["name"].as_str().unwrap()), "{state}");
 
-    // Asked for, and what is more than is specified goes.
+    // Each changed trigger takes a snapshot, and snapshots beyond the retention are deleted.
     for it in 0..3 {
         on.etcdctl("a", &["put", "fruit", &it.to_string()]);
         spec(on, yearly, &format!("retention = {{ last = 3 }}\n  triggers = {{ it = \"{it}\" }}"));
@@ -81,10 +81,10 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     }
     assert_eq!(manifests(on).len(), 3);
 
-    // By the words of etcd it is what the manifest contains.
+    // etcdutl confirms the revision in the manifest.
     let (manifest, data) = manifests(on).pop().unwrap();
     let whole = on.path("whole.db");
-    let unpacked = zstd_of(&fs::read(data).unwrap());
+    let unpacked = decompress(&fs::read(data).unwrap());
     assert_eq!(manifest["database_size"], unpacked.len());
     fs::write(&whole, unpacked).unwrap();
     let status = Command::new(on.programs.join("etcdutl"))
@@ -95,7 +95,7 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     let reported: Value = serde_json::from_slice(&status.stdout).unwrap();
     assert_eq!(reported["revision"], manifest["revision"]);
 
-    // A service that does not run, one that was edited, and a snapshot that does not count are reported and repaired.
+    // A stopped service, an edited unit and a damaged snapshot are reported and repaired.
     for pid in on.processes("b", "ha-agent") {
         if is_backup(pid.as_raw_nonzero().get()) {
             let _ = kill_process(pid, Signal::KILL);
@@ -108,13 +108,13 @@ fn takes_verifies_and_expires_snapshots(on: &Local) {
     fs::write(&damaged, "short").unwrap();
     on.plan()
         .prints("c: /etc/systemd/system/etcd-backup-prod_x.service was edited")
-        .prints("does not count: it has 5 bytes instead of");
+        .prints("is not a usable snapshot: it has 5 bytes instead of");
     on.apply();
     on.plan_is_empty();
     assert!(!damaged.exists());
     assert_eq!(manifests(on).len(), 3);
 
-    // The state is lost and comes back.
+    // The backup is removed from the state and imported again.
     let id = on.stored_of("ha_etcd_backup", "this").unwrap()["attributes"]["id"].clone();
     let mut state = on.state();
     let is_other = |it: &Value| it["type"] != "ha_etcd_backup";
@@ -138,7 +138,7 @@ fn destroys_without_lost_host(on: &Local) {
     let (yearly, keeps) = ("0 0 1 1 *", "retention = { last = 3 }");
     spec(on, yearly, keeps);
     on.apply();
-    // As it was stored before the attribute existed.
+    // Simulate a state from before `lost_hosts` existed.
     let mut state = on.state();
     for it in state["resources"].as_array_mut().unwrap() {
         if it["type"] == "ha_etcd_backup" {
@@ -151,9 +151,11 @@ fn destroys_without_lost_host(on: &Local) {
 
     end(on, "c");
     fs::rename(on.root("c"), on.path("c")).unwrap();
-    // What is not a directory is no host.
+    // A local host whose root is not a directory is unreachable.
     fs::write(on.root("c"), "").unwrap();
-    on.destroy_fails().prints("c cannot be reached").prints("set `lost_hosts = [\"c\"]`, apply");
+    on.destroy_fails()
+        .prints("these hosts are unreachable, and would continue taking snapshots: c.")
+        .prints("set `lost_hosts = [\"c\"]`, apply");
     assert!(!on.processes("a", "ha-agent").is_empty(), "the others have stopped taking snapshots");
 
     spec(on, yearly, &format!("{keeps}\n  lost_hosts = [\"c\"]"));
@@ -162,7 +164,7 @@ fn destroys_without_lost_host(on: &Local) {
     fs::write(on.path("main.tf"), text.replacen("on_destroy = \"purge\"\n", both, 1)).unwrap();
     on.apply();
     on.destroy()
-        .prints("A lost host of the backup was not cleaned")
+        .prints("An unreachable host of the backup was not cleaned up")
         .prints("the service etcd-backup-prod_x.service")
         .prints("snapshots in /srv/etcd stay on that machine");
     assert!(!on.root("a").join("etc/etcd-backup/prod_x.json").exists());
@@ -180,17 +182,19 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
         slot.collect()
     };
     let first = wait_for("the first slot", || scheduled().pop());
-    // Before the others are notified, a process that dies has taken it for nothing, and another takes it too.
+    // Wait until the slot is recorded in etcd. If the host died earlier, another host would take a snapshot for the same slot.
     let reported = ["get", "", "--from-key", "--limit=1", "--print-value-only"];
-    wait_for("the report to the others", || {
+    wait_for("the slot to be recorded in etcd", || {
         (on.etcdctl(&first.1, &reported) == first.0.to_string()).then_some(())
     });
-    // Who leads is gone, with all that it runs.
+    // Kill all processes of the host that took the snapshot.
     let root = format!("{}/", on.root(&first.1).display());
     for (pid, _) in harness::local_hosts::processes_of(&root) {
         let _ = kill_process(pid, Signal::KILL);
     }
-    let next = wait_for("another host", || scheduled().into_iter().find(|it| it.1 != first.1));
+    let next = wait_for("a snapshot from another host", || {
+        scheduled().into_iter().find(|it| it.1 != first.1)
+    });
     assert!(next.0 <= first.0 + 120, "{next:?} {first:?}");
     let slots: Vec<_> = scheduled().into_iter().map(|it| it.0).collect();
     let mut once = slots.clone();
@@ -203,14 +207,14 @@ fn one_host_takes_each_slot_and_another_when_it_is_down(on: &Local) {
     assert!(manifests(on).is_empty());
 }
 
-/// Waits for a state with a bound: two slots of every minute, and what hosts wait for each other.
+/// Polls `observation` until it returns a value. Panics after [`WAIT_TIMEOUT`].
 pub(crate) fn wait_for<T>(what: &str, observation: impl Fn() -> Option<T>) -> T {
-    let until = Instant::now() + LONG;
+    let until = Instant::now() + WAIT_TIMEOUT;
     loop {
         if let Some(found) = observation() {
             return found;
         }
-        assert!(Instant::now() < until, "no {what}");
+        assert!(Instant::now() < until, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }
@@ -222,6 +226,6 @@ pub(crate) fn is_backup(pid: i32) -> bool {
     })
 }
 
-fn zstd_of(bytes: &[u8]) -> Vec<u8> {
+fn decompress(bytes: &[u8]) -> Vec<u8> {
     zstd::stream::decode_all(bytes).unwrap()
 }

@@ -1,4 +1,4 @@
-//! An object store of real versitygw over a directory, behind a way that can be cut.
+//! An S3 object store for tests: versitygw on a directory, behind a TCP proxy that can cut connections.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -29,12 +29,12 @@ pub(crate) struct Gateway {
     certificate: PathBuf,
     key: PathBuf,
     running: Mutex<Option<Child>>,
-    /// How many bytes still come through to the store.
+    /// The number of bytes that the proxy still forwards to the store.
     left: Arc<AtomicI64>,
 }
 
 impl Gateway {
-    /// None: there is no binary, and that is reported.
+    /// Starts the store and its proxy. Returns `None` and prints a notice if the versitygw binary is missing.
     pub(crate) fn new(on: &Local) -> Option<Self> {
         let home = binaries("versitygw", VERSION)?;
         let (behind, front) = ((on.number(200), 7070).into(), (on.number(201), 7070).into());
@@ -59,7 +59,7 @@ impl Gateway {
         let listener = TcpListener::bind(front).unwrap();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                pass(&client, behind, &left);
+                forward(&client, behind, &left);
             }
         });
         found.start();
@@ -89,7 +89,7 @@ impl Gateway {
         }
     }
 
-    /// As a machine that loses its power.
+    /// Kills the store, as a power failure would.
     pub(crate) fn kill(&self) {
         if let Some(mut child) = self.running.lock().unwrap().take() {
             child.kill().unwrap();
@@ -97,7 +97,7 @@ impl Gateway {
         }
     }
 
-    /// Lets so many bytes through to the store, and then nothing more.
+    /// Forwards this many more bytes to the store, and then cuts the connections.
     pub(crate) fn cut_after(&self, bytes: i64) {
         self.left.store(bytes, Ordering::SeqCst);
     }
@@ -106,7 +106,7 @@ impl Gateway {
         self.left.store(i64::MAX, Ordering::SeqCst);
     }
 
-    /// Of the provider block.
+    /// Returns the store's settings for the provider block.
     pub(crate) fn settings(&self) -> String {
         format!(
             "s3 = {{ bucket = \"{BUCKET}\", endpoint = \"https://{}\", path_style = true, prefix = \"etcd/\", \
@@ -116,7 +116,7 @@ impl Gateway {
         )
     }
 
-    /// The same as an agent is given it.
+    /// Returns the store's settings as an agent receives them.
     pub(crate) fn message(&self) -> ObjectStore {
         let bucket = Bucket {
             name: BUCKET.to_owned(),
@@ -132,12 +132,12 @@ impl Gateway {
         ObjectStore { bucket: bucket.into(), keys: keys.into() }
     }
 
-    /// Where the bucket is.
+    /// Returns the directory of the bucket.
     pub(crate) fn bucket(&self) -> PathBuf {
         self.dir.join(BUCKET)
     }
 
-    /// The objects in it, by name.
+    /// Returns the files of the bucket's objects, sorted by name.
     pub(crate) fn objects(&self) -> Vec<PathBuf> {
         files(&self.bucket().join("etcd"))
     }
@@ -149,7 +149,7 @@ impl Drop for Gateway {
     }
 }
 
-/// All files below a directory.
+/// Returns all files below a directory, sorted.
 pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(dir) else { return Vec::new() };
     let mut found = Vec::new();
@@ -164,7 +164,7 @@ pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn pass(client: &TcpStream, to: SocketAddr, left: &Arc<AtomicI64>) {
+fn forward(client: &TcpStream, to: SocketAddr, left: &Arc<AtomicI64>) {
     let Ok(server) = TcpStream::connect(to) else { return };
     if left.load(Ordering::SeqCst) <= 0 {
         return;
@@ -182,12 +182,12 @@ fn pass(client: &TcpStream, to: SocketAddr, left: &Arc<AtomicI64>) {
     thread::spawn(move || copy(&from, &into, |_| true));
 }
 
-/// Until one of them ends, or no more may come.
-fn copy(mut from: &TcpStream, mut into: &TcpStream, may: impl Fn(usize) -> bool) {
+/// Copies data until either side closes or `is_allowed` rejects a chunk, and then shuts down both connections.
+fn copy(mut from: &TcpStream, mut into: &TcpStream, is_allowed: impl Fn(usize) -> bool) {
     let mut buffer = vec![0; 64 << 10];
     let mut step = || -> io::Result<bool> {
         let read = from.read(&mut buffer)?;
-        let resume = read > 0 && may(read);
+        let resume = read > 0 && is_allowed(read);
         if resume {
             into.write_all(&buffer[..read])?;
         }

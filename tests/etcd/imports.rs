@@ -1,4 +1,4 @@
-//! A state that was lost, and its way back.
+//! Tests of importing an etcd cluster after its state was lost.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ fn id(on: &Local, name: &str, node: &str) -> String {
 }
 
 fn imports_from_any_host(on: &Local) {
-    // Spellings that differ from those that a record keeps.
+    // These durations are spelled differently in the hosts' record.
     let settings = "deletion_protection = false\n  on_destroy = \"purge\"\n  heartbeat_interval = \"0.1s\"\n  \
                     timeouts = { update = \"60m\" }";
     on.spec(&ABC, settings);
@@ -25,7 +25,7 @@ fn imports_from_any_host(on: &Local) {
     let mut before = on.attributes();
     fs::remove_file(on.path(STATE)).unwrap();
 
-    // A create would be of another cluster on these hosts: it reports how this one comes back.
+    // A create would put a second cluster on these hosts. It fails and prints the import command.
     let command = format!("terraform import ha_etcd_cluster.NAME {}", id(on, "prod", "a"));
     on.apply_fails().prints("belongs to the etcd_cluster \"prod\"").prints(&command);
     assert!(!on.path(STATE).exists() || on.is_empty());
@@ -67,7 +67,7 @@ fn imports_from_any_host(on: &Local) {
     fs::remove_file(on.path("import.tf")).unwrap();
     assert_eq!(ABC.map(|it| on.processes(it, "etcd")), pids);
 
-    // It is managed as before. The identity leaves with its host.
+    // The imported cluster can be changed as usual. When the host of the identity is removed, the identity moves to another host.
     on.spec(&["a"], &format!("{settings}\n  quota_backend_bytes = 1073741824"));
     on.plan().prints("remove c from the cluster");
     on.apply_until_clean();
@@ -85,12 +85,12 @@ fn explains_failed_import(on: &Local) {
         on.import_fails(id).prints(printed);
     };
     let own = id(on, "prod", "a");
-    check("prod", "\"prod\": it names no host. It is `<name>@[user@]<address>[:port]`");
+    check("prod", "\"prod\": the host is missing. Use `<name>@[user@]<address>[:port]`");
     check("prod@local:srv", "\"srv\" must be an absolute path");
-    check(&own, "The host of the etcd_cluster \"prod\" does not answer");
+    check(&own, "Cannot query the host to import the etcd_cluster \"prod\"");
     on.apply_until_clean();
     fs::remove_file(on.path(STATE)).unwrap();
-    let absent = "it has no record of that name; it has those of etcd_cluster \"prod\"";
+    let absent = "the host has no record with that name; it has records of etcd_cluster \"prod\"";
     check(&id(on, "other", "a"), absent);
 
     let path = on.root("a").join("var/lib/ha-agent/records/etcd_cluster-prod");
@@ -104,15 +104,19 @@ fn explains_failed_import(on: &Local) {
     change(
         "format 1\n",
         "format 9\n",
-        "it has format 9, and this provider reads up to 1: use a later provider",
+        "it has format version 9, but this provider supports only up to 1: upgrade the provider",
     );
     change(
         "\"complete\": true",
         "\"complete\": false",
-        "Do not import it: an apply with this name and these hosts continues from there",
+        "Do not import it. Apply a configuration with the same name and hosts to finish the creation",
     );
-    change("\"members\": {", "\"folks\": {", "The etcd_cluster \"prod\": it has no members");
-    change("{", "[", "its record cannot be read: it is not a record");
+    change(
+        "\"members\": {",
+        "\"folks\": {",
+        "The etcd_cluster \"prod\": the record lists no members",
+    );
+    change("{", "[", "the record cannot be read: its contents are malformed");
     fs::write(&path, &text).unwrap();
     on.import(&own).prints("Import successful!");
     on.plan_is_empty();

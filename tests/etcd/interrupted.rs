@@ -1,4 +1,4 @@
-//! An apply that is interrupted, and the edit that is taken back then.
+//! Tests of an interrupted apply whose configuration change is then reverted.
 
 use std::fs;
 use std::os::unix::process::CommandExt as _;
@@ -22,7 +22,7 @@ const REST: &str = "deletion_protection = false\n  on_destroy = \"purge\"";
 const OTHER: &str =
     "deletion_protection = false\n  on_destroy = \"purge\"\n  election_timeout = \"2s\"";
 
-/// Applies three members over one, until the first learner runs.
+/// Starts an apply that scales one member to three, and returns once the first learner runs.
 fn apply_until_learner_runs(on: &Local) -> Running {
     on.spec(&["a"], REST);
     on.apply_until_clean();
@@ -49,10 +49,10 @@ fn cleans_up_after_interrupt(on: &Local) {
     Run::new("interrupted", &running.end_within(LIMIT)).fails();
     assert!(on.etcdctl("a", &["member", "list"]).contains(", true"), "there is no learner");
 
-    // The configuration is that of the state again.
+    // Revert the configuration, so that it matches the state again.
     on.spec(&["a"], REST);
     on.plan()
-        .prints("b: an apply that was stopped has left it half set up")
+        .prints("b: an interrupted apply left this host partly set up")
         .prints("remove the learner b")
         .prints("stop etcd on b permanently and rename its data to `*.aside-*`");
     on.spec(&["a"], OTHER);
@@ -65,17 +65,17 @@ fn cleans_up_after_interrupt(on: &Local) {
     on.destroy();
 }
 
-/// The state never hears of it, so only the cluster can determine.
+/// A killed provider saves no state, so only the cluster's member list reveals the learner.
 fn cleans_up_after_killed_provider(on: &Local) {
     let running = apply_until_learner_runs(on);
     for provider in children(running.pid()) {
-        // It may have come to its end.
+        // The process may have exited already.
         let _ = kill_process(pid(provider), Signal::KILL);
     }
     Run::new("killed", &running.end_within(LIMIT));
     on.spec(&["a"], REST);
     on.plan()
-        .prints("b: an apply that was stopped has left this learner at https://")
+        .prints("b: an interrupted apply left this learner at https://")
         .prints("remove the learner b");
     on.apply_until_clean();
     assert_eq!(on.etcdctl("a", &["member", "list"]).lines().count(), 1);

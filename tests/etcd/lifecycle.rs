@@ -1,4 +1,4 @@
-//! From bare hosts to none.
+//! The lifecycle of an etcd cluster: create, change, scale, repair and destroy.
 
 use std::fs;
 
@@ -23,7 +23,7 @@ fn holds_the_fruit(on: &Local, node: &str) {
 
 fn creates_changes_repairs_and_destroys(on: &Local) {
     on.spec(&ABC, "");
-    on.plan().prints("start the first members a, b, c");
+    on.plan().prints("start the initial members a, b, c");
     on.apply_until_clean();
     on.etcdctl("a", &["put", "fruit", "apple"]);
     for node in ABC {
@@ -36,17 +36,17 @@ fn creates_changes_repairs_and_destroys(on: &Local) {
     let text = fs::read_to_string(on.path("terraform.tfstate")).unwrap();
     assert!(!text.contains("PRIVATE KEY"));
 
-    // New settings, one member after the other.
+    // New settings restart one member at a time.
     let before = ABC.map(|it| on.processes(it, "etcd"));
     on.spec(&ABC, "quota_backend_bytes = 1073741824");
-    on.plan().prints("restart etcd on a with 3.6.16 and its new settings");
+    on.plan().prints("restart etcd on a: `quota_backend_bytes` changed");
     on.apply_until_clean();
     for (node, before) in ABC.iter().zip(before) {
         assert_ne!(on.processes(node, "etcd"), before, "{node}");
         holds_the_fruit(on, node);
     }
 
-    // What is only recorded restarts nothing.
+    // Attributes that are only recorded restart nothing.
     let before = ABC.map(|it| on.processes(it, "etcd"));
     let last =
         "quota_backend_bytes = 1073741824\n  deletion_protection = false\n  on_destroy = \"purge\"";
@@ -55,10 +55,10 @@ fn creates_changes_repairs_and_destroys(on: &Local) {
     on.apply_until_clean();
     assert_eq!(ABC.map(|it| on.processes(it, "etcd")), before);
 
-    // A member that is down is informed of and started again.
+    // A member that is down is reported and started again.
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes("b", program) {
-            // It may have gone with its supervisor.
+            // The process may have exited with its supervisor.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -89,9 +89,9 @@ fn adds_and_removes_members(on: &Local) {
     snapshots::fill(on, "c");
     on.spec(&["c"], "deletion_protection = false");
     on.plan()
-        .prints("keep a verified snapshot of c on its host, in /var/lib/ha/etcd-prod/snapshots")
+        .prints("save a verified snapshot on c in /var/lib/ha/etcd-prod/snapshots")
         .prints("remove a from the cluster")
-        .prints("3 members become one");
+        .prints("Scaling from 3 members to 1");
     on.apply_until_clean();
     snapshots::holds_one(on, "c");
     holds_the_fruit(on, "c");
@@ -104,7 +104,7 @@ fn adds_and_removes_members(on: &Local) {
     assert_eq!(retained, 1);
 }
 
-/// Stops or wakes the members of these nodes. They do not notice, and neither does a service manager.
+/// Sends a signal to the members on these nodes. Neither etcd nor its supervisor notices SIGSTOP or SIGCONT.
 fn signal(on: &Local, nodes: &[&str], signal: Signal) {
     for pid in nodes.iter().flat_map(|it| on.processes(it, "etcd")) {
         kill_process(pid, signal).unwrap();
@@ -117,7 +117,7 @@ fn reports_lost_quorum(on: &Local) {
     signal(on, &["b", "c"], Signal::STOP);
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
     let is_reported = || on.plan().has("service on a has no quorum");
-    assert!((0..10).any(|_| is_reported()), "that there is no quorum is not reported");
+    assert!((0..10).any(|_| is_reported()), "the lost quorum is not reported");
     on.apply();
     let record =
         fs::read_to_string(on.root("a").join("var/lib/ha-agent/records/etcd_cluster-prod"))
@@ -135,8 +135,8 @@ fn names_attribute_of_each_refusal(on: &Local) {
         on.spec(nodes, more);
         on.plan_fails().prints(printed);
     };
-    check(&["a", "b"], "", "a new cluster has 1, 3, 5 or 7 members, not 2");
+    check(&["a", "b"], "", "needs 1, 3, 5 or 7 members, but `members` has 2");
     check(&ABC, "election_timeout = \"200ms\"", "election_timeout");
     check(&ABC, "extra_args = [\"--data-dir=/x\"]", "extra_args[0]");
-    check(&ABC, "client_port = 2380", "the three ports differ, and none is 0");
+    check(&ABC, "client_port = 2380", "must be three different ports, and none may be 0");
 }

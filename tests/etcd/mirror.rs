@@ -1,4 +1,4 @@
-//! Binaries that the machine of Terraform downloads, from a server of a few lines.
+//! Tests of downloading etcd from a mirror, and a minimal HTTP server that acts as the mirror.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -19,7 +19,7 @@ for_each_engine_with_etcd![
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-/// Answers by the last part of a path with the files of a directory, until the test ends. Which were asked for, in order.
+/// Serves the files of a directory by the last segment of the URL, until the test ends. Returns the port and the requested URLs.
 pub(crate) fn serve(directory: &Path) -> (u16, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -27,7 +27,7 @@ pub(crate) fn serve(directory: &Path) -> (u16, Arc<Mutex<Vec<String>>>) {
     let (seen, directory) = (Arc::clone(&asked), directory.to_owned());
     thread::spawn(move || {
         for stream in listener.incoming() {
-            // A client that has read enough is gone.
+            // A client may disconnect before the response is complete.
             let _ = answer(stream.unwrap(), &directory, &seen);
         }
     });
@@ -65,7 +65,7 @@ pub(crate) fn provider(on: &Local, artifacts: &str) {
     provider_that(on, "provider", artifacts);
 }
 
-/// `fetch` is who fetches what is not there.
+/// Writes the provider block, with `fetch` as the value of `artifacts.fetch_from`.
 pub(crate) fn provider_that(on: &Local, fetch: &str, artifacts: &str) {
     let text = format!(
         "terraform {{\n  required_providers {{\n    ha = {{ source = \"terraform-ha/ha\" }}\n  }}\n}}\n\
@@ -74,7 +74,7 @@ pub(crate) fn provider_that(on: &Local, fetch: &str, artifacts: &str) {
     fs::write(on.path("provider.tf"), text).unwrap();
 }
 
-/// Of what this host of a mirror has below `dir`.
+/// Returns the URL settings for the mirror at `at`, with the archives below `dir`.
 pub(crate) fn urls(at: &str, dir: &str) -> String {
     let file = "etcd-v{version}-{os}-{arch}.tar.gz";
     format!(
@@ -83,7 +83,7 @@ pub(crate) fn urls(at: &str, dir: &str) -> String {
     )
 }
 
-/// The proxy is the only one who knows the mirror.
+/// The mirror's name does not resolve, so the download works only through the proxy.
 fn downloads_once_and_uploads_to_hosts(on: &Local) {
     let (port, asked) = serve(&on.programs);
     let proxy = format!("proxy = \"http://127.0.0.1:{port}\"\n");
@@ -97,7 +97,7 @@ fn downloads_once_and_uploads_to_hosts(on: &Local) {
     assert!(archives[0].starts_with("http://mirror.invalid/whole/etcd-v"), "{asked:?}");
 }
 
-/// Any download would have to ask the proxy, which gets no request.
+/// Any download would go through the proxy, and the test asserts that the proxy receives no request.
 fn installs_from_directory_without_network(on: &Local) {
     let (port, asked) = serve(&on.programs);
     let directory = on.programs.display();

@@ -1,7 +1,7 @@
-//! What a user of etcd clusters sees: real Terraform and real OpenTofu, local hosts, and real etcd.
+//! End-to-end tests of etcd clusters with Terraform and OpenTofu, local hosts and real etcd.
 //!
-//! Without the binaries (`scripts/lab-binaries etcd 3.6.16`) the tests are left out with a word about it; where the
-//! environment variable CI is set they fail.
+//! Without the binaries (`scripts/lab-binaries etcd 3.6.16`) the tests print a notice and are skipped, or fail if the environment
+//! variable CI is set.
 
 mod backups;
 mod gateway;

@@ -1,4 +1,4 @@
-//! What only looks, and what is made for one run.
+//! Tests of the data source `ha_etcd_status` and the ephemeral resource `ha_etcd_client`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,8 @@ for_each_engine_with_etcd![reads_status_and_connects, reports_missing_informatio
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-/// Writes with the ephemeral certificate, and leaves the credentials outside, where they can be looked for.
+/// A configuration that writes to etcd with the ephemeral certificate. It saves the credentials outside the working directory, so that
+/// the test can search for leaks of them.
 const READS: &str = r#"
 data "ha_etcd_status" "this" {
   cluster = ha_etcd_cluster.this.access
@@ -82,7 +83,7 @@ fn reads_status_and_connects(on: &Local) {
         assert!(member["certificate_expires"].as_str().unwrap().ends_with('Z'), "{member}");
     }
 
-    // The key is in nothing but what the provisioner wrote.
+    // The private key appears only in the file that the provisioner wrote.
     let key = fs::read_to_string(outside.path().join("key.pem")).unwrap();
     let secret = key.lines().nth(1).unwrap();
     assert!(40 < secret.len() && key.starts_with("-----BEGIN PRIVATE KEY-----"));
@@ -98,7 +99,7 @@ fn reads_status_and_connects(on: &Local) {
         assert!(!is_of_engine || !text.contains("PRIVATE KEY"), "{} has a key", path.display());
     }
 
-    // Neither an observation nor a signature takes a lock or writes anything, and the journal has nothing to report.
+    // Reading the status and signing a certificate take no lock and write no file, not even the journal.
     let retained =
         || ["etc", "var/lib/ha", "var/lib/ha-agent"].map(|it| tree(&on.root("a").join(it)));
     let held = hold(on, "a");
@@ -115,14 +116,15 @@ fn reads_status_and_connects(on: &Local) {
     // A member that is down is reported, and blocks nothing.
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes("b", program) {
-            // It may have gone with its supervisor.
+            // The process may have exited with its supervisor.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
-    // It may have led: until the others have elected another, there is no quorum to be informed of.
+    // If b was the leader, the status shows a quorum only after the others have elected a new one.
     assert!((0..20).any(|_| on.serves("a") && on.serves("c")), "the others elect no leader");
     let unrefreshed = ["apply", "-auto-approve", "-refresh=false"];
-    on.run_with(&unrefreshed, &with).prints("b does not answer, or not completely");
+    on.run_with(&unrefreshed, &with)
+        .prints("The status of the etcd member b is missing or incomplete");
     let reported = status(on);
     let member = |key: &str| {
         (reported["members"][key]["reachable"].clone(), reported["members"][key]["id"].is_null())
@@ -141,7 +143,7 @@ fn reads_status_and_connects(on: &Local) {
     on.apply_with(&with);
     assert_eq!(status(on)["healthy"], true);
 
-    // What is not to be had is refused before anybody is asked.
+    // Invalid arguments are rejected before any host is contacted.
     for (argument, printed) in
         [("ttl = \"5m\"", "from `10m` to `24h`"), ("user = \"\"", "1 to 64 printable characters")]
     {
@@ -176,7 +178,7 @@ resource "terraform_data" "key" {}
     on.plan_fails().prints("`ssh.private_key` of the provider block is known only after apply");
 }
 
-/// Holds the lock of the cluster on a host, as another run does, until the answer is called.
+/// Holds the cluster's lock on a host, as another run would, until the returned closure is called.
 fn hold(on: &Local, node: &str) -> impl FnOnce() {
     let (agents, root) = (on.path("agents"), on.root(node));
     let ((is_held, held), (end, ended)) = (channel(), channel::<()>());
@@ -199,7 +201,7 @@ fn hold(on: &Local, node: &str) -> impl FnOnce() {
     }
 }
 
-/// Every file below, with its content, but for data of etcd and binaries.
+/// Returns every file below a directory with its content, except for the installed binaries.
 fn tree(at: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(at).into_iter().flatten().flatten() {
@@ -207,7 +209,7 @@ fn tree(at: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         if kind.is_dir() && !path.ends_with("usr/local/lib/ha") {
             found.extend(tree(&path));
         } else if kind.is_file() {
-            // It may be gone by now.
+            // The file may have been deleted in the meantime.
             found.extend(fs::read(&path).ok().map(|it| (path, it)));
         }
     }

@@ -1,4 +1,4 @@
-//! Bugs of the first release in plans and object stores, as those on hosts in `tests/lab/regressions`.
+//! Regression tests for bugs of the first release in plans and object stores. Those that need lab hosts are in `tests/lab/regressions`.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use harness::local_etcd::Local;
 
 use crate::etcd::stores::{Backed, YEARLY};
 
-/// One member, and a node on its host.
+/// Configures one etcd member and a control plane node on the same host.
 fn configured(control_plane: &str, rest: &str) -> Option<Local> {
     let on = Local::new(Engine::Terraform)?;
     on.spec(&["a"], "");
@@ -66,7 +66,7 @@ fn warns_of_checksums_by_http() {
     }"#;
     let Some(on) = configured("", "") else { return };
     fs::write(on.path("provider_override.tf"), mirror).unwrap();
-    on.plan().prints("Downloads of etcd can be forged");
+    on.plan().prints("Downloads of etcd are not protected against tampering");
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn keeps_snapshots_of_namesake_cluster() {
     backed.apply();
     let (_, first) = backed.stored().remove(0);
     backed.run(&["destroy", "-auto-approve"]).succeeds();
-    // The newest three always stay.
+    // The three newest snapshots are always kept.
     for number in 0..3 {
         backed.trigger(number);
         backed.apply();

@@ -1,4 +1,4 @@
-//! The files of a release, as `scripts/dist` packs them: engines install them, and the agents for hosts are inside.
+//! A test of the release archive that `scripts/dist` builds: both engines install it, and it contains the agent for the hosts.
 
 use std::fs;
 use std::path::Path;
@@ -29,7 +29,7 @@ fn installs_release_archive_from_mirror(on: &Local) {
     on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");
     let run = |arguments: &[&str]| -> Run {
         let mut command = on.command(arguments);
-        // The agent is to be found next to the provider.
+        // The provider must find the agent in its own directory.
         command.env_remove("HA_AGENT_DIRECTORY");
         on.output(&arguments.join(" "), command).succeeds()
     };
@@ -39,13 +39,13 @@ fn installs_release_archive_from_mirror(on: &Local) {
     run(&["destroy", "-auto-approve"]);
 }
 
-/// The archive of what was built with this test; for which system and architecture.
+/// Packs the binaries that were built with this test into a release archive, and returns its operating system and architecture.
 fn pack(on: &Local, to: &Path) -> String {
     let agents = fs::read_dir(on.path("agents")).unwrap().map(|it| it.unwrap().path());
     let agents: Vec<_> = agents.collect();
     let [agent] = &agents[..] else { panic!("{agents:?}") };
     let platform = agent.file_name().unwrap().to_str().unwrap().replace("ha-agent_", "");
-    // Without what only a debugger reads, for it is compressed and hashed.
+    // Strip the debug information, so that compressing and hashing are fast.
     let program = on.path("program");
     let mut strip = Command::new("install");
     strip.args(["-s", env!("CARGO_BIN_EXE_terraform-provider-ha")]).arg(&program);
@@ -56,7 +56,7 @@ fn pack(on: &Local, to: &Path) -> String {
     platform
 }
 
-/// What a command prints that succeeds.
+/// Runs a command, asserts that it succeeds, and returns its stdout.
 fn output_of(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {output:?}");

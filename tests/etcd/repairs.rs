@@ -1,4 +1,4 @@
-//! Members whose data is gone, and hosts that are.
+//! Tests of members with missing or corrupt data, and of lost hosts.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -15,11 +15,11 @@ for_each_engine_with_etcd![replaces_member_without_data, leaves_lost_hosts_behin
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-/// As a power cut does it.
+/// Kills the agent and etcd on a host, as a power failure would.
 pub(crate) fn end(on: &Local, node: &str) {
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes(node, program) {
-            // It may have gone with its supervisor.
+            // The process may have exited with its supervisor.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -29,15 +29,15 @@ fn holds_the_fruit(on: &Local, node: &str) {
     assert_eq!(on.etcdctl(node, &["get", "fruit", "--print-value-only"]), "apple", "{node}");
 }
 
-/// Its id, which no other member ever has.
+/// Returns the member ID of a node. A replaced member gets a new ID.
 fn id(on: &Local, node: &str) -> String {
     let list = on.etcdctl("a", &["member", "list"]);
     let line = list.lines().find(|it| it.contains(&format!(", {node}, "))).unwrap();
     line.split(',').next().unwrap().to_owned()
 }
 
-/// Until the others have elected another leader there is no quorum to be informed of.
-fn elect(on: &Local, nodes: [&str; 2]) {
+/// Waits until both members serve. A plan sees a quorum only after they have elected a leader.
+fn wait_for_leader(on: &Local, nodes: [&str; 2]) {
     assert!((0..20).any(|_| nodes.iter().all(|it| on.serves(it))), "the others elect no leader");
 }
 
@@ -48,26 +48,26 @@ fn replaces_member_without_data(on: &Local) {
     on.apply_until_clean();
     on.etcdctl("a", &["put", "fruit", "apple"]);
 
-    // The disk of the data was lost, that of the log was not.
+    // The data directory is lost, but the write-ahead log remains.
     let before = id(on, "b");
     end(on, "b");
     fs::remove_dir_all(on.root("b").join("var/lib/etcd/prod")).unwrap();
-    elect(on, ["a", "c"]);
+    wait_for_leader(on, ["a", "c"]);
     on.plan()
-        .prints("b: the data of the member is not there")
+        .prints("b: the member's data is missing")
         .prints("remove b from the cluster")
         .prints("promote learner b to voting member");
     on.apply_until_clean();
     holds_the_fruit(on, "b");
     assert_ne!(id(on, "b"), before);
 
-    // The machine was built again, and shows the key that it had.
+    // The machine was reinstalled, and has the same identity as before.
     let before = id(on, "c");
     end(on, "c");
     for entry in fs::read_dir(on.root("c")).unwrap() {
         fs::remove_dir_all(entry.unwrap().path()).unwrap();
     }
-    elect(on, ["a", "b"]);
+    wait_for_leader(on, ["a", "b"]);
     on.plan()
         .prints("c: the host has no record of the cluster")
         .prints("remove c from the cluster")
@@ -77,16 +77,16 @@ fn replaces_member_without_data(on: &Local) {
     assert_ne!(id(on, "c"), before);
     assert_eq!(on.etcdctl("a", &["member", "list"]).lines().count(), 3);
 
-    // Of two that are gone the third cannot make a cluster.
+    // With the data of two members lost, the third has no quorum.
     for node in ["b", "c"] {
         end(on, node);
         fs::remove_dir_all(on.root(node).join("var/lib/etcd/prod")).unwrap();
     }
-    on.plan().prints("the data of b, c is not there, and the other members have no quorum");
+    on.plan().prints("the data of b, c is missing, and too few members remain for a quorum");
     on.destroy();
 }
 
-/// A disk that changes what it was given: only the hashes of the members report it.
+/// Simulates silent disk corruption, which only etcd's comparison of the members' hashes detects.
 #[test]
 fn replaces_member_with_other_data() {
     let Some(on) = &Local::new(Engine::Tofu) else { return };
@@ -94,17 +94,17 @@ fn replaces_member_with_other_data() {
     on.spec(&ABC, rest);
     on.apply_until_clean();
     on.etcdctl("a", &["put", "fruit", "apple"]);
-    // The leader compares the others with itself.
-    let victim = ["b", "c"].into_iter().find(|it| !has_leader(on, it)).unwrap();
+    // Corrupt a follower, because the leader uses its own hash as the reference.
+    let victim = ["b", "c"].into_iter().find(|it| !is_leader(on, it)).unwrap();
     let before = id(on, victim);
     let data = on.root(victim).join("var/lib/etcd/prod/member/snap/db");
-    until("the value is on its disk", || (0 < rot(&data, b"apple", b"grape")).then_some(()));
+    until("the value is on its disk", || (0 < corrupt(&data, b"apple", b"grape")).then_some(()));
     until("etcd notices it", || {
         on.etcdctl("a", &["alarm", "list"]).contains("CORRUPT").then_some(())
     });
 
     on.plan()
-        .prints(&format!("{victim}: the data of the member differs from that of the others"))
+        .prints(&format!("{victim}: the member's data differs from the other members' data"))
         .prints(&format!("remove {victim} from the cluster"))
         .prints(&format!("promote learner {victim} to voting member"));
     on.apply_until_clean();
@@ -115,15 +115,15 @@ fn replaces_member_with_other_data() {
     on.destroy();
 }
 
-fn has_leader(on: &Local, node: &str) -> bool {
+fn is_leader(on: &Local, node: &str) -> bool {
     let status = on.etcdctl(node, &["endpoint", "status", "-w", "json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     let status = &status[0]["Status"];
     status["leader"] == status["header"]["member_id"]
 }
 
-/// Writes over each place of a file where this is, in the file itself: who has it mapped sees it. Reports how many there were.
-fn rot(file: &Path, what: &[u8], instead: &[u8]) -> usize {
+/// Overwrites each occurrence of `what` in place, so that a process that has mapped the file sees the change. Returns their number.
+fn corrupt(file: &Path, what: &[u8], instead: &[u8]) -> usize {
     let content = fs::read(file).unwrap();
     let locations = content.windows(what.len()).enumerate().filter(|(_, it)| *it == what);
     let opened = fs::File::options().write(true).open(file).unwrap();
@@ -137,11 +137,11 @@ fn leaves_lost_hosts_behind(on: &Local) {
         end(on, node);
         let root = on.root(node);
         fs::rename(&root, on.path(node)).unwrap();
-        // What is not a directory is no host.
+        // A local host whose root is not a directory is unreachable.
         fs::write(&root, "").unwrap();
     }
 
-    // Another way to a host, which cannot be tested, and what is only recorded.
+    // Change a host's connection settings, which cannot be tested now, and attributes that are only recorded.
     on.spec(&ABC, "deletion_protection = false\n  lost_hosts = [\"c\"]");
     let text = fs::read_to_string(on.path("main.tf")).unwrap();
     let (address, other) = (on.address("a"), on.address("e"));
@@ -150,19 +150,19 @@ fn leaves_lost_hosts_behind(on: &Local) {
     assert!(text.contains(&transport));
     fs::write(on.path("main.tf"), text.replace(&transport, &instead)).unwrap();
     on.apply()
-        .prints("The connection to a host was recorded, but not tested")
-        .prints("none of a, b, c answers");
+        .prints("New connection settings were saved but could not be tested")
+        .prints("none of the hosts (a, b, c) can be reached");
     on.plan_is_empty();
 
     on.destroy_fails()
-        .prints("a, b cannot be reached to be cleaned")
-        .prints("add it to `lost_hosts`");
+        .prints("the destroy must clean up a, b, but cannot connect")
+        .prints("add each host that is permanently gone to `lost_hosts`");
     for node in ["a", "b"] {
         fs::remove_file(on.root(node)).unwrap();
         fs::rename(on.path(node), on.root(node)).unwrap();
     }
-    on.destroy().prints("A lost host of the etcd cluster was not cleaned").prints(
-        "c does not answer: its data and its copy of the cluster's keys stay on that machine",
+    on.destroy().prints("An unreachable host of the etcd cluster was not cleaned up").prints(
+        "c is unreachable, so its data and its copy of the cluster's private keys remain on that machine",
     );
     assert!(!on.root("a").join("etc/etcd-prod").exists());
     assert!(on.path("c").join("etc/etcd-prod").exists());

@@ -1,4 +1,4 @@
-//! Data that comes back: from a snapshot on the hosts, from one on this machine, and from the one member that is left.
+//! Tests of restoring etcd from a snapshot on the hosts, from a local file, and from a surviving member.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,7 +19,8 @@ for_each_engine_with_etcd![
 const ABC: [&str; 3] = ["a", "b", "c"];
 const DIRECTORY: &str = "directory = \"/srv/etcd\"";
 
-/// A cluster of three, and its backup; `trigger` takes a snapshot, `more` are arguments of the cluster.
+/// Configures a cluster of three members and its backup. A new `trigger` takes a snapshot. `more` holds further arguments of the
+/// cluster.
 fn spec(on: &Local, trigger: &str, more: &str) {
     let member = |it: &&str| on.element(it, on.address(it));
     let members: String = ABC.iter().map(member).collect();
@@ -40,7 +41,7 @@ pub(crate) fn get(on: &Local, node: &str, key: &str) -> String {
     on.etcdctl(node, &["get", key, "--print-value-only"])
 }
 
-/// The last change that a member knows of.
+/// Returns the current revision of a member.
 fn revision(on: &Local, node: &str) -> u64 {
     let reported = on.etcdctl(node, &["endpoint", "status", "--write-out=json"]);
     let reported: Value = serde_json::from_str(&reported).unwrap();
@@ -52,11 +53,11 @@ fn cluster_id(on: &Local) -> String {
     stored["attributes"]["cluster_id"].as_str().unwrap().to_owned()
 }
 
-/// As a power cut does it, with or without what is on the disk.
+/// Kills the agent and etcd on a host, as a power failure would.
 fn end(on: &Local, node: &str) {
     for program in ["ha-agent", "etcd"] {
         for pid in on.processes(node, program) {
-            // It may have gone with its supervisor.
+            // The process may have exited with its supervisor.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
@@ -69,28 +70,29 @@ pub(crate) fn wipe(on: &Local, node: &str) {
     }
 }
 
-/// Snapshots on a node, the oldest first.
+/// Returns the snapshots on a node, oldest first.
 fn stored(on: &Local, node: &str) -> Vec<PathBuf> {
     let Ok(dir) = fs::read_dir(on.root(node).join("srv/etcd")) else { return Vec::new() };
     let mut all: Vec<_> = dir.map(|it| it.unwrap().path()).collect();
-    all.retain(|it| it.extension().is_some_and(|it| it == "zst"));
+    all.retain(|path| path.extension().is_some_and(|it| it == "zst"));
     all.sort();
     all
 }
 
-/// What its service is started with.
+/// Returns the content of a member's unit file.
 fn unit(on: &Local, node: &str) -> Vec<u8> {
     fs::read(on.root(node).join("etc/systemd/system/etcd-prod.service")).unwrap()
 }
 
-/// Neither for a standby, while all were stopped, nor for what the data of another adds up to, while all were started.
-fn waited_without_limit(on: &Local, node: &str) {
+/// Asserts that the member hit no timeout: neither in a leadership transfer while all members stopped, nor in a hash check while all
+/// started.
+fn assert_no_timeout_logged(on: &Local, node: &str) {
     let log = fs::read_to_string(on.root(node).join("var/log/ha/etcd-prod.log")).unwrap();
-    let in_vain = log.lines().filter(|it| {
+    let timeouts = log.lines().filter(|it| {
         it.contains("leader transfer took too long")
             || it.contains("failed hash kv request") && it.contains("deadline exceeded")
     });
-    assert_eq!(in_vain.collect::<Vec<_>>(), [""; 0], "{node}");
+    assert_eq!(timeouts.collect::<Vec<_>>(), [""; 0], "{node}");
 }
 
 fn restores_deleted_keys(on: &Local) {
@@ -103,10 +105,10 @@ fn restores_deleted_keys(on: &Local) {
     on.etcdctl("a", &["put", "later", "pear"]);
     let (before, old) = (revision(on, "b"), cluster_id(on));
 
-    // Not by the way, and not what is damaged.
+    // A restore is refused without `discard_current_data`, and from a damaged snapshot.
     spec(on, "1", &restore(1, DIRECTORY));
     on.plan_fails().prints("the cluster has a quorum").prints("discard_current_data");
-    let given_up = format!("{DIRECTORY}, discard_current_data = true");
+    let source = format!("{DIRECTORY}, discard_current_data = true");
     let holder = ABC.into_iter().find(|it| !stored(on, it).is_empty()).unwrap();
     let newest = stored(on, holder).pop().unwrap();
     let whole = fs::read(&newest).unwrap();
@@ -114,14 +116,14 @@ fn restores_deleted_keys(on: &Local) {
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;
     fs::write(&newest, damaged).unwrap();
-    spec(on, "1", &restore(1, &given_up));
+    spec(on, "1", &restore(1, &source));
     let units = ABC.map(|it| unit(on, it));
     on.apply_fails().prints("cannot be restored: ");
     assert_eq!(ABC.map(|it| unit(on, it)), units);
     assert_eq!(get(on, "c", "later"), "pear");
     fs::write(&newest, &whole).unwrap();
 
-    // The provider is killed when members are stopped; the next run continues.
+    // The provider is killed once members have stopped. The next apply continues the restore.
     on.plan().prints("stop etcd on a, b, c").prints("keep the previous data next to it");
     let mut command = on.command(&["apply", "-auto-approve"]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -132,10 +134,10 @@ fn restores_deleted_keys(on: &Local) {
         let _ = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL);
     }
     assert!(!running.end().status.success());
-    // Agents finish the step that they had begun.
+    // The agents hold their locks until they finish the current step.
     let next = until("the locks are free", || {
         let run = on.run(&["apply", "-auto-approve"]);
-        (!run.has("another run is at work")).then_some(run)
+        (!run.has("another run holds the lock")).then_some(run)
     });
     next.succeeds();
     on.plan_is_empty();
@@ -149,12 +151,12 @@ fn restores_deleted_keys(on: &Local) {
             names.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
         assert_eq!(names.iter().filter(|it| it.starts_with("prod.aside-before-")).count(), 1);
         assert_eq!(names.len(), 2, "{names:?}");
-        waited_without_limit(on, node);
+        assert_no_timeout_logged(on, node);
     }
     assert_ne!(cluster_id(on), old);
     on.etcdctl("a", &["put", "more", "plum"]);
 
-    // Its number is used, whatever else is edited, and in no state a lower one is taken.
+    // A generation is restored only once, even if the source changes. Removing `restore` does not lower the generation.
     spec(on, "1", &restore(1, "from = \"survivor\""));
     on.apply();
     on.plan_is_empty();
@@ -165,13 +167,13 @@ fn restores_deleted_keys(on: &Local) {
     let state = on.stored_of("ha_etcd_cluster", "this").unwrap();
     assert_eq!(state["attributes"]["access"]["generation"], 1);
 
-    // From this machine, and once more: revisions never come again.
+    // Restore the same snapshot again, from a local file. Revisions are never reused.
     let before = revision(on, "b");
     let retained = on.path(newest.file_name().unwrap().to_str().unwrap());
     fs::write(&retained, &whole).unwrap();
-    let given_up = format!("file = \"{}\", discard_current_data = true", retained.display());
-    spec(on, "1", &restore(2, &given_up));
-    on.apply_fails().prints("which describes it");
+    let source = format!("file = \"{}\", discard_current_data = true", retained.display());
+    spec(on, "1", &restore(2, &source));
+    on.apply_fails().prints("cannot read its manifest");
     let manifest = newest.with_extension("").with_extension("json");
     let manifest_file = retained.with_extension("").with_extension("json");
     let text = fs::read_to_string(&manifest).unwrap();
@@ -180,10 +182,10 @@ fn restores_deleted_keys(on: &Local) {
         text.replace(&format!("\"etcd_version\": \"{VERSION}\""), "\"etcd_version\": \"3.5.33\""),
     )
     .unwrap();
-    on.apply_fails().prints("is of etcd 3.5.33");
+    on.apply_fails().prints("was taken with etcd 3.5.33");
     let id = &state["attributes"]["id"].as_str().unwrap();
     fs::write(&manifest_file, text.replace(id, "another")).unwrap();
-    on.apply_fails().prints("is of another cluster (prod, another)");
+    on.apply_fails().prints("belongs to another cluster (name prod, id another)");
     assert_eq!(get(on, "b", "more"), "plum");
     fs::write(&manifest_file, &text).unwrap();
     on.apply();
@@ -207,19 +209,19 @@ fn restores_two_then_all_hosts(on: &Local) {
     let json = |it: &PathBuf| it.with_extension("").with_extension("json");
     fs::copy(json(&newest), json(&retained)).unwrap();
 
-    // Two are gone: what the third has is all there is.
+    // Two hosts are wiped, so only the third has data.
     wipe(on, "a");
     wipe(on, "b");
-    on.plan().prints("the data of a, b is not there, and the other members have no quorum");
+    on.plan().prints("the data of a, b is missing, and too few members remain for a quorum");
     spec(on, "1", &restore(1, "from = \"survivor\""));
-    on.plan().prints("prove the data of a member that is left");
+    on.plan().prints("verify the data of a member that is left");
     on.apply();
     on.plan_is_empty();
     for node in ABC {
         assert_eq!(get(on, node, "later"), "pear", "{node}");
     }
 
-    // All are: a copy of the snapshot was kept elsewhere.
+    // All hosts are wiped, but a copy of the snapshot was kept elsewhere.
     for node in ABC {
         wipe(on, node);
     }

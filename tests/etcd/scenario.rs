@@ -1,4 +1,4 @@
-//! What a run shows the user that asks: the log at its second coarsest level is the scenario of an apply, and so is its own log.
+//! A test that the INFO log of the engine and the provider's own apply log both list each planned step.
 
 use std::fs;
 
@@ -15,7 +15,7 @@ fn logs_each_step_with_hosts_and_time(on: &Local) {
     let own = on.path("own-logs");
     command.env("TF_LOG", "INFO").env("TF_LOG_PATH", &log).env("HA_LOG_DIRECTORY", &own);
     let run = on.output("apply", command).succeeds();
-    // As the plan lists them: `3. install etcd 3.6.16 on a`.
+    // The plan lists steps such as `2. install etcd 3.6.16 on a`.
     let steps = run.text.lines().filter_map(|it| {
         let (number, step) = it.trim_start_matches(['│', ' ']).split_once(". ")?;
         number.parse::<u32>().is_ok().then_some(step)
@@ -24,7 +24,7 @@ fn logs_each_step_with_hosts_and_time(on: &Local) {
     assert!(3 < steps.len(), "{}", run.text);
     assert!(run.text.contains(" watch\n"), "{}", run.text);
     let own = fs::read_dir(own).unwrap().map(|it| it.unwrap().path());
-    let own: Vec<_> = own.filter(|it| it.extension().is_some_and(|it| it == "log")).collect();
+    let own: Vec<_> = own.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
     let [own] = own.as_slice() else { panic!("one apply has one log: {own:?}") };
     let own = fs::read_to_string(own).unwrap();
     let log = fs::read_to_string(&log).unwrap();

@@ -1,4 +1,4 @@
-//! A snapshot that was kept before a cluster shrank: what it holds by the words of etcd, and whether damage is found.
+//! Checks of the snapshot that is saved before a cluster is scaled down: its content according to etcdutl, and the detection of damage.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -12,10 +12,10 @@ use harness::local_etcd::Local;
 use serde_json::Value;
 
 const DIGEST: usize = 32;
-/// Each of so many has another fault.
+/// The number of damaged copies to check, each with a different fault.
 const FAULTS: usize = 1000;
 
-/// A page.
+/// The size of a database page, in bytes.
 const PAGE: usize = 4096;
 
 struct Pages<'a>(&'a [u8]);
@@ -29,13 +29,13 @@ impl Source for Pages<'_> {
     }
 }
 
-/// What makes a database have branches and long pages.
+/// Writes enough data for the database to have branch pages and overflow pages.
 pub(crate) fn fill(on: &Local, node: &str) {
     on.etcdctl(node, &["put", "long", &"x".repeat(100_000)]);
     let mut child =
         on.command_of(node, &["txn"]).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let puts: Vec<_> = (0..128).map(|it| format!("put k{it} {}", "v".repeat(200))).collect();
-    // No comparisons, these, and nothing else.
+    // The transaction has no comparisons, the puts as its success branch, and no failure branch.
     child
         .stdin
         .take()
@@ -45,7 +45,7 @@ pub(crate) fn fill(on: &Local, node: &str) {
     assert!(child.wait().unwrap().success());
 }
 
-/// One, which is whole by the words of etcd itself, and damaged is not.
+/// Asserts that the node has exactly one snapshot, that etcdutl agrees about its content, and that damage to it is detected.
 pub(crate) fn holds_one(on: &Local, node: &str) {
     let dir = on.root(node).join("var/lib/ha/etcd-prod/snapshots");
     let files: Vec<_> = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()).collect();
@@ -80,13 +80,13 @@ fn read(pages: &[u8]) -> Result<Facts, String> {
     check(&Pages(pages), pages.len() as u64).map_err(|it| it.to_string())
 }
 
-/// With the digest that the member made, any change is seen. With a digest made after the change, as a member with a
-/// damaged disk would, the pages must explain; of a byte that no restore reads they do not.
+/// Asserts that the digest detects every fault. A member with a damaged disk computes the digest after the damage, so the page check
+/// must then detect the fault, unless the fault is in a byte that no restore reads.
 fn each_error_is_found(whole: &[u8], facts: &Facts) {
     let body = whole.len() - DIGEST;
     let mut found = 0;
     for error in 0..FAULTS {
-        // Over all of the file, and never twice at one place.
+        // Spread the faults over the whole file, each at a different offset.
         let at = whole.len() / FAULTS * error + error % 7;
         let mut damaged = whole.to_vec();
         if error % 10 == 0 {
@@ -104,7 +104,7 @@ fn each_error_is_found(whole: &[u8], facts: &Facts) {
         }
     }
     assert!(FAULTS / 10 <= found, "{found} of {FAULTS}");
-    // The head of every page that is read.
+    // Damage the header of each page. The check must fail unless the page is unused.
     let (mut heads, mut free) = (0, 0);
     for page in (0..body).step_by(PAGE) {
         let mut damaged = whole[..body].to_vec();

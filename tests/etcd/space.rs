@@ -1,4 +1,4 @@
-//! A quota that is used up.
+//! A test of recovery from an exhausted storage quota.
 
 use harness::local_etcd::Local;
 
@@ -8,7 +8,7 @@ for_each_engine_with_etcd![accepts_writes_after_quota_is_raised];
 
 const ABC: [&str; 3] = ["a", "b", "c"];
 
-/// The rest of a cluster with this quota, in MiB.
+/// Returns the cluster's arguments for this quota, in MiB.
 fn quota(size: u64) -> String {
     let bytes = size << 20;
     format!(
@@ -33,29 +33,27 @@ fn accepts_writes_after_quota_is_raised(on: &Local) {
     fill(on);
     on.spec(&ABC, &quota(16));
     on.plan()
-        .prints("the quota is used up, and the cluster refuses writes (NOSPACE)")
+        .prints("the storage quota is exhausted, so the cluster refuses writes (NOSPACE)")
         .prints("compact the history of all keys")
-        .prints("defragment b, which does not answer meanwhile")
-        .prints("disarm the alarm NOSPACE");
+        .prints("defragment b to free space, which pauses that member")
+        .prints("clear the NOSPACE alarm");
     on.apply_until_clean();
     on.etcdctl("b", &["put", "fruit", "apple"]);
     assert_eq!(on.etcdctl("a", &["alarm", "list"]), "");
 
-    // There is room once the history is gone: nothing has to be edited.
+    // Compacting the history frees enough space, so the configuration needs no change.
     fill(on);
     on.apply_until_clean();
     on.etcdctl("c", &["put", "fruit", "pear"]);
 
-    // What is no history stays.
+    // Compaction does not free the space of current values.
     let value = "x".repeat(100_000);
     let put = |it: u32| on.command_of("a", &["put", &format!("large-{it}"), &value]).output();
     assert!((0..400).any(|it| !put(it).unwrap().status.success()), "every write was accepted");
     on.spec(&ABC, &quota(12));
     on.apply_fails()
-        .prints(
-            "bytes after it was compacted and defragmented, and `quota_backend_bytes` is 12582912",
-        )
-        .prints("raise it, or delete keys");
+        .prints("bytes after compaction and defragmentation, and `quota_backend_bytes` is 12582912")
+        .prints("raise the quota or delete keys");
     on.spec(&ABC, &quota(64));
     on.apply_until_clean();
     on.etcdctl("c", &["put", "fruit", "plum"]);

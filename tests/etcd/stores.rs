@@ -1,4 +1,4 @@
-//! Backups that go to an object store: what it takes, and what becomes of what it does not take.
+//! Tests of backups to an object store: uploads, retention, and outages of the store.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,16 +25,16 @@ for_each_engine_with_etcd![
     once keeps_snapshots_until_store_returns, uploads_each_slot_once,
 ];
 
-/// Once a year: only what is asked for is taken.
+/// A schedule with which only applies take snapshots.
 pub(crate) const YEARLY: &str = "0 0 1 1 *";
 const KEYS: &str = "etc/etcd-backup/prod_x.keys";
 const WAITING: &str = "var/lib/ha/backups/prod_x";
 
-/// In MiB.
-const LARGE: u32 = 300;
-const MOST_KIB: u64 = 64 << 10;
+/// The size of the large database, in MiB.
+const LARGE_DATABASE_MIB: u32 = 300;
+const MAX_MEMORY_KIB: u64 = 64 << 10;
 
-/// A cluster of three with a backup that goes to a store.
+/// A cluster of three members with a backup to an object store.
 pub(crate) struct Backed<'a> {
     on: &'a Local,
     pub(crate) store: Gateway,
@@ -56,7 +56,7 @@ impl<'a> Backed<'a> {
         self.spec_of("", schedule, more);
     }
 
-    /// With these arguments of the cluster.
+    /// Configures the cluster and its backup. `cluster` and `more` hold further arguments of each.
     pub(crate) fn spec_of(&self, cluster: &str, schedule: &str, more: &str) {
         let member = |it: &&str| self.on.element(it, self.on.address(it));
         let members: String = ABC.iter().map(member).collect();
@@ -71,7 +71,7 @@ impl<'a> Backed<'a> {
         ));
     }
 
-    /// With these keys in the environment; all that engine and provider log is in `trace.log`.
+    /// Runs the engine with these access keys in the environment, and with trace logging to `trace.log`.
     pub(crate) fn run_as(&self, access: &str, secret: &str, arguments: &[&str]) -> Run {
         let mut command = self.on.command(arguments);
         command.env("AWS_ACCESS_KEY_ID", access).env("AWS_SECRET_ACCESS_KEY", secret);
@@ -98,13 +98,13 @@ impl<'a> Backed<'a> {
         self.run(&["plan"]).succeeds()
     }
 
-    /// Only outputs may change: what there is changes on its own.
+    /// Asserts that a plan changes no resource. Outputs may change, because the list of snapshots changes on its own.
     #[track_caller]
     pub(crate) fn changes_nothing(&self) {
         self.plan().never_prints("will be updated").never_prints("will be created");
     }
 
-    /// What is in the store: manifests, the oldest first, each with its data.
+    /// Returns the manifests in the store, oldest first, each with the path of its data file.
     pub(crate) fn stored(&self) -> Vec<(Value, PathBuf)> {
         let manifest = |path: PathBuf| {
             let manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
@@ -113,13 +113,13 @@ impl<'a> Backed<'a> {
             Some((manifest, data))
         };
         let all = self.store.objects().into_iter();
-        let is_manifest = |it: &PathBuf| it.extension().is_some_and(|it| it == "json");
+        let is_manifest = |path: &PathBuf| path.extension().is_some_and(|it| it == "json");
         let mut all: Vec<_> = all.filter(is_manifest).filter_map(manifest).collect();
         all.sort_by_key(|it| it.0["taken"].as_i64());
         all
     }
 
-    /// Snapshots that wait on a host, by their files.
+    /// Returns the snapshot files on a host that await upload.
     fn waiting(&self, node: &str) -> Vec<PathBuf> {
         let all = files(&self.on.root(node).join(WAITING)).into_iter();
         all.filter(|it| it.to_string_lossy().ends_with(".db.zst")).collect()
@@ -130,7 +130,7 @@ impl<'a> Backed<'a> {
         self.spec(YEARLY, &more);
     }
 
-    /// So many MiB of random bytes in the database.
+    /// Writes this many MiB of incompressible data to etcd.
     fn fill(&self, mib: u32) {
         for key in 0..mib {
             let value: Vec<u8> = (0..32_000_u32)
@@ -148,8 +148,8 @@ impl<'a> Backed<'a> {
         }
     }
 
-    /// A snapshot comes to another host as it is in the store, and one that was changed there does not.
-    fn comes_back(&self) {
+    /// Asserts that another host downloads a snapshot unchanged, and rejects one that was damaged in the store.
+    fn assert_download_is_verified(&self) {
         let (manifest, data) = self.stored().pop().unwrap();
         let name = manifest["name"].as_str().unwrap().to_owned();
         let root = self.on.root("d");
@@ -179,15 +179,15 @@ impl<'a> Backed<'a> {
             let reply = agent.client.fetch_backup(request(&name)).await.unwrap().into_inner();
             assert!(!reply.changed);
             let printed = agent.client.fetch_backup(request("prod.x.none")).await.unwrap_err();
-            assert_eq!(printed.message(), "prod.x.none is not in the store");
+            assert_eq!(printed.message(), "prod.x.none is not in the object store");
         });
     }
 
-    /// No key of the store is anywhere but where the hosts are to have it.
+    /// Asserts that the store's access keys appear only in the credentials file of each host.
     pub(crate) fn keeps_its_secrets(&self) {
         for path in files(&self.on.path("")) {
             let at = path.strip_prefix(self.on.path("")).unwrap().to_string_lossy().into_owned();
-            // The data of etcd is large, and etcd learns nothing of it.
+            // Skip the agent binaries, the credentials file, and etcd's data, which is large and never receives the keys.
             if at.starts_with("agents") || at.contains("/member/") || at.ends_with(KEYS) {
                 continue;
             }
@@ -207,11 +207,11 @@ impl<'a> Backed<'a> {
 }
 
 fn uploads_snapshots(on: &Local) {
-    let Some(it) = Backed::new(on) else { return };
-    it.spec(YEARLY, "retention = { last = 3 }");
-    it.apply();
-    it.changes_nothing();
-    let all = it.stored();
+    let Some(backed) = Backed::new(on) else { return };
+    backed.spec(YEARLY, "retention = { last = 3 }");
+    backed.apply();
+    backed.changes_nothing();
+    let all = backed.stored();
     let [(manifest, data)] = &all[..] else { panic!("{all:?}") };
     let bytes = fs::read(data).unwrap();
     let hex =
@@ -220,53 +220,55 @@ fn uploads_snapshots(on: &Local) {
     assert_eq!(manifest["size"], bytes.len());
     let whole = zstd::stream::decode_all(&bytes[..]).unwrap();
     assert_eq!(manifest["database_size"], whole.len());
-    // What the store has does not stay on the host.
+    // An uploaded snapshot is deleted from the host.
     for node in ABC {
-        assert!(it.waiting(node).is_empty(), "{node}");
+        assert!(backed.waiting(node).is_empty(), "{node}");
         let keys = fs::metadata(on.root(node).join(KEYS)).unwrap();
         assert_eq!(keys.permissions().mode() & 0o7777, 0o600);
     }
 
-    // Asked for, and what is more than is specified goes.
+    // Each changed trigger takes a snapshot, and snapshots beyond the retention are deleted.
     for number in 0..3 {
-        it.trigger(number);
-        it.apply();
+        backed.trigger(number);
+        backed.apply();
     }
-    let all = it.stored();
+    let all = backed.stored();
     assert_eq!(all.len(), 3, "{all:?}");
-    assert_eq!(it.store.objects().len(), 6);
+    assert_eq!(backed.store.objects().len(), 6);
     let newest = all[2].0["name"].as_str().unwrap().to_owned();
-    // The data source reads at the apply only what was there before it; a refresh has the rest.
-    it.run(&["apply", "-auto-approve", "-refresh-only"]).succeeds().prints(&newest);
+    // During an apply, the data source may list only earlier snapshots. A refresh lists the newest too.
+    backed.run(&["apply", "-auto-approve", "-refresh-only"]).succeeds().prints(&newest);
 
-    // Keys that differ are reported and repaired.
+    // A changed credentials file is reported and repaired.
     let keys = on.root("b").join(KEYS);
     fs::write(&keys, "{}").unwrap();
-    it.plan().prints("b: the credential of the store differs");
-    it.apply();
-    it.changes_nothing();
+    backed.plan().prints("b: the object store credentials file differs from the configuration");
+    backed.apply();
+    backed.changes_nothing();
     assert!(fs::read_to_string(&keys).unwrap().contains(SECRET));
 
-    // Data that is gone does not count.
+    // A snapshot without its data file is reported as unusable.
     fs::remove_file(&all[2].1).unwrap();
-    it.plan().prints(&format!("s: {newest} does not count: its data is gone"));
-    it.apply();
-    it.changes_nothing();
+    backed
+        .plan()
+        .prints(&format!("s: {newest} is not a usable snapshot: its data file is missing"));
+    backed.apply();
+    backed.changes_nothing();
 
-    // The state is lost and comes back.
+    // The backup is removed from the state and imported again.
     let mut state = on.state();
     let is_other = |it: &Value| it["type"] != "ha_etcd_backup";
     state["resources"].as_array_mut().unwrap().retain(is_other);
     fs::write(on.path("terraform.tfstate"), state.to_string()).unwrap();
     let key = format!("prod/x@local:{}", on.root("b").display());
-    it.run(&["import", "ha_etcd_backup.this", &key]).succeeds();
-    it.changes_nothing();
-    it.keeps_its_secrets();
-    it.comes_back();
+    backed.run(&["import", "ha_etcd_backup.this", &key]).succeeds();
+    backed.changes_nothing();
+    backed.keeps_its_secrets();
+    backed.assert_download_is_verified();
 
-    let before = it.store.objects();
-    it.run(&["destroy", "-auto-approve"]).succeeds();
-    assert_eq!(it.store.objects(), before);
+    let before = backed.store.objects();
+    backed.run(&["destroy", "-auto-approve"]).succeeds();
+    assert_eq!(backed.store.objects(), before);
     for node in ABC {
         assert!(on.processes(node, "ha-agent").is_empty(), "{node}");
         assert!(!on.root(node).join(KEYS).exists(), "{node}");
@@ -275,104 +277,113 @@ fn uploads_snapshots(on: &Local) {
 }
 
 fn keeps_snapshots_until_store_returns(on: &Local) {
-    let Some(it) = Backed::new(on) else { return };
-    // With a wrong key the apply fails, and what it has taken is not lost.
-    it.spec(YEARLY, "retention = { last = 3 }");
-    it.run_as(ACCESS, "hunter2-of-nobody", &["apply", "-auto-approve"])
+    let Some(backed) = Backed::new(on) else { return };
+    // With a wrong key the apply fails, but the snapshot stays on the host.
+    backed.spec(YEARLY, "retention = { last = 3 }");
+    backed
+        .run_as(ACCESS, "hunter2-of-nobody", &["apply", "-auto-approve"])
         .fails()
         .prints("status 403 Forbidden, SignatureDoesNotMatch")
         .never_prints("hunter2-of-nobody");
-    assert_eq!(it.waiting("a").len(), 1);
-    assert!(it.store.objects().is_empty());
-    it.apply();
-    assert_eq!(it.stored().len(), 2);
-    assert!(it.waiting("a").is_empty());
+    assert_eq!(backed.waiting("a").len(), 1);
+    assert!(backed.store.objects().is_empty());
+    backed.apply();
+    assert_eq!(backed.stored().len(), 2);
+    assert!(backed.waiting("a").is_empty());
 
-    // The way breaks in the middle of an upload.
-    // Two parts of an upload.
-    it.fill(7);
-    it.store.cut_after(6 << 20);
-    it.trigger(1);
-    it.apply_fails().prints("into the bucket backups");
-    it.store.cut_after(0);
-    assert_eq!(it.waiting("a").len(), 1);
-    assert_eq!(it.stored().len(), 2);
-    assert_eq!(it.store.objects().len(), 4, "{:?}", it.store.objects());
-    it.plan().prints("a: snapshots wait for the store").prints("The store s cannot be read");
+    // The connection breaks during an upload. The snapshot is large enough to be uploaded in two parts.
+    backed.fill(7);
+    backed.store.cut_after(6 << 20);
+    backed.trigger(1);
+    backed.apply_fails().prints("to the bucket backups");
+    backed.store.cut_after(0);
+    assert_eq!(backed.waiting("a").len(), 1);
+    assert_eq!(backed.stored().len(), 2);
+    assert_eq!(backed.store.objects().len(), 4, "{:?}", backed.store.objects());
+    backed
+        .plan()
+        .prints("a: snapshots are waiting for upload to the object store")
+        .prints("The object store s cannot be read");
     // The service uploads it automatically.
-    it.store.repair();
-    wait_for("what waited in the store", || (it.stored().len() == 3).then_some(()));
-    wait_for("an end of waiting", || it.waiting("a").is_empty().then_some(()));
-    let (manifest, data) = it.stored().pop().unwrap();
+    backed.store.repair();
+    wait_for("the upload of the pending snapshot", || (backed.stored().len() == 3).then_some(()));
+    wait_for("the hosts to have no pending snapshots", || {
+        backed.waiting("a").is_empty().then_some(())
+    });
+    let (manifest, data) = backed.stored().pop().unwrap();
     assert_eq!(manifest["size"], fs::metadata(data).unwrap().len());
     let size = manifest["size"].as_u64().unwrap();
     assert!(6 << 20 < size, "{size}: the upload was not cut in the middle");
 
-    // The bucket is gone, with what it had.
+    // The bucket disappears with all its objects.
     let aside = on.path("aside");
-    fs::rename(it.store.bucket(), &aside).unwrap();
-    it.trigger(2);
-    it.apply_fails().prints("status 404 Not Found, NoSuchBucket");
-    it.plan().prints("a: snapshots wait for the store").prints("The store s cannot be read");
-    fs::rename(&aside, it.store.bucket()).unwrap();
+    fs::rename(backed.store.bucket(), &aside).unwrap();
+    backed.trigger(2);
+    backed.apply_fails().prints("status 404 Not Found, NoSuchBucket");
+    backed
+        .plan()
+        .prints("a: snapshots are waiting for upload to the object store")
+        .prints("The object store s cannot be read");
+    fs::rename(&aside, backed.store.bucket()).unwrap();
 
-    // The server is gone: what is in the store is kept, more than is specified or not.
-    it.store.kill();
-    let before = it.store.objects();
-    it.trigger(3);
-    it.apply_fails();
-    assert!(!it.waiting("a").is_empty());
-    assert_eq!(it.store.objects(), before);
-    it.store.start();
+    // The server is down. Nothing is deleted from the store meanwhile, regardless of the retention.
+    backed.store.kill();
+    let before = backed.store.objects();
+    backed.trigger(3);
+    backed.apply_fails();
+    assert!(!backed.waiting("a").is_empty());
+    assert_eq!(backed.store.objects(), before);
+    backed.store.start();
     let is_settled = || {
-        let is_empty = ABC.iter().all(|node| it.waiting(node).is_empty());
-        (is_empty && it.stored().len() == 3).then_some(())
+        let is_empty = ABC.iter().all(|node| backed.waiting(node).is_empty());
+        (is_empty && backed.stored().len() == 3).then_some(())
     };
-    wait_for("all of it in the store", is_settled);
-    it.apply();
-    it.changes_nothing();
-    it.keeps_its_secrets();
+    wait_for("the upload of all pending snapshots", is_settled);
+    backed.apply();
+    backed.changes_nothing();
+    backed.keeps_its_secrets();
 
-    it.spec(
+    backed.spec(
         YEARLY,
         "retention = { last = 3 }\n  on_destroy = \"purge\"\n  triggers = { it = \"3\" }",
     );
-    it.apply();
-    it.run(&["destroy", "-auto-approve"]).succeeds();
-    assert!(it.store.objects().is_empty(), "{:?}", it.store.objects());
+    backed.apply();
+    backed.run(&["destroy", "-auto-approve"]).succeeds();
+    assert!(backed.store.objects().is_empty(), "{:?}", backed.store.objects());
 }
 
 fn uploads_each_slot_once(on: &Local) {
-    let Some(it) = Backed::new(on) else { return };
-    it.spec("* * * * *", "retention = { last = 9 }\n  on_destroy = \"purge\"");
-    it.apply();
-    let slots =
-        || -> Vec<i64> { it.stored().into_iter().filter_map(|it| it.0["slot"].as_i64()).collect() };
+    let Some(backed) = Backed::new(on) else { return };
+    backed.spec("* * * * *", "retention = { last = 9 }\n  on_destroy = \"purge\"");
+    backed.apply();
+    let slots = || -> Vec<i64> {
+        backed.stored().into_iter().filter_map(|snapshot| snapshot.0["slot"].as_i64()).collect()
+    };
     let first = wait_for("the first slot", || slots().pop());
-    // While it is away every host takes one, for the others cannot know whether it will ever be brought.
-    it.store.kill();
-    let all_wait = || ABC.iter().all(|node| !it.waiting(node).is_empty()).then_some(());
-    wait_for("one on each host", all_wait);
-    it.store.start();
+    // While the store is down, every host takes a snapshot, because no host knows whether another's will ever be uploaded.
+    backed.store.kill();
+    let all_wait = || ABC.iter().all(|node| !backed.waiting(node).is_empty()).then_some(());
+    wait_for("a pending snapshot on each host", all_wait);
+    backed.store.start();
     wait_for("a later slot", || slots().into_iter().find(|it| first < *it));
-    let none_waits = || ABC.iter().all(|node| it.waiting(node).is_empty()).then_some(());
-    wait_for("an end of waiting", none_waits);
+    let none_waits = || ABC.iter().all(|node| backed.waiting(node).is_empty()).then_some(());
+    wait_for("the hosts to have no pending snapshots", none_waits);
     let all = slots();
     let once: BTreeSet<_> = all.iter().collect();
     assert_eq!(once.len(), all.len(), "{all:?}");
-    // Each with its data, and no data of those that came second.
-    let is_data = |it: &PathBuf| it.extension().is_some_and(|it| it == "zst");
+    // Every manifest has its data file, and duplicate snapshots of a slot leave no data file behind.
+    let is_data = |path: &PathBuf| path.extension().is_some_and(|it| it == "zst");
     let is_whole = || {
-        let data: BTreeSet<_> = it.stored().into_iter().map(|it| it.1).collect();
-        let on_disk: BTreeSet<_> = it.store.objects().into_iter().filter(is_data).collect();
+        let data: BTreeSet<_> = backed.stored().into_iter().map(|snapshot| snapshot.1).collect();
+        let on_disk: BTreeSet<_> = backed.store.objects().into_iter().filter(is_data).collect();
         (data == on_disk).then_some(())
     };
     wait_for("manifests for all data", is_whole);
-    it.run(&["destroy", "-auto-approve"]).succeeds();
-    assert!(it.store.objects().is_empty(), "{:?}", it.store.objects());
+    backed.run(&["destroy", "-auto-approve"]).succeeds();
+    assert!(backed.store.objects().is_empty(), "{:?}", backed.store.objects());
 }
 
-/// The most that a process had in memory, in KiB.
+/// Returns the peak resident memory of a process, in KiB.
 fn peak(pid: i32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:")).unwrap();
@@ -383,20 +394,20 @@ fn peak(pid: i32) -> u64 {
 #[ignore = "a database of some hundred MiB takes minutes; `make soak` runs it"]
 fn uploads_large_snapshot_in_little_memory() {
     let Some(on) = Local::new(Engine::Terraform) else { return };
-    let Some(it) = Backed::new(&on) else { return };
-    // Not before the database is full.
-    it.spec(YEARLY, "retention = { last = 3 }");
-    it.apply();
-    it.fill(LARGE);
-    it.spec("* * * * *", "retention = { last = 3 }");
-    it.apply();
-    let slot = || it.stored().into_iter().find(|it| it.0["slot"].is_i64());
+    let Some(backed) = Backed::new(&on) else { return };
+    // Schedule no snapshot until the database is filled.
+    backed.spec(YEARLY, "retention = { last = 3 }");
+    backed.apply();
+    backed.fill(LARGE_DATABASE_MIB);
+    backed.spec("* * * * *", "retention = { last = 3 }");
+    backed.apply();
+    let slot = || backed.stored().into_iter().find(|snapshot| snapshot.0["slot"].is_i64());
     let (manifest, _) = wait_for("a slot in the store", slot);
-    assert!(u64::from(LARGE) << 20 < manifest["size"].as_u64().unwrap(), "{manifest}");
+    assert!(u64::from(LARGE_DATABASE_MIB) << 20 < manifest["size"].as_u64().unwrap(), "{manifest}");
     let member = manifest["member"].as_str().unwrap();
     let all = on.processes(member, "ha-agent").into_iter().map(|it| it.as_raw_nonzero().get());
     let peaks: Vec<_> = all.filter(|it| is_backup(*it)).map(peak).collect();
     let most = peaks.iter().max().unwrap();
     eprintln!("a snapshot of {} bytes, and {most} KiB of memory at most", manifest["size"]);
-    assert!(*most <= MOST_KIB, "{peaks:?}");
+    assert!(*most <= MAX_MEMORY_KIB, "{peaks:?}");
 }

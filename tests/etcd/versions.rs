@@ -1,4 +1,4 @@
-//! Archives that hold another version than their name implies.
+//! A test of etcd archives that contain another version than their name says.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn pack(on: &Local, into: &Path, version: &str, printed: &str) {
     for binary in BINARIES {
         relabel(&on.programs.join(binary), &into.join(&name).join(binary), VERSION, printed);
     }
-    // As fast as it can: a hundred megabytes are read once.
+    // Use the fastest compression: the archive has about 100 MB and is read only once.
     let tar = format!("tar -I 'gzip -1' -cf {name}.tar.gz {name}");
     let script = format!("{tar} && sha256sum *.tar.gz > SHA256SUMS");
     let done = Command::new("sh").args(["-c", &script]).current_dir(into).status().unwrap();
@@ -46,7 +46,7 @@ fn refuses_and_repairs_mislabeled_etcd(on: &Local) {
     spec(VERSION);
     on.apply_until_clean();
 
-    // Whichever way the file comes.
+    // The mismatch is detected for every source of the archive.
     let before = on.processes("a", "etcd");
     spec(LATER);
     let (port, _) = serve(&releases);
@@ -64,7 +64,7 @@ fn refuses_and_repairs_mislabeled_etcd(on: &Local) {
     on.apply_until_clean();
     runs(on, LATER);
 
-    // An earlier provider took the file for what it was called.
+    // Simulate an earlier provider version, which installed binaries without checking their version.
     let installed = on.root("a").join("usr/local/lib/ha/etcd").join(LATER);
     mislabel(&installed, &on.programs, &BINARIES);
     for pid in on.processes("a", "etcd") {
@@ -72,7 +72,7 @@ fn refuses_and_repairs_mislabeled_etcd(on: &Local) {
     }
     until("the earlier version runs", || on.serves("a").then_some(()));
     runs(on, VERSION);
-    on.plan().prints(&format!("a: etcd-prod.service runs {VERSION}, not {LATER}"));
+    on.plan().prints(&format!("a: etcd-prod.service runs etcd {VERSION} instead of {LATER}"));
     on.apply_until_clean();
     runs(on, LATER);
     on.destroy();

@@ -6,9 +6,10 @@ use tfplugin::diagnostics::Diagnostics;
 use tfplugin::value::{Datum, Value};
 
 use crate::gate::client::{
-    apply, apply_of, caught, identity, object, private, reported, seen, storable, stored, things,
+    apply, apply_of, assert_violation, identity, object, private, reported, seen, storable, stored,
+    things,
 };
-use crate::gate::rogue::{Thing, ThingIdentity, ThingModel, applied_result, as_it_is, diag};
+use crate::gate::rogue::{Thing, ThingIdentity, ThingModel, applied_result, diag, unchanged};
 
 fn config() -> Json {
     json!({"name": "a", "secret": "s"})
@@ -34,9 +35,9 @@ async fn returns_result_of_apply() {
     assert_eq!(applied.new_identity, identity("b"));
 }
 
-/// What one violation does to a create and to an update.
+/// Asserts that a create and an update both report `violation` with `text`, and save the states `created` and `updated`.
 async fn check(violation: fn(&mut ThingModel), text: &str, created: Json, updated: Json) {
-    // The operations are plain functions: they find the violation here. All runs on this thread.
+    // The operations are function pointers and cannot capture the violation. The whole test runs on this thread.
     std::thread_local! {
         static VIOLATION: std::cell::Cell<fn(&mut ThingModel)> = const { std::cell::Cell::new(|_| ()) };
     }
@@ -60,7 +61,7 @@ async fn check(violation: fn(&mut ThingModel), text: &str, created: Json, update
         [(Json::Null, planned(), created), (stored(), update, updated)]
     {
         let applied = apply(&service, apply_of(&config(), &prior, &planned)).await;
-        caught(&applied.diagnostics, text);
+        assert_violation(&applied.diagnostics, text);
         assert_eq!(storable(applied.new_state.as_ref()), expected);
         assert_eq!(applied.private, private("planned"));
         assert_eq!(applied.new_identity, identity(expected["name"].as_str().unwrap()));
@@ -70,19 +71,25 @@ async fn check(violation: fn(&mut ThingModel), text: &str, created: Json, update
 #[tokio::test]
 async fn saves_state_after_invalid_result() {
     let good = json!({"name": "a", "size": 3, "id": "1", "seen": "now"});
-    let text = "`secret` is write-only, but was to be stored";
+    let text = "`secret` is write-only, but would have been stored";
     check(|state| state.secret = "s".into(), text, good.clone(), good.clone()).await;
     let created = json!({"name": "a", "size": 3, "seen": "now"});
     let text = "`id` is still unknown after the operation";
     check(|state| state.id = Value::Unknown, text, created, good.clone()).await;
     let other = json!({"name": "b", "size": 3, "id": "1", "seen": "now"});
-    let text = "`name` is not what was planned";
+    let text = "`name` differs from the planned value";
     check(|state| state.name = "b".into(), text, other.clone(), other).await;
-    let text = "`free` does not have the type of the schema";
+    let text = "`free` does not have the type that the schema declares";
     let bare = |state: &mut ThingModel| state.free = Value::Known(Datum::from("without its type"));
     check(bare, text, good.clone(), good.clone()).await;
     let empty = json!({"name": "a", "id": "1", "seen": "now"});
-    check(|state| state.size = Value::Null, "`size` is not what", empty.clone(), empty).await;
+    check(
+        |state| state.size = Value::Null,
+        "`size` differs from the planned value",
+        empty.clone(),
+        empty,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -91,11 +98,11 @@ async fn refuses_unknown_identity() {
         Thing { identify: |_, _| Some(ThingIdentity { name: Value::Unknown }), ..Thing::default() };
     let service = things(thing).await;
     let applied = apply(&service, apply_of(&config(), &stored(), &stored())).await;
-    caught(&applied.diagnostics, "has an identity that is still unknown");
+    assert_violation(&applied.diagnostics, "has an identity that is still unknown");
     assert_eq!(applied.new_identity, identity("a"));
     storable(applied.new_state.as_ref());
     let applied = apply(&service, apply_of(&config(), &Json::Null, &planned())).await;
-    caught(&applied.diagnostics, "has an identity that is still unknown");
+    assert_violation(&applied.diagnostics, "has an identity that is still unknown");
     assert_eq!(applied.new_identity, None);
     storable(applied.new_state.as_ref());
 }
@@ -106,8 +113,8 @@ async fn reports_empty_failed_create() {
     let applied = apply(&things(thing).await, apply_of(&config(), &Json::Null, &planned())).await;
     assert_eq!(reported(&applied.diagnostics), "error: halfway");
     assert_eq!(applied.new_state, object(&Json::Null));
-    let unreachable = |_, _: &_| Created::Nothing(Diagnostics::default());
-    let thing = Thing { create: unreachable, ..Thing::default() };
+    let silent = |_, _: &_| Created::Nothing(Diagnostics::default());
+    let thing = Thing { create: silent, ..Thing::default() };
     let applied = apply(&things(thing).await, apply_of(&config(), &Json::Null, &planned())).await;
     assert_eq!(
         reported(&applied.diagnostics),
@@ -128,7 +135,8 @@ async fn saves_partial_create() {
         ..Thing::default()
     };
     let applied = apply(&things(thing).await, apply_of(&config(), &Json::Null, &planned())).await;
-    let halfway = "error: halfway\nerror: The provider broke a rule of Terraform";
+    let halfway =
+        "error: halfway\nerror: The provider returned a result that Terraform does not allow";
     assert_eq!(reported(&applied.diagnostics), halfway); // for `seen`, not for the plan
     assert_eq!(storable(applied.new_state.as_ref()), json!({"name": "a", "id": "1"}));
     assert_eq!(applied.private, private("made"));
@@ -138,7 +146,7 @@ async fn saves_partial_create() {
 #[tokio::test]
 async fn returns_partial_update() {
     let thing = Thing {
-        update: |prior, _, _| Applied { diags: diag("stopped"), ..as_it_is(prior) },
+        update: |prior, _, _| Applied { diags: diag("stopped"), ..unchanged(prior) },
         ..Thing::default()
     };
     let planned = json!({"name": "b", "size": 3, "id": "1", "seen": "?"});
@@ -161,15 +169,15 @@ async fn deletes_object() {
 async fn returns_remaining_object() {
     let thing = Thing {
         delete: |object, _| {
-            let mut rest = as_it_is(object);
+            let mut rest = unchanged(object);
             rest.state.size = 1.into();
             rest.private.pin = "rest".to_owned();
-            Deleted::Remains(Applied { diags: diag("one host is silent"), ..rest })
+            Deleted::Remains(Applied { diags: diag("one host is unreachable"), ..rest })
         },
         ..Thing::default()
     };
     let applied = apply(&things(thing).await, apply_of(&Json::Null, &stored(), &Json::Null)).await;
-    assert_eq!(reported(&applied.diagnostics), "error: one host is silent");
+    assert_eq!(reported(&applied.diagnostics), "error: one host is unreachable");
     let state = storable(applied.new_state.as_ref());
     assert_eq!(state, json!({"name": "a", "size": 1, "id": "1", "seen": "before"}));
     assert_eq!(applied.private, private("rest"));
@@ -179,7 +187,7 @@ async fn returns_remaining_object() {
 #[tokio::test]
 async fn reports_remaining_object() {
     let thing =
-        Thing { delete: |object, _| Deleted::Remains(as_it_is(object)), ..Thing::default() };
+        Thing { delete: |object, _| Deleted::Remains(unchanged(object)), ..Thing::default() };
     let applied = apply(&things(thing).await, apply_of(&Json::Null, &stored(), &Json::Null)).await;
     let reported = reported(&applied.diagnostics);
     assert_eq!(reported, "error: The provider did not destroy the object and gave no reason");
@@ -223,13 +231,13 @@ async fn checks_unknown_values_before_apply() {
     planned["zone"] = "south".into();
     let config = json!({"name": "a", "zone": "south"});
     let applied = apply(&service, apply_of(&config, &prior, &planned)).await;
-    assert_eq!(reported(&applied.diagnostics), "error: `zone` cannot be changed");
+    assert_eq!(reported(&applied.diagnostics), "error: `zone` is immutable");
     assert_eq!(seen(applied.new_state.as_ref()), prior);
     assert_eq!(applied.private, private("planned"));
     assert_eq!(applied.new_identity, identity("a"));
-    // A wrong value is reported once, though it is both configured and planned.
+    // An invalid value is reported once, although it is in both the configuration and the plan.
     let wrong = json!({"name": "", "size": 3, "id": "?", "seen": "?"});
     let applied = apply(&service, apply_of(&json!({"name": ""}), &Json::Null, &wrong)).await;
-    assert_eq!(reported(&applied.diagnostics), "error: `name` has a wrong value");
+    assert_eq!(reported(&applied.diagnostics), "error: Invalid value for `name`");
     assert_eq!(applied.new_state, object(&Json::Null));
 }

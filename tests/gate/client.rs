@@ -1,4 +1,4 @@
-//! The client's side: real messages, written from and read into JSON.
+//! Helpers that play Terraform's part: they build protocol messages from JSON, and convert responses back to JSON.
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
@@ -14,21 +14,17 @@ use tfplugin::value::Datum;
 use tfplugin::wire;
 use tonic::Request;
 
-use crate::gate::rogue::{HostObservation, Loan, Rogue, Thing, ThingIdentity, ThingModel};
+use crate::gate::rogue::{Loan, Lookup, Rogue, Thing, ThingIdentity, ThingModel};
 
 pub(crate) type Plan = pb::plan_resource_change::Request;
 pub(crate) type Apply = pb::apply_resource_change::Request;
 
-/// A service with these, configured.
-pub(crate) async fn serve(
-    thing: Thing,
-    observation: HostObservation,
-    loan: Loan,
-) -> Service<Rogue> {
-    configure(unconfigured(thing, observation, loan)).await
+/// Returns a configured service with the given resource, data source and ephemeral resource.
+pub(crate) async fn serve(thing: Thing, lookup: Lookup, loan: Loan) -> Service<Rogue> {
+    configure(unconfigured(thing, lookup, loan)).await
 }
 
-/// A service with this resource in a process of which the test holds the end.
+/// Returns a configured service with the given resource, whose `lifecycle` the test controls.
 pub(crate) async fn configured(thing: Thing, lifecycle: Lifecycle) -> Service<Rogue> {
     configure(Service::new(Registry::new(Rogue).resource(thing), lifecycle)).await
 }
@@ -41,24 +37,20 @@ async fn configure(service: Service<Rogue>) -> Service<Rogue> {
     service
 }
 
-pub(crate) fn unconfigured(
-    thing: Thing,
-    observation: HostObservation,
-    loan: Loan,
-) -> Service<Rogue> {
-    let registry = Registry::new(Rogue).resource(thing).data_source(observation).ephemeral(loan);
+pub(crate) fn unconfigured(thing: Thing, lookup: Lookup, loan: Loan) -> Service<Rogue> {
+    let registry = Registry::new(Rogue).resource(thing).data_source(lookup).ephemeral(loan);
     Service::new(registry, Lifecycle::default())
 }
 
 pub(crate) async fn things(thing: Thing) -> Service<Rogue> {
-    serve(thing, HostObservation::default(), Loan::default()).await
+    serve(thing, Lookup::default(), Loan::default()).await
 }
 
 fn ty() -> Type {
     ThingModel::schema(0).ty().clone()
 }
 
-/// An object; `"?"` is unknown, what is left out is null, and `null` is no object.
+/// Encodes an object. `"?"` stands for an unknown value, omitted attributes are null, and `null` is an absent object.
 pub(crate) fn object(json: &Json) -> Option<pb::DynamicValue> {
     let Type::Object(types) = ty() else { unreachable!("a block is an object") };
     let Json::Object(given) = json else {
@@ -83,7 +75,7 @@ pub(crate) fn identity(name: &str) -> Option<pb::ResourceIdentityData> {
     Some(pb::ResourceIdentityData { identity_data })
 }
 
-/// What [`object`] writes, without what is null.
+/// Decodes an object into the notation of [`object`], omitting null attributes.
 pub(crate) fn seen(value: Option<&pb::DynamicValue>) -> Json {
     show(&wire::decode(value, &ty()).unwrap())
 }
@@ -163,7 +155,7 @@ pub(crate) async fn read(service: &Service<Rogue>) -> pb::read_resource::Respons
     service.read_resource(Request::new(request)).await.unwrap().into_inner()
 }
 
-/// `error: summary` or `warning: summary`, each on a line.
+/// Formats the diagnostics as `error: summary` or `warning: summary`, one on each line.
 pub(crate) fn reported(diagnostics: &[pb::Diagnostic]) -> String {
     let line = |it: &pb::Diagnostic| match it.severity() {
         Severity::Error => format!("error: {}", it.summary),
@@ -173,14 +165,17 @@ pub(crate) fn reported(diagnostics: &[pb::Diagnostic]) -> String {
     diagnostics.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// There is one error, for a broken rule, and it reports this.
+/// Asserts that the only diagnostic is the error for a violated rule, and that its detail contains `text`.
 #[track_caller]
-pub(crate) fn caught(diagnostics: &[pb::Diagnostic], text: &str) {
-    assert_eq!(reported(diagnostics), "error: The provider broke a rule of Terraform");
+pub(crate) fn assert_violation(diagnostics: &[pb::Diagnostic], text: &str) {
+    assert_eq!(
+        reported(diagnostics),
+        "error: The provider returned a result that Terraform does not allow"
+    );
     assert!(diagnostics[0].detail.contains(text), "{}", diagnostics[0].detail);
 }
 
-/// The state can be stored: there, wholly known, without write-only values. Gives what it is.
+/// Asserts that the state is present, fully known and free of write-only values, and returns it.
 #[track_caller]
 pub(crate) fn storable(state: Option<&pb::DynamicValue>) -> Json {
     let state = seen(state);

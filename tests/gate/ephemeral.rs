@@ -1,4 +1,4 @@
-//! Ephemeral resources. No client closes what it was informed of with an error, so the service does.
+//! Ephemeral resources. Terraform does not close a resource whose opening returned an error, so the service closes it.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -10,10 +10,10 @@ use tfplugin::value::Value;
 use tonic::Request;
 
 use crate::gate::client::{object, reported, seen, serve};
-use crate::gate::rogue::{HostObservation, Loan, Rogue, Thing, ThingModel, diag};
+use crate::gate::rogue::{Loan, Lookup, Rogue, Thing, ThingModel, diag};
 
 async fn lend(loan: Loan) -> Service<Rogue> {
-    serve(Thing::default(), HostObservation::default(), loan).await
+    serve(Thing::default(), Lookup::default(), loan).await
 }
 
 async fn open(loan: Loan) -> pb::open_ephemeral_resource::Response {
@@ -39,13 +39,13 @@ async fn closes_after_invalid_value() {
     let renamed = |it| Ok((ThingModel { name: "b".into(), ..it }, Diagnostics::new()));
     let unknown = |it| Ok((ThingModel { id: Value::Unknown, ..it }, Diagnostics::new()));
     let secret = |it| Ok((ThingModel { secret: "s".into(), ..it }, Diagnostics::new()));
-    for (open_it, text) in [
+    for (open_fn, text) in [
         (renamed as fn(_) -> _, "`name` was planned as neither the configured nor the stored"),
         (unknown, "`id` is still unknown after the operation"),
-        (secret, "`secret` is write-only, but was to be stored"),
+        (secret, "`secret` is write-only, but would have been stored"),
     ] {
-        let response = open(Loan { open: open_it, ..Loan::default() }).await;
-        let broke = "error: The provider broke a rule of Terraform\nwarning: closed loan 7";
+        let response = open(Loan { open: open_fn, ..Loan::default() }).await;
+        let broke = "error: The provider returned a result that Terraform does not allow\nwarning: closed loan 7";
         assert_eq!(reported(&response.diagnostics), broke);
         assert!(response.diagnostics[0].detail.contains(text), "{:?}", response.diagnostics);
         assert_eq!((response.result, response.private), (None, None));
@@ -58,10 +58,13 @@ async fn closes_lease_after_error() {
     let response = open(Loan { open: halfway, ..Loan::default() }).await;
     assert_eq!(reported(&response.diagnostics), "error: halfway\nwarning: closed loan 7");
     assert_eq!((response.result, response.private), (None, None));
-    // A lease that cannot be returned is reported too, and the client has it.
-    let close = |_: &str| diag("the other side is silent");
+    // If closing fails too, both errors are reported and the client receives the lease.
+    let close = |_: &str| diag("the remote system is unreachable");
     let response = open(Loan { open: halfway, close, ..Loan::default() }).await;
-    assert_eq!(reported(&response.diagnostics), "error: halfway\nerror: the other side is silent");
+    assert_eq!(
+        reported(&response.diagnostics),
+        "error: halfway\nerror: the remote system is unreachable"
+    );
     assert_eq!((response.result, response.private), (None, Some("\"loan 7\"".into())));
     let response = open(Loan { open: |_| Err(diag("closed today")), ..Loan::default() }).await;
     assert_eq!(reported(&response.diagnostics), "error: closed today");
@@ -85,7 +88,7 @@ async fn renews_and_closes_lease() {
     assert_eq!(reported(&response.diagnostics), "error: no");
     assert_eq!(response.private, Some("\"loan 7\"".into()));
     let response = renew(Loan::default(), "garbage").await;
-    let unreadable = "error: The private data of the object cannot be read";
+    let unreadable = "error: Cannot read the resource's private data";
     assert_eq!(reported(&response.diagnostics), unreadable);
     assert_eq!(response.private, Some("garbage".into()));
     let close = async |lease: &'static str| {

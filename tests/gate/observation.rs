@@ -9,10 +9,11 @@ use tfplugin::value::{Datum, Value};
 use tonic::Request;
 
 use crate::gate::client::{
-    caught, identity, object, private, read, reported, seen, serve, storable, stored, things,
+    assert_violation, identity, object, private, read, reported, seen, serve, storable, stored,
+    things,
 };
 use crate::gate::rogue::{
-    HostObservation, HostState, Loan, Thing, ThingIdentity, ThingModel, as_it_is, diag,
+    Loan, Lookup, PrivateData, Thing, ThingIdentity, ThingModel, diag, unchanged,
 };
 
 #[tokio::test]
@@ -54,13 +55,13 @@ async fn returns_null_for_missing_object() {
 async fn keeps_state_after_failed_read() {
     let failed = |_| Read::Failed(diag("no answer"));
     let seen_in_part = |object| {
-        let mut applied = as_it_is(object);
+        let mut applied = unchanged(object);
         applied.state.size = 9.into();
         applied.private.pin = "new".to_owned();
         Read::Present(Applied { diags: diag("no answer"), ..applied })
     };
-    for read_it in [failed as fn(_) -> _, seen_in_part] {
-        let response = read(&things(Thing { read: read_it, ..Thing::default() }).await).await;
+    for read_fn in [failed as fn(_) -> _, seen_in_part] {
+        let response = read(&things(Thing { read: read_fn, ..Thing::default() }).await).await;
         assert_eq!(reported(&response.diagnostics), "error: no answer");
         assert_eq!(storable(response.new_state.as_ref()), stored());
         assert_eq!(response.private, private("kept"));
@@ -71,20 +72,20 @@ async fn keeps_state_after_failed_read() {
 #[tokio::test]
 async fn reports_invalid_read() {
     fn broken(object: Object<Thing>, violation: fn(&mut ThingModel)) -> Read<Thing> {
-        let mut applied = as_it_is(object);
+        let mut applied = unchanged(object);
         violation(&mut applied.state);
         Read::Present(applied)
     }
     let unknown = |it| broken(it, |state| state.id = Value::Unknown);
     let write_only = |it| broken(it, |state| state.secret = "s".into());
     let bare = |it| broken(it, |state| state.free = Value::Known(Datum::from("x")));
-    for (read_it, text) in [
+    for (read_fn, text) in [
         (unknown as fn(_) -> _, "`id` is still unknown after the operation"),
-        (write_only, "`secret` is write-only, but was to be stored"),
-        (bare, "`free` does not have the type of the schema"),
+        (write_only, "`secret` is write-only, but would have been stored"),
+        (bare, "`free` does not have the type that the schema declares"),
     ] {
-        let response = read(&things(Thing { read: read_it, ..Thing::default() }).await).await;
-        caught(&response.diagnostics, text);
+        let response = read(&things(Thing { read: read_fn, ..Thing::default() }).await).await;
+        assert_violation(&response.diagnostics, text);
         assert_eq!(storable(response.new_state.as_ref()), stored());
         assert_eq!(response.private, private("kept"));
         assert_eq!(response.new_identity, identity("a"));
@@ -129,17 +130,17 @@ async fn reports_invalid_import() {
         import: |_| {
             let state =
                 ThingModel { secret: "s".into(), id: Value::Unknown, ..ThingModel::default() };
-            let object = Object { state, private: HostState::default(), identity: None };
+            let object = Object { state, private: PrivateData::default(), identity: None };
             Ok(Imported { object, diags: Diagnostics::new() })
         },
         ..Thing::default()
     };
     let response = import(thing, "a", None).await;
-    caught(&response.diagnostics, "`secret` is write-only, but was to be stored");
+    assert_violation(&response.diagnostics, "`secret` is write-only, but would have been stored");
     storable(response.imported_resources[0].state.as_ref());
     let identify = |_: &ThingModel, _: Option<&_>| Some(ThingIdentity { name: Value::Unknown });
     let response = import(Thing { identify, ..Thing::default() }, "a", None).await;
-    caught(&response.diagnostics, "has an identity that is still unknown");
+    assert_violation(&response.diagnostics, "has an identity that is still unknown");
 }
 
 #[tokio::test]
@@ -149,7 +150,7 @@ async fn reports_failed_import() {
     assert_eq!(reported(&response.diagnostics), "error: no such thing");
     assert!(response.imported_resources.is_empty());
     let response = import(thing(), "", None).await;
-    assert_eq!(reported(&response.diagnostics), "error: Nothing to import was named");
+    assert_eq!(reported(&response.diagnostics), "error: Missing import ID");
 }
 
 async fn upgrade(thing: Thing, version: i64, json: &str) -> pb::upgrade_resource_state::Response {
@@ -171,7 +172,10 @@ async fn reads_state_of_same_version() {
     let upgraded = storable(response.upgraded_state.as_ref());
     assert_eq!(upgraded, json!({"name": "a", "size": 12_345_678_901_234_567_i64}));
     let response = upgrade(thing(), 2, r#"{"name":[]}"#).await;
-    assert_eq!(reported(&response.diagnostics), "error: The stored object does not fit the schema");
+    assert_eq!(
+        reported(&response.diagnostics),
+        "error: The stored object does not match the schema"
+    );
 }
 
 #[tokio::test]
@@ -185,7 +189,7 @@ async fn ignores_extra_keys_of_older_state() {
     };
     let response = upgrade(thing, 1, r#"{"title":"a","more":{}}"#).await;
     assert_eq!(reported(&response.diagnostics), "");
-    // What the older version did not know has its default.
+    // An attribute that the older version lacked gets its default.
     assert_eq!(storable(response.upgraded_state.as_ref()), json!({"name": "a", "size": 3}));
 }
 
@@ -198,11 +202,11 @@ async fn keeps_object_during_upgrade() {
     }
     let thing = Thing { upgrade: |_| Ok(Json::Null), ..Thing::default() };
     let response = upgrade(thing, 1, "{}").await;
-    assert_eq!(reported(&response.diagnostics), "error: The stored object became nothing");
+    assert_eq!(reported(&response.diagnostics), "error: The state upgrade returned no object");
 }
 
-/// The JSON parser keeps exact numbers behind a name of its own. An object with this very key is
-/// taken for a number, which then is an error: never a panic, and never another value.
+/// Covers the private key with which `serde_json` represents exact numbers. The parser takes an object with that key for a number. The
+/// result must be an error, never a panic or a different value.
 #[tokio::test]
 async fn ignores_magic_key_of_json_parser() {
     for value in [r#""1""#, r#""one""#, "1", "{}"] {
@@ -229,7 +233,10 @@ async fn upgrades_identity() {
     assert_eq!(reported(&response.diagnostics), "");
     assert_eq!(response.upgraded_identity, identity("a"));
     let response = upgrade(r#"{"name":{}}"#).await;
-    assert_eq!(reported(&response.diagnostics), "error: The stored object does not fit the schema");
+    assert_eq!(
+        reported(&response.diagnostics),
+        "error: The stored object does not match the schema"
+    );
     assert_eq!(response.upgraded_identity, None);
 }
 
@@ -255,10 +262,13 @@ async fn moves_from_other_registry() {
     assert_eq!(storable(response.target_state.as_ref()), json!({"name": "a", "size": 3}));
     assert_eq!(response.target_private, private("kept"));
     assert_eq!(response.target_identity, identity("a"));
-    // Older engines store none.
+    // Older engines store no identity.
     assert_eq!(moved(r#"{"name":"a"}"#, "").await.target_identity, None);
     let response = moved(r#"{"name":[]}"#, "").await;
-    assert_eq!(reported(&response.diagnostics), "error: The stored object does not fit the schema");
+    assert_eq!(
+        reported(&response.diagnostics),
+        "error: The stored object does not match the schema"
+    );
     assert_eq!(response.target_state, None);
 }
 
@@ -275,32 +285,35 @@ async fn refuses_move() {
     assert_eq!(reported, "error: Moving between resource types is not supported");
 }
 
-async fn observe(observation: HostObservation) -> pb::read_data_source::Response {
+async fn observe(lookup: Lookup) -> pb::read_data_source::Response {
     let request = pb::read_data_source::Request {
         type_name: "ha_look".into(),
         config: object(&json!({"name": "a"})),
         ..Default::default()
     };
-    let service = serve(Thing::default(), observation, Loan::default()).await;
+    let service = serve(Thing::default(), lookup, Loan::default()).await;
     service.read_data_source(Request::new(request)).await.unwrap().into_inner()
 }
 
 #[tokio::test]
 async fn reports_invalid_data_source() {
-    let response = observe(HostObservation::default()).await;
+    let response = observe(Lookup::default()).await;
     assert_eq!(reported(&response.diagnostics), "");
     let state = seen(response.state.as_ref());
     assert_eq!(state, json!({"name": "a", "id": "1", "seen": "now"}));
     let unknown = |config| Ok(ThingModel { id: Value::Unknown, ..config }.into());
-    let response = observe(HostObservation { read: unknown }).await;
-    caught(&response.diagnostics, "`id` is still unknown after the operation");
+    let response = observe(Lookup { read: unknown }).await;
+    assert_violation(&response.diagnostics, "`id` is still unknown after the operation");
     assert_eq!(response.state, None);
     let bare = |config| {
         Ok(ThingModel { free: Value::Known(Datum::from("x")), id: "1".into(), ..config }.into())
     };
-    let response = observe(HostObservation { read: bare }).await;
-    caught(&response.diagnostics, "`free` does not have the type of the schema");
+    let response = observe(Lookup { read: bare }).await;
+    assert_violation(
+        &response.diagnostics,
+        "`free` does not have the type that the schema declares",
+    );
     assert_eq!(response.state, None);
-    let response = observe(HostObservation { read: |_| Err(diag("no answer")) }).await;
+    let response = observe(Lookup { read: |_| Err(diag("no answer")) }).await;
     assert_eq!(reported(&response.diagnostics), "error: no answer");
 }

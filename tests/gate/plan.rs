@@ -6,9 +6,9 @@ use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
 use crate::gate::client::{
-    caught, identity, object, plan, plan_of, private, reported, seen, stored, things,
+    assert_violation, identity, object, plan, plan_of, private, reported, seen, stored, things,
 };
-use crate::gate::rogue::{HostState, Thing, diag};
+use crate::gate::rogue::{PrivateData, Thing, diag};
 
 #[tokio::test]
 async fn completes_plan() {
@@ -38,7 +38,7 @@ async fn reports_invalid_plan() {
         for prior in [Json::Null, stored()] {
             let config = json!({"name": "a", "secret": "s"});
             let planned = plan(&service, plan_of(&config, &prior)).await;
-            caught(&planned.diagnostics, text);
+            assert_violation(&planned.diagnostics, text);
         }
     };
     let thing = |plan| Thing { plan, ..Thing::default() };
@@ -51,20 +51,23 @@ async fn reports_invalid_plan() {
         change.planned.zone = "not configured".into();
         none()
     });
-    // Of an update it is refused first, for the schema allows no change of it.
+    // Only a create is checked. An update would be refused earlier, because `zone` is immutable.
     let service = things(plan).await;
     let planned = self::plan(&service, plan_of(&json!({"name": "a"}), &Json::Null)).await;
-    caught(&planned.diagnostics, "`zone` was planned as neither the configured nor the stored");
+    assert_violation(
+        &planned.diagnostics,
+        "`zone` was planned as neither the configured nor the stored",
+    );
     let plan = thing(|change| {
         change.planned.secret = change.config.secret.clone();
         none()
     });
-    check(plan, "`secret` is write-only, but was to be stored").await;
+    check(plan, "`secret` is write-only, but would have been stored").await;
     let plan = thing(|change| {
         change.planned.free = Value::Known(Datum::from("a value without its type"));
         none()
     });
-    check(plan, "`free` does not have the type of the schema").await;
+    check(plan, "`free` does not have the type that the schema declares").await;
 }
 
 fn none() -> Diagnostics {
@@ -82,7 +85,10 @@ async fn refuses_unknown_replacement_path() {
     };
     let service = things(thing).await;
     let planned = plan(&service, plan_of(&json!({"name": "a"}), &stored())).await;
-    caught(&planned.diagnostics, "`timeouts.create` demands replacement, but does not exist");
+    assert_violation(
+        &planned.diagnostics,
+        "`timeouts.create` is marked as requiring replacement, but does not exist",
+    );
     // At create there is nothing to replace.
     let planned = plan(&service, plan_of(&json!({"name": "a"}), &Json::Null)).await;
     assert_eq!(reported(&planned.diagnostics), "");
@@ -104,7 +110,7 @@ async fn plans_nothing_after_error() {
 async fn names_path_of_invalid_value() {
     let service = things(Thing::default()).await;
     let planned = plan(&service, plan_of(&json!({"name": ""}), &Json::Null)).await;
-    assert_eq!(reported(&planned.diagnostics), "error: `name` has a wrong value");
+    assert_eq!(reported(&planned.diagnostics), "error: Invalid value for `name`");
     assert!(planned.diagnostics[0].attribute.is_some());
     let planned = plan(&service, plan_of(&json!({"name": "?"}), &Json::Null)).await;
     assert_eq!(reported(&planned.diagnostics), "");
@@ -153,8 +159,8 @@ async fn plans_replacement_twice() {
         plan: |change| {
             assert_eq!(
                 change.private,
-                HostState::default(),
-                "it is the private data of another object"
+                PrivateData::default(),
+                "the plan received the private data of the replaced object"
             );
             change.private.pin = "new".to_owned();
             none()
@@ -179,7 +185,7 @@ async fn explains_refused_change() {
     let service = things(Thing::default()).await;
     let prior = json!({"name": "a", "size": 3, "zone": "north", "id": "1", "seen": "before"});
     let planned = plan(&service, plan_of(&json!({"name": "a", "zone": "south"}), &prior)).await;
-    assert_eq!(reported(&planned.diagnostics), "error: `zone` cannot be changed");
+    assert_eq!(reported(&planned.diagnostics), "error: `zone` is immutable");
     let detail = &planned.diagnostics[0].detail;
     assert!(detail.contains("\"north\"") && detail.contains("Move over first."), "{detail}");
     assert_eq!(planned.planned_state, object(&prior));
@@ -195,7 +201,7 @@ async fn explains_refused_change() {
     };
     let service = things(thing).await;
     let planned = plan(&service, plan_of(&json!({"name": "a", "zone": "north"}), &prior)).await;
-    assert!(reported(&planned.diagnostics).starts_with("error: `zone` cannot be changed"));
+    assert!(reported(&planned.diagnostics).starts_with("error: `zone` is immutable"));
 }
 
 #[tokio::test]
@@ -212,8 +218,8 @@ async fn lists_steps_in_one_warning() {
     let planned = plan(&service, plan_of(&json!({"name": "a", "size": 5}), &stored())).await;
     assert_eq!(reported(&planned.diagnostics), warning);
     let detail = &planned.diagnostics[0].detail;
-    assert_eq!(detail, "1. restart engine, one host at a time, for `size`\n2. look again");
-    // The plan inside an apply, for which Terraform sends what the first plan made.
+    assert_eq!(detail, "1. restart engine, one host at a time: `size` changed\n2. look again");
+    // Terraform plans again during the apply, and sends the first plan's private data. The warning is not repeated.
     let mut again = plan_of(&json!({"name": "a", "size": 5}), &stored());
     again.planned_private = planned.planned_private;
     assert_eq!(reported(&plan(&service, again).await.diagnostics), "");

@@ -1,4 +1,4 @@
-//! What no operation may do to the others: panics, garbage, unknown types, stops, limits.
+//! Isolation of operations: panics, undecodable values, unknown types, cancellation and timeouts.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -19,7 +19,7 @@ use crate::gate::client::{
     apply, apply_of, configured, identity, object, plan, plan_of, private, reported, seen, serve,
     stored, things, unconfigured,
 };
-use crate::gate::rogue::{HostObservation, Loan, Rogue, Thing, applied_result, as_it_is, diag};
+use crate::gate::rogue::{Loan, Lookup, Rogue, Thing, applied_result, diag, unchanged};
 
 fn garbage() -> Option<pb::DynamicValue> {
     Some(pb::DynamicValue {
@@ -28,7 +28,7 @@ fn garbage() -> Option<pb::DynamicValue> {
     })
 }
 
-/// The diagnostics of each RPC that takes a type and values, with what it must keep.
+/// Calls each RPC that takes a type name and values, asserts that it preserves the stored data, and returns its diagnostics.
 async fn call_all(
     service: &Service<Rogue>,
     name: &str,
@@ -105,7 +105,7 @@ async fn call_all(
     all
 }
 
-/// The RPCs that take a type and no block, and so no garbage.
+/// Calls the RPCs that take a type name but no encoded object, and returns their diagnostics.
 async fn call_others(service: &Service<Rogue>, name: &str) -> Vec<(&'static str, String)> {
     let mut all = Vec::new();
     let type_name =
@@ -145,10 +145,10 @@ async fn keeps_state_after_panic() {
         upgrade: |_| panic!("upgrade"),
         ..Thing::default()
     };
-    let observation = HostObservation { read: |_| panic!("look") };
+    let lookup = Lookup { read: |_| panic!("look") };
     let loan =
         Loan { open: |_| panic!("open"), renew: || panic!("renew"), close: |_| panic!("close") };
-    let service = serve(thing, observation, loan).await;
+    let service = serve(thing, lookup, loan).await;
     let all = call_all(&service, "", &object).await;
     for (rpc, reported) in all.into_iter().chain(call_others(&service, "").await) {
         assert_eq!(reported, "error: The provider crashed in this operation", "{rpc}");
@@ -163,9 +163,9 @@ async fn keeps_state_after_panic() {
 
 #[tokio::test]
 async fn returns_invalid_state() {
-    let service = serve(Thing::default(), HostObservation::default(), Loan::default()).await;
+    let service = serve(Thing::default(), Lookup::default(), Loan::default()).await;
     for (rpc, reported) in call_all(&service, "", &|_| garbage()).await {
-        assert_eq!(reported, "error: The provider was sent a value that it cannot read", "{rpc}");
+        assert_eq!(reported, "error: The provider received a value that it cannot decode", "{rpc}");
     }
     let config = garbage();
     let request = pb::configure_provider::Request { config, ..Default::default() };
@@ -187,7 +187,7 @@ async fn keeps_private_data_but_not_identity() {
         ..Default::default()
     };
     let response = service.read_resource(Request::new(request.clone())).await.unwrap().into_inner();
-    let unreadable = "error: The private data of the object cannot be read";
+    let unreadable = "error: Cannot read the resource's private data";
     assert_eq!(reported(&response.diagnostics), unreadable);
     assert_eq!(response.private, "garbage");
     let request = pb::read_resource::Request { private: private("kept"), ..request };
@@ -204,7 +204,7 @@ async fn keeps_private_data_but_not_identity() {
 
 #[tokio::test]
 async fn keeps_state_of_unknown_type() {
-    let service = serve(Thing::default(), HostObservation::default(), Loan::default()).await;
+    let service = serve(Thing::default(), Lookup::default(), Loan::default()).await;
     let all = call_all(&service, "ha_nothing", &object).await;
     for (rpc, reported) in all.into_iter().chain(call_others(&service, "ha_nothing").await) {
         assert!(reported.starts_with("error: Unknown "), "{rpc}: {reported}");
@@ -213,7 +213,7 @@ async fn keeps_state_of_unknown_type() {
 
 #[tokio::test]
 async fn keeps_state_without_configuration() {
-    let service = unconfigured(Thing::default(), HostObservation::default(), Loan::default());
+    let service = unconfigured(Thing::default(), Lookup::default(), Loan::default());
     let all = call_all(&service, "", &object).await;
     for (rpc, reported) in all.into_iter().chain(call_others(&service, "").await) {
         // Validation needs no provider block.
@@ -271,7 +271,7 @@ async fn waits_for_call_before_its_task() {
     let service = configured(thing, lifecycle.clone()).await;
     let planned = json!({"name": "a", "size": 3, "id": "?", "seen": "?"});
     let request = apply_of(&json!({"name": "a"}), &Json::Null, &planned);
-    // On the one thread of this test the task of the call cannot run before the test waits.
+    // The test's runtime has one thread, so the call's task cannot run until the test yields.
     let mut call = pin!(apply(&service, request));
     assert!(is_pending(call.as_mut()).await);
     assert!(is_pending(pin!(lifecycle.idle())).await, "nothing waits for the mutation");
@@ -283,7 +283,7 @@ async fn is_pending<F: Future>(mut work: Pin<&mut F>) -> bool {
     poll_fn(|context| Poll::Ready(work.as_mut().poll(context).is_pending())).await
 }
 
-/// The limit of an operation, reported as its `seen`.
+/// Formats the operation's remaining time, which the test returns in the attribute `seen`.
 fn limit(context: &Context) -> String {
     format!("{}s", context.remaining().as_secs_f64().round())
 }
@@ -302,7 +302,7 @@ async fn applies_timeouts_of_object() {
             applied
         },
         delete: |object, context| {
-            let mut applied = as_it_is(object);
+            let mut applied = unchanged(object);
             applied.state.seen = limit(context).into();
             applied.diags = diag("inspect the limit");
             Deleted::Remains(applied)
@@ -337,9 +337,9 @@ async fn applies_timeouts_of_object() {
 async fn refuses_timeout_of_zero() {
     let service = things(Thing::default()).await;
     for (read, wanted) in [
-        ("0s", "error: `timeouts.read` has a wrong value"),
-        ("0", "error: `timeouts.read` has a wrong value"),
-        ("soon", "error: `timeouts.read` has a value that does not fit"),
+        ("0s", "error: Invalid value for `timeouts.read`"),
+        ("0", "error: Invalid value for `timeouts.read`"),
+        ("soon", "error: Invalid type or format of `timeouts.read`"),
         ("1ns", ""),
     ] {
         let request = pb::validate_resource_config::Request {

@@ -33,7 +33,7 @@ model! {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct HostState {
+pub(crate) struct PrivateData {
     pub(crate) pin: String,
 }
 
@@ -48,7 +48,7 @@ impl Provider for Rogue {
     }
 }
 
-/// A resource; [`Thing::default`] keeps all rules.
+/// A resource with replaceable operations. Those of [`Thing::default`] follow all rules.
 #[derive(Clone)]
 pub(crate) struct Thing {
     pub(crate) validate: fn() -> Diagnostics,
@@ -61,7 +61,7 @@ pub(crate) struct Thing {
     pub(crate) identify: fn(&ThingModel, Option<&ThingIdentity>) -> Option<ThingIdentity>,
     pub(crate) import: fn(ImportKey<ThingIdentity>) -> Result<Imported<Thing>, Diagnostics>,
     pub(crate) upgrade: fn(serde_json::Value) -> Result<serde_json::Value, Diagnostic>,
-    /// With it a create reports that it began, and then waits until it is cancelled.
+    /// If set, a create notifies this when it begins, and then waits until it is cancelled.
     pub(crate) waits: Option<Arc<Notify>>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn diag(text: &str) -> Diagnostics {
     Diagnostic::error(text, "for the test").into()
 }
 
-/// What apply reaches when it keeps the rules.
+/// Returns the result of an apply that follows the rules.
 pub(crate) fn applied_result(wanted: Wanted<Thing>) -> Applied<Thing> {
     let mut state = wanted.planned;
     if state.id.is_unknown() {
@@ -81,8 +81,8 @@ pub(crate) fn applied_result(wanted: Wanted<Thing>) -> Applied<Thing> {
     Applied { state, private: wanted.private, diags: Diagnostics::new() }
 }
 
-/// A stored object as it is.
-pub(crate) fn as_it_is(object: Object<Thing>) -> Applied<Thing> {
+/// Returns the stored object unchanged.
+pub(crate) fn unchanged(object: Object<Thing>) -> Applied<Thing> {
     Applied { state: object.state, private: object.private, diags: Diagnostics::new() }
 }
 
@@ -93,7 +93,7 @@ impl Default for Thing {
             plan: |_| Diagnostics::new(),
             protects: |_| Diagnostics::new(),
             create: |wanted, _| Created::Made(applied_result(wanted)),
-            read: |object| Read::Present(as_it_is(object)),
+            read: |object| Read::Present(unchanged(object)),
             update: |_, wanted, _| applied_result(wanted),
             delete: |_, _| Deleted::Gone(Diagnostics::new()),
             identify: |state, _| Some(ThingIdentity { name: state.name.clone() }),
@@ -103,7 +103,7 @@ impl Default for Thing {
                     ImportKey::Identity(identity) => identity.name,
                 };
                 let state = ThingModel { name, ..ThingModel::default() };
-                let object = Object { state, private: HostState::default(), identity: None };
+                let object = Object { state, private: PrivateData::default(), identity: None };
                 Ok(Imported { object, diags: Diagnostics::new() })
             },
             upgrade: Ok,
@@ -118,7 +118,7 @@ impl Resource for Thing {
     type Provider = Rogue;
     type Model = ThingModel;
     type Identity = ThingIdentity;
-    type Private = HostState;
+    type Private = PrivateData;
 
     fn validate(&self, _: &ThingModel) -> Diagnostics {
         (self.validate)()
@@ -176,12 +176,12 @@ impl Resource for Thing {
     }
 }
 
-/// A data source that gives what `read` makes of its arguments.
-pub(crate) struct HostObservation {
+/// A data source that returns the result of `read`.
+pub(crate) struct Lookup {
     pub(crate) read: fn(ThingModel) -> Result<Answer<ThingModel>, Diagnostics>,
 }
 
-impl Default for HostObservation {
+impl Default for Lookup {
     fn default() -> Self {
         Self {
             read: |config| Ok(ThingModel { id: "1".into(), seen: "now".into(), ..config }.into()),
@@ -189,7 +189,7 @@ impl Default for HostObservation {
     }
 }
 
-impl DataSource for HostObservation {
+impl DataSource for Lookup {
     const NAME: &'static str = "ha_look";
     type Provider = Rogue;
     type Model = ThingModel;

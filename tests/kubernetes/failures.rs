@@ -1,4 +1,4 @@
-//! Changes that do not serve: nothing more is changed, and what ran before comes back.
+//! Tests of rolling back a failed upgrade, and of repairing dead, hung and lost nodes.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use planner::kubernetes::{Arguments, Component};
+use planner::control_plane::{Arguments, Component};
 use terraform_provider_ha::engine::chain;
 
 use crate::kubernetes::local::Local;
@@ -17,7 +17,7 @@ use crate::support::relabeled::{digest, relabel};
 /// The line that the bad API server logs before it exits.
 const CAUSE: &str = "Error: failed to create listener";
 
-/// An API server that passes a dry start and then ends at once, on this host.
+/// Returns a wrapper script for the API server. On this host, it passes the dry run but exits at a real start.
 fn bad_on(host: &str, server: &Path) -> String {
     format!(
         "#!/bin/sh\ncase \"$*\" in */hosts/{host}/*--cert-dir=*) ;; */hosts/{host}/*) echo '{CAUSE}' >&2; exit 3 ;; esac\n\
@@ -26,14 +26,14 @@ fn bad_on(host: &str, server: &Path) -> String {
     )
 }
 
-/// The binaries as 1.34.5 below `release`, but for an API server that does not serve on b. The good one is returned.
+/// Writes the binaries as version 1.34.5 to `release`, with an API server that fails on b. Returns the path of a working API server.
 fn release(at: &Local) -> PathBuf {
     let to = at.root("release");
     let good = at.root("good");
     for dir in [&to, &good] {
         fs::create_dir_all(dir).unwrap();
     }
-    // The script leads to another binary, and is asked for its version by an agent without rights.
+    // The agent runs the script without privileges to read its version, so the wrapped binary must be accessible to all users.
     let top = good.parent().and_then(Path::parent).unwrap();
     fs::set_permissions(top, fs::Permissions::from_mode(0o755)).unwrap();
     let relabel = |binary: &str, to: &Path| {
@@ -53,7 +53,8 @@ fn release(at: &Local) -> PathBuf {
     server
 }
 
-/// How many nodes did not report at the same time that they are ready, at the worst moment, until it is asked to end.
+/// Polls `/readyz` of the nodes in a thread. Returns the flag that stops it, the highest number of nodes that were not ready at once,
+/// and the thread.
 fn watch(nodes: &[&str]) -> (Arc<AtomicBool>, Arc<AtomicUsize>, std::thread::JoinHandle<()>) {
     let (ends, worst) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let urls: Vec<_> = nodes.iter().map(|it| Local::url(it, "/readyz")).collect();
@@ -87,7 +88,7 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     watching.join().unwrap();
     assert_eq!(worst.load(Ordering::Relaxed), 1, "nodes that were away at the same time");
     let stopped = chain(done.stopped.as_ref().unwrap());
-    assert!(stopped.contains("b did not serve with the new settings"), "{stopped}");
+    assert!(stopped.contains("the new settings were rolled back on b because"), "{stopped}");
     let (_, quoted) = stopped.split_once("kube-apiserver on b logged").expect(&stopped);
     assert!(quoted.contains("failed to create listener"), "{stopped}");
     let steps: Vec<_> = done.steps.iter().map(|it| it.step.to_string()).collect();
@@ -113,7 +114,7 @@ async fn rolls_back_upgrade_that_does_not_serve() {
     assert_eq!(at.drift().await, Vec::<String>::new());
     assert!(!at.root("b").join("etc/kubernetes-prod/previous").exists());
 
-    // What no binary takes restarts nothing.
+    // An unknown flag is rejected before anything restarts.
     let before = at.processes();
     at.spec.api_server.arguments =
         Arguments::new(Component::ApiServer, vec!["--no-such-flag=1".to_owned()]).unwrap();
@@ -128,7 +129,7 @@ async fn recovers_dead_hung_and_lost_nodes() {
     let Some(mut at) = Local::new(&["a", "b"]).await else { return };
     let done = at.converge(false).await;
     Local::steps(&done);
-    // No process starts it again: its unit was stopped, and its disk is another.
+    // The node b loses all its processes and its disk.
     at.kill_all_of("b");
     fs::remove_dir_all(at.root("b")).unwrap();
     let done = at.converge(false).await;
@@ -136,7 +137,7 @@ async fn recovers_dead_hung_and_lost_nodes() {
     assert!(steps.iter().any(|it| it == "start the API server of the new node b"), "{steps:?}");
     at.is_ready().await;
 
-    // A file that an administrator has edited, and a certificate that an administrator has removed.
+    // An administrator edits a file and removes a certificate.
     let policy = at.root("a").join("etc/kubernetes-prod/audit-policy.yaml");
     fs::write(&policy, "edited").unwrap();
     fs::remove_file(at.root("b").join("etc/kubernetes-prod/pki/scheduler.crt")).unwrap();
@@ -152,10 +153,10 @@ async fn recovers_dead_hung_and_lost_nodes() {
     assert_eq!(at.drift().await, Vec::<String>::new());
     assert_eq!(at.processes(), before, "nothing restarts");
 
-    // It does not end when it is asked to, and does not answer.
+    // The frozen process neither responds nor exits on SIGTERM.
     at.freeze("a", "kube-scheduler");
     let done = at.converge(false).await;
     let steps = Local::steps(&done);
-    assert_eq!(steps, ["restart kube-scheduler on a, where it hangs"]);
+    assert_eq!(steps, ["restart kube-scheduler on a: it hangs or fails its health check"]);
     at.is_ready().await;
 }

@@ -1,29 +1,29 @@
-//! The life of a control plane of three nodes.
+//! The lifecycle of a control plane with three nodes: create, change, scale and destroy.
 
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use planner::kubernetes::{
+use planner::control_plane::{
     Arguments, Authorizer, Component, Jwt, Mapping, PodSecurity, SecretFile,
 };
 
 use crate::kubernetes::local::Local;
 
-/// A server that hangs up on everybody: as issuer and as webhook, of no use.
+/// Starts a server that closes every connection without a response. It stands in for a broken issuer or webhook.
 fn useless_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let at = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            // With unread data the connection would be reset, and tried again.
+            // Read first: closing with unread data would reset the connection, and the client would retry.
             let _ = stream.read(&mut [0; 16_384]);
         }
     });
     at
 }
 
-/// An issuer that is down.
+/// Returns the settings of an OIDC issuer at this address.
 fn issuer(at: SocketAddr) -> Jwt {
     let claim = |claim: &str, prefix: &str| Mapping::Claim {
         claim: claim.to_owned(),
@@ -44,7 +44,7 @@ fn issuer(at: SocketAddr) -> Jwt {
     }
 }
 
-/// Credentials for a webhook there.
+/// Returns a kubeconfig for a webhook at this address.
 fn kubeconfig(at: SocketAddr) -> SecretFile {
     let text = format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: a\n\
@@ -55,7 +55,8 @@ fn kubeconfig(at: SocketAddr) -> SecretFile {
     SecretFile { version: 1, content: Some(text) }
 }
 
-/// It is down, and refuses whatever neither Node nor RBAC allows: administrators get in all the same.
+/// Returns a webhook authorizer that denies on failure. While it is down, only Node and RBAC allow requests, which suffices for
+/// administrators.
 fn authorizer(at: SocketAddr) -> Authorizer {
     Authorizer {
         name: "policy".parse().unwrap(),
@@ -71,7 +72,7 @@ fn authorizer(at: SocketAddr) -> Authorizer {
 #[tokio::test(flavor = "multi_thread")]
 async fn creates_changes_and_destroys_three_nodes() {
     let Some(mut at) = Local::new(&["a", "b", "c"]).await else { return };
-    // No request waits for a webhook that is gone.
+    // No request may wait for a webhook that is down.
     let useless = useless_server();
     at.spec.audit.as_mut().unwrap().webhook = Some(kubeconfig(useless));
     at.spec.authorizers = vec![authorizer(useless)];
@@ -82,12 +83,12 @@ async fn creates_changes_and_destroys_three_nodes() {
     Local::steps(&done);
     at.is_ready().await;
     assert_eq!(at.drift().await, Vec::<String>::new());
-    assert_eq!(at.converge(false).await.steps.len(), 0, "it is as specified");
+    assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
     let count = |program: &str| at.processes().iter().filter(|it| it.1 == program).count();
     let programs = Component::ALL.iter().map(|it| count(it.program())).collect::<Vec<_>>();
     assert_eq!(programs, [3, 3, 3]);
 
-    // Only what is concerned restarts.
+    // Only the affected component restarts.
     let before: Vec<_> = at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
     at.spec.scheduler.arguments =
         Arguments::new(Component::Scheduler, vec!["--v=1".to_owned()]).unwrap();
@@ -96,12 +97,12 @@ async fn creates_changes_and_destroys_three_nodes() {
     let after: Vec<_> = at.processes().into_iter().filter(|it| it.1 != "kube-scheduler").collect();
     assert_eq!(before, after);
 
-    // Nothing restarts for an issuer, and while it is down certificates are accepted as before: by those that read it while
-    // they run, and by the new node, which starts with it.
+    // Adding an issuer restarts nothing. While the issuer is down, client certificates still work, both on API servers that reload the
+    // file and on the new node, which starts with it.
     let before = at.processes();
     at.spec.jwt = vec![issuer(useless)];
     let done = at.converge(false).await;
-    assert_eq!(Local::steps(&done)[0], "rewrite the files of the control plane on a, b, c");
+    assert_eq!(Local::steps(&done)[0], "update the control plane's files on a, b, c");
     assert_eq!(at.processes(), before);
     assert_eq!(at.drift().await, Vec::<String>::new());
     at.is_ready().await;

@@ -1,4 +1,4 @@
-//! Clients that never pause, behind a small load balancer that follows `/readyz`.
+//! Continuous API requests through a small load balancer that checks `/readyz`.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::local::Local;
 
-/// Each asks ten times a second; the last connects again each time.
+/// The number of clients. Each sends ten requests per second, and the last one reconnects for every request.
 const CLIENTS: usize = 5;
 const PERIOD: Duration = Duration::from_millis(100);
-/// Between two looks of the load balancer at an API server, and for one of them on a machine that has more to do.
+/// The pause between two health checks of the load balancer. `CHECK` is the timeout of a check, long enough for a busy machine.
 const PAUSE: Duration = Duration::from_millis(250);
 const CHECK: Duration = Duration::from_secs(2);
-/// A client of Kubernetes tries again what was not begun, a few times.
+/// The maximum number of attempts. Like Kubernetes clients, these clients retry a request that the server did not begin to process.
 const TRIES: usize = 3;
 
 /// An API server, as the load balancer sees it.
@@ -31,39 +31,39 @@ struct Backend {
     is_ready: AtomicBool,
 }
 
-/// Until it is ended, or dropped.
+/// The running clients and load balancer. They stop at [`Load::end`], or when this is dropped.
 pub(crate) struct Load {
     ends: CancellationToken,
-    /// Clients end first: whom they ask is there until then.
+    /// The token that stops the clients. They stop first, so that the load balancer serves their last requests.
     asks: CancellationToken,
     clients: Vec<JoinHandle<Reported>>,
     absence: Arc<Mutex<Absence>>,
     answered: Arc<AtomicUsize>,
 }
 
-/// What the load balancer has seen.
+/// The outages that the load balancer observed.
 #[derive(Clone, Copy, Debug, Default)]
 struct Absence {
-    /// API servers that were away at the same time.
+    /// The highest number of API servers that were not ready at the same time.
     worst: usize,
-    /// The longest time in which all were.
+    /// The longest time in which no API server was ready.
     longest: Duration,
 }
 
-/// What clients have seen.
+/// The results that the clients observed.
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
     answered: usize,
-    /// Asked once more on another connection, since the server that goes away has reported so.
+    /// The number of retries on a new connection after a server announced its shutdown.
     again: usize,
     pub(crate) failed: Vec<String>,
-    /// That one request took.
+    /// The duration of the slowest request.
     pub(crate) longest: Duration,
     absence: Absence,
 }
 
 impl Load {
-    /// 50 requests a second, half of which write.
+    /// Starts sending 50 requests per second, half of which are writes.
     pub(crate) async fn begin(at: &Local) -> Self {
         let (ends, absence) = (CancellationToken::new(), Arc::<Mutex<Absence>>::default());
         let (asks, answered) = (ends.child_token(), Arc::<AtomicUsize>::default());
@@ -85,7 +85,7 @@ impl Load {
         Self { ends, asks, clients, absence, answered }
     }
 
-    /// Continues until so many requests more were answered: what was changed may have been quick.
+    /// Waits until this many more requests have been answered. A quick change may otherwise see too few requests.
     pub(crate) async fn await_answers(&self, more: usize) {
         let until = self.answered.load(Ordering::Relaxed) + more;
         while self.answered.load(Ordering::Relaxed) < until {
@@ -93,7 +93,7 @@ impl Load {
         }
     }
 
-    /// What all of them have seen.
+    /// Stops the clients and returns their combined results.
     pub(crate) async fn end(mut self) -> Reported {
         self.asks.cancel();
         let mut all = Reported { absence: *self.absence.lock().unwrap(), ..Reported::default() };
@@ -115,7 +115,7 @@ impl Drop for Load {
 }
 
 impl Reported {
-    /// No request failed, and the API servers went away one at a time.
+    /// Asserts that no request failed, and that at most one API server was unavailable at a time.
     #[track_caller]
     pub(crate) fn is_flawless(&self, at_least: usize) {
         eprintln!("{} answered, {} again, longest {:?}", self.answered, self.again, self.longest);
@@ -124,13 +124,13 @@ impl Reported {
         assert!(self.absence.worst <= 1 && self.without_any().is_zero(), "{self:?}");
     }
 
-    /// The longest time in which no API server was ready, as far as an observation every 250 ms can determine.
+    /// Returns the longest time in which no API server was ready, sampled every 250 ms.
     pub(crate) fn without_any(&self) -> Duration {
         self.absence.longest
     }
 }
 
-/// All are asked at the same time, so that no node counts as away who came back before another went.
+/// Checks the backends in a loop. All are checked concurrently, so that two consecutive outages do not count as simultaneous.
 async fn follow(backends: Arc<Vec<Backend>>, absence: Arc<Mutex<Absence>>) {
     let mut since = None;
     loop {
@@ -151,7 +151,7 @@ async fn follow(backends: Arc<Vec<Backend>>, absence: Arc<Mutex<Absence>>) {
     }
 }
 
-/// As anybody may ask.
+/// Requests `/readyz` anonymously.
 async fn is_ready(at: SocketAddr) -> Option<bool> {
     let stream = TcpStream::connect(at).await.ok()?;
     let api = Api::open(stream, at.ip(), &Credentials::none().ok()?).await.ok()?;
@@ -167,7 +167,7 @@ async fn balance(listener: TcpListener, backends: Arc<Vec<Backend>>) {
         tokio::spawn(async move {
             let candidates = (0..backends.len()).map(|it| &backends[(next + it) % backends.len()]);
             for backend in candidates.filter(|it| it.is_ready.load(Ordering::Relaxed)) {
-                // One that refuses has only just gone.
+                // A backend that refuses the connection has stopped since its last check, so try the next.
                 if let Ok(mut server) = TcpStream::connect(backend.at).await {
                     let _ = copy_bidirectional(&mut client, &mut server).await;
                     return;
@@ -235,7 +235,7 @@ impl Client {
     }
 }
 
-/// As clients of Kubernetes judge: the server has reported that it goes, or has gone before it was asked.
+/// Returns true if a Kubernetes client would retry: the server announced its shutdown, or closed before the request was sent.
 fn was_not_begun(error: &CallError) -> bool {
     match error {
         CallError::Status { status, .. } => status.as_u16() == 429,

@@ -1,4 +1,4 @@
-//! Directories that stand for hosts, with a member of etcd on one of them.
+//! A test environment of local hosts, which are directories, with an etcd member on one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,22 +13,22 @@ use harness::processes::gogc;
 use host::{Hosts, Target, Transport};
 use planner::Kind;
 use planner::artifacts::{Project, Source};
-use planner::etcd as etcd_domain;
-use planner::host::{Metrics, Placement};
-use planner::kubernetes::{
+use planner::control_plane::{
     Admission, Audit, Desired, Encryption, Environment, Etcd, Extras, Observed, Spec, Step,
     TlsVersion,
 };
+use planner::etcd as etcd_domain;
+use planner::host::{Metrics, Placement};
 use planner::name::OnDestroy;
 use planner::pki::CertificateSpec;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, json};
 use tempfile::TempDir;
-use terraform_provider_ha::actions::etcd::{self, EtcdCluster};
-use terraform_provider_ha::actions::kubernetes::{
+use terraform_provider_ha::actions::control_plane::{
     ADMINISTRATORS, Access, ControlPlane, HostLayout, HostObservation, KIND, Report, RunConfig,
     drift, issue, observe_all, status,
 };
+use terraform_provider_ha::actions::etcd::{self, EtcdCluster};
 use terraform_provider_ha::actions::programs::{By, ChecksumFiles, Programs};
 use terraform_provider_ha::actions::{OwnedResource, former_key};
 use terraform_provider_ha::engine::{
@@ -42,14 +42,14 @@ const ETCD: &str = "3.6.16";
 const NAMES: [&str; 6] = ["etcd", "a", "b", "c", "d", "front"];
 const ID: &str = "6f1d2a34-0000-4000-8000-000000000001";
 
-/// All that runs there ends when this is dropped.
+/// Local hosts with an etcd cluster and the spec of a control plane. Dropping it kills all their processes.
 pub(crate) struct Local {
     directory: TempDir,
     hosts: Arc<Hosts>,
     pub(crate) programs: PathBuf,
     etcd_programs: PathBuf,
     etcd: etcd::Access,
-    /// The spec, to be edited.
+    /// The desired control plane. Tests edit it between runs.
     pub(crate) spec: Spec,
     pub(crate) extra_sans: Vec<String>,
     prior: Vec<String>,
@@ -57,12 +57,12 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// With an etcd cluster that runs. None: there are no binaries, and that is reported.
+    /// Creates the environment and starts etcd. Returns `None` and prints a notice if the binaries are missing.
     pub(crate) async fn new(nodes: &[&str]) -> Option<Self> {
         Self::with_version(VERSION, nodes).await
     }
 
-    /// The same for another version than the usual one.
+    /// Creates the environment for another Kubernetes version than [`VERSION`].
     pub(crate) async fn with_version(version: &str, nodes: &[&str]) -> Option<Self> {
         let (programs, etcd_programs) = (binaries("kubernetes", version)?, binaries("etcd", ETCD)?);
         let agents = Some(agents_made_of(agent()));
@@ -93,7 +93,7 @@ impl Local {
         self.directory.path().join("hosts").join(node)
     }
 
-    /// One of its own for each test process, below those of other tests.
+    /// Returns the loopback address of a node. It is derived from the process ID, so that concurrent tests do not collide.
     pub(crate) fn placement(node: &str) -> Placement {
         let [.., high, low] = std::process::id().to_be_bytes();
         let number = NAMES.iter().position(|it| *it == node).unwrap() + 10;
@@ -223,7 +223,7 @@ impl Local {
         }
     }
 
-    /// Wanted hosts, and those that were wanted before.
+    /// Returns the layouts and targets of the desired nodes and of the former nodes.
     fn layouts(
         &self,
         run_config: &RunConfig,
@@ -252,14 +252,14 @@ impl Local {
         Fleet::new(Arc::clone(&self.hosts), targets, "control_plane-prod")
     }
 
-    /// Achieves the spec, or the end of it.
-    pub(crate) async fn converge(&mut self, leaves: bool) -> Converged<Observed, Step> {
+    /// Converges the hosts to the spec, or destroys the control plane if `destroys` is true.
+    pub(crate) async fn converge(&mut self, destroys: bool) -> Converged<Observed, Step> {
         let run_config = self.run_config();
         let (layouts, targets) = self.layouts(&run_config);
         let boots = targets.keys().cloned().collect();
         let (mut fleet, mut etcd) = (self.fleet(targets), self.etcd_fleet());
         fleet.lock(&boots, Instant::now() + Duration::from_secs(30)).await.unwrap();
-        let mut world = ControlPlane::new(&mut fleet, &mut etcd, run_config, layouts, leaves);
+        let mut world = ControlPlane::new(&mut fleet, &mut etcd, run_config, layouts, destroys);
         let done = converge(&mut world, &run(true)).await;
         for it in &done.steps {
             eprintln!("{:>7.2?} {}", it.took, it.step);
@@ -276,7 +276,7 @@ impl Local {
         done
     }
 
-    /// The steps that it took to come to the spec.
+    /// Asserts that the run completed, and returns the texts of its steps.
     #[track_caller]
     pub(crate) fn steps(done: &Converged<Observed, Step>) -> Vec<String> {
         let why = done.stopped.as_ref().map(|it| chain(it));
@@ -295,7 +295,7 @@ impl Local {
         (run_config, layouts, observations)
     }
 
-    /// What an apply would repair.
+    /// Returns the drift that an apply would repair.
     pub(crate) async fn drift(&self) -> Vec<String> {
         let (run_config, layouts, observations) = self.observations().await;
         drift(&run_config, &layouts, &observations)
@@ -313,7 +313,7 @@ impl Local {
         }
     }
 
-    /// Of an administrator.
+    /// Issues credentials for an administrator.
     pub(crate) async fn credentials(&self) -> Credentials {
         let (_, targets) = self.layouts(&self.run_config());
         let (fleet, access) = (self.fleet(targets), self.access().await);
@@ -328,7 +328,7 @@ impl Local {
         status(&self.fleet(targets), &access, Instant::now() + Duration::from_secs(20)).await
     }
 
-    /// Waits until all serve and a component leads: a lease that no component gave back runs out after 15 s.
+    /// Waits until all API servers are ready and the components have leaders. A lease that was not released expires after 15 s.
     pub(crate) async fn is_ready(&self) -> Report {
         let by = Instant::now() + Duration::from_mins(1);
         loop {
@@ -341,15 +341,15 @@ impl Local {
         }
     }
 
-    /// Where the API server of a node answers.
+    /// Returns the URL of a path on a node's API server.
     pub(crate) fn url(node: &str, path: &str) -> String {
         format!("https://{}:6443{path}", Self::placement(node).address)
     }
 
-    /// All that runs on a host dies, also what would start it again, and what connects to it.
+    /// Kills all processes of a host, including the supervisors and the agent.
     pub(crate) fn kill_all_of(&self, host: &str) {
         for (pid, _) in processes_of(&format!("{}/", self.root(host).display())) {
-            // It may have ended on its own.
+            // The process may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
         for (pid, _) in processes_of(&format!("{}\0", self.root(host).display())) {
@@ -357,13 +357,13 @@ impl Local {
         }
     }
 
-    /// It stays where it is, and does nothing any more.
+    /// Suspends a program on a host with SIGSTOP.
     pub(crate) fn freeze(&self, host: &str, program: &str) {
         let found = self.processes().into_iter().find(|it| it.0 == host && it.1 == program);
         kill_process(Pid::from_raw(found.unwrap().2).unwrap(), Signal::STOP).unwrap();
     }
 
-    /// What runs of binaries below the hosts: the host, the binary and the process.
+    /// Returns the host, program name and process ID of each process whose binary is on one of the hosts.
     pub(crate) fn processes(&self) -> Vec<(String, String, i32)> {
         let hosts = format!("{}/", self.directory.path().join("hosts").display());
         let program = |(pid, line): (Pid, String)| {
@@ -378,7 +378,7 @@ impl Local {
     }
 }
 
-/// Those whose command line has this text, with it.
+/// Returns the ID and command line of each process whose command line contains this text.
 fn processes_of(text: &str) -> Vec<(Pid, String)> {
     let process = |entry: std::fs::DirEntry| {
         let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
@@ -392,7 +392,7 @@ fn processes_of(text: &str) -> Vec<(Pid, String)> {
 impl Drop for Local {
     fn drop(&mut self) {
         let hosts = format!("{}/", self.directory.path().join("hosts").display());
-        // Also what starts them again.
+        // This includes the supervisors, which would restart the services.
         for (pid, _) in processes_of(&hosts) {
             let _ = kill_process(pid, Signal::KILL);
         }
@@ -452,7 +452,7 @@ fn spec() -> Spec {
         tls_cipher_suites: None,
         metrics: Metrics::Loopback,
         kms: None,
-        rotations: planner::kubernetes::Generations::default(),
+        rotations: planner::control_plane::Generations::default(),
         manages_ca: false,
         trusts_previous_account_key: true,
         serving_certificates: Vec::new(),

@@ -1,15 +1,15 @@
-//! Every minor that the provider knows takes what is rendered for it, and follows the one before.
+//! Tests that every supported Kubernetes minor version accepts the rendered settings, and can be upgraded to from the previous one.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use harness::binaries::binaries;
-use planner::kubernetes::{Component, MINORS, OptionKind, TlsVersion, check_option};
+use planner::control_plane::{Component, MINORS, OptionKind, TlsVersion, check_option};
 
 use crate::kubernetes::local::Local;
 
-/// The version that `tests/tools` pins for a minor.
+/// Returns the version that `tests/tools` pins for a minor version.
 fn pinned(minor: u16) -> String {
     let root = env!("CARGO_MANIFEST_DIR");
     let module = format!("{root}/tests/tools/kubernetes/1.{minor}/go.mod");
@@ -19,8 +19,8 @@ fn pinned(minor: u16) -> String {
     version.unwrap().to_owned()
 }
 
-/// It serves as this version, and no component has reported that a flag will go.
-async fn is_well(at: &Local, version: &str) {
+/// Asserts that all nodes serve this version without drift, and that no component logged a deprecated flag.
+async fn assert_healthy(at: &Local, version: &str) {
     let report = at.is_ready().await;
     for (name, node) in &report.nodes {
         assert_eq!(node.version.as_deref(), Some(version), "{name}");
@@ -35,11 +35,11 @@ async fn is_well(at: &Local, version: &str) {
     }
 }
 
-/// Plans refuse none of the flags and feature gates that the binaries list.
-fn are_options_known(programs: &Path, version: &str) {
+/// Asserts that a plan accepts every flag and feature gate that the binaries list in their help.
+fn assert_options_known(programs: &Path, version: &str) {
     let check = |kind, name: &str| {
         let found = check_option(kind, name, version.parse().ok());
-        assert!(found.is_ok(), "src/domain/kubernetes/options.txt: {found:?}");
+        assert!(found.is_ok(), "crates/planner/src/control_plane/options.txt: {found:?}");
     };
     for component in Component::ALL {
         let help = Command::new(programs.join(component.program())).arg("--help").output().unwrap();
@@ -69,14 +69,14 @@ async fn starts_newest_minor() {
     let version = pinned(MINORS.last().unwrap().number);
     let Some(mut at) = Local::with_version(&version, &["a"]).await else { return };
     Local::steps(&at.converge(false).await);
-    is_well(&at, &version).await;
-    // The flags that are rendered instead of others.
+    assert_healthy(&at, &version).await;
+    // These settings render other flags than the defaults do.
     at.spec.anonymous_paths.clear();
     at.spec.tls_min_version = TlsVersion::V13;
     at.spec.audit = None;
     at.spec.admission.disabled.insert("EventRateLimit".parse().unwrap());
     Local::steps(&at.converge(false).await);
-    is_well(&at, &version).await;
+    assert_healthy(&at, &version).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,9 +86,9 @@ async fn upgrades_through_every_minor() {
     let Some(mut at) = Local::with_version(&versions[0], &["a"]).await else { return };
     for version in &versions {
         let Some(programs) = binaries("kubernetes", version) else { return };
-        are_options_known(&programs, version);
+        assert_options_known(&programs, version);
         (at.programs, at.spec.version) = (programs, version.parse().unwrap());
         Local::steps(&at.converge(false).await);
-        is_well(&at, version).await;
+        assert_healthy(&at, version).await;
     }
 }

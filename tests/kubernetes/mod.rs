@@ -1,7 +1,7 @@
-//! Control planes of real Kubernetes on real etcd, on local hosts: what the actions achieve, without any engine.
+//! Tests of the control plane's actions with real Kubernetes and etcd on local hosts, without Terraform or OpenTofu.
 //!
-//! Without the binaries (`scripts/lab-binaries`) the tests are left out with a word about it; where the environment variable
-//! CI is set they fail.
+//! Without the binaries (`scripts/lab-binaries`) the tests print a notice and are skipped, or fail if the environment variable CI is
+//! set.
 
 mod load;
 mod local;

@@ -1,11 +1,11 @@
-//! Clients notice nothing of what is changed.
+//! Tests that rolling changes cause no failed client requests.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
 
 use clients::kubernetes::Api;
 use harness::binaries::binaries;
-use planner::kubernetes::{Arguments, Component};
+use planner::control_plane::{Arguments, Component};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use time::OffsetDateTime;
 use tokio::net::TcpStream;
@@ -15,14 +15,14 @@ use crate::kubernetes::load::Load;
 use crate::kubernetes::local::Local;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
-/// No address of any node.
+/// An address that no node has.
 const OTHER: &str = "203.0.113.9";
 
-/// Three nodes behind the load balancer.
+/// Creates a control plane of three nodes whose endpoint is the load balancer.
 async fn served() -> Option<Local> {
     let mut at = Local::new(&NODES).await?;
     at.spec.endpoint = format!("{}:6443", Local::placement("front").address).parse().unwrap();
-    // More than twice what the load balancer needs to notice.
+    // More than twice the time that the load balancer needs to notice a shutdown.
     at.spec.shutdown_delay = Duration::from_secs(3);
     let done = at.converge(false).await;
     Local::steps(&done);
@@ -45,13 +45,13 @@ async fn serves_during_change_of_arguments_and_certificates() {
     at.extra_sans = vec![OTHER.to_owned()];
     let done = at.converge(false).await;
     assert_eq!(restarts(&Local::steps(&done)), 0);
-    until_all_are_called(&at, OTHER).await;
+    until_certificates_cover(&at, OTHER).await;
     load.await_answers(50).await;
     load.end().await.is_flawless(50);
     assert_eq!(at.processes(), before, "nothing restarts");
     assert_eq!(at.drift().await, Vec::<String>::new());
 
-    // No client trusts any of them any more, and still nothing has to restart.
+    // Even expired serving certificates are replaced without a restart.
     for node in NODES {
         expire(&at, node);
     }
@@ -64,7 +64,7 @@ async fn serves_during_change_of_arguments_and_certificates() {
     assert_eq!(at.drift().await, Vec::<String>::new());
 }
 
-/// Puts a certificate that has expired in the place of that of an API server, for the key next to it.
+/// Replaces the serving certificate of an API server with an expired one for the same key.
 fn expire(at: &Local, node: &str) {
     let pki = at.root(node).join("etc/kubernetes-prod/pki");
     let read = |file: &str| fs::read_to_string(pki.join(file)).unwrap();
@@ -87,13 +87,13 @@ async fn serves_during_minor_upgrade() {
     (at.programs, at.spec.version) = (later, "1.35.4".parse().unwrap());
     let done = at.converge(false).await;
     load.end().await.is_flawless(500);
-    // API servers, and then the two that follow them.
+    // Each node has one restart step for its API server, and one for its controller manager and scheduler.
     assert_eq!(restarts(&Local::steps(&done)), 6);
     let report = at.is_ready().await;
     let versions: Vec<_> = report.nodes.values().map(|it| it.version.clone()).collect();
     assert_eq!(versions, vec![Some("1.35.4".to_owned()); 3]);
     assert_eq!(at.drift().await, Vec::<String>::new());
-    assert_eq!(at.converge(false).await.steps.len(), 0, "it is as specified");
+    assert_eq!(at.converge(false).await.steps.len(), 0, "a second run performs steps");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,7 +104,7 @@ async fn serves_during_rotation_of_keys() {
     (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
     let done = at.converge(false).await;
     load.end().await.is_flawless(500);
-    // API servers for three phases, controller managers for two.
+    // The API servers restart in three phases, and the controller managers in two.
     assert_eq!(restarts(&Local::steps(&done)), 15);
     assert_eq!(at.drift().await, Vec::<String>::new());
 }
@@ -113,8 +113,8 @@ fn restarts(steps: &[String]) -> usize {
     steps.iter().filter(|it| it.starts_with("restart ")).count()
 }
 
-/// Waits until every API server shows a certificate with this address.
-async fn until_all_are_called(at: &Local, address: &str) {
+/// Waits until every API server presents a certificate that covers this address.
+async fn until_certificates_cover(at: &Local, address: &str) {
     let (credentials, by) = (at.credentials().await, Instant::now() + Duration::from_secs(90));
     for server in at.access().await.nodes.into_values() {
         loop {

@@ -1,8 +1,8 @@
-//! The agents that travel to the hosts of a lab.
+//! The agent binaries for lab hosts.
 
 use host::Binaries;
 
-/// Those that `scripts/stage lab` builds: HA_AGENT_DIRECTORY names where they are.
+/// Returns the agents that `scripts/stage lab` builds, from `HA_AGENT_DIRECTORY`.
 pub(crate) fn agent_binaries() -> Binaries {
     Binaries::find().expect("`make lab` builds the agent and sets HA_AGENT_DIRECTORY")
 }

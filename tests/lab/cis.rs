@@ -1,4 +1,4 @@
-//! The CIS benchmark by kube-bench, with the commands and the result of the security guide.
+//! A run of the CIS benchmark with kube-bench, compared with the commands and the result in the security guide.
 
 use std::env;
 

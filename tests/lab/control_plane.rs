@@ -1,4 +1,4 @@
-//! A control plane on real hosts: what no local host can show, for it has no systemd, no users, and no name of its own.
+//! A test of a control plane on real hosts. It covers what local hosts lack: systemd, service users and host names.
 
 use std::time::Duration;
 use std::{fs, thread};
@@ -42,7 +42,7 @@ fn runs_under_systemd() {
     assert!(on.on.lab.ssh(1, &metrics).contains("etcd_server_has_leader 1"));
     takes_snapshot_in_sandbox(&on);
 
-    // One at a time, by the name of its host the leader last, and as graceful as it is meant to be.
+    // A scheduler change restarts only the scheduler. During a rolling restart, one API server is always ready.
     let pids = on.pids(1);
     on.spec(&[("a", 0), ("b", 1)], "scheduler = { extra_args = [\"--v=1\"] }");
     on.on.at.apply_until_clean();
@@ -63,7 +63,7 @@ fn runs_under_systemd() {
         assert!(on.on.lab.ssh(1, &metrics).contains("Forbidden"), "open, and not anonymously");
     }
 
-    // What systemd starts needs no administrator.
+    // systemd starts the components after a power loss, without an apply.
     on.on.lab.cut_power(1);
     on.on.lab.start(1);
     on.until_ready(1);
@@ -82,7 +82,7 @@ fn runs_under_systemd() {
     }
 }
 
-/// The service takes one by its schedule: those of an apply are taken outside it.
+/// Waits for a scheduled snapshot. Snapshots of an apply would not test the service's sandbox, because they are taken outside it.
 fn takes_snapshot_in_sandbox(on: &ControlPlaneEnv) {
     let backup = r#"resource "ha_etcd_backup" "this" {
       name       = "x"
@@ -101,7 +101,7 @@ fn takes_snapshot_in_sandbox(on: &ControlPlaneEnv) {
     fs::remove_file(on.on.at.path("backup.tf")).unwrap();
 }
 
-/// Nothing runs, and no key is where it was.
+/// Asserts that the host has no control plane process, unit or key.
 #[track_caller]
 fn is_bare(on: &ControlPlaneEnv, host: usize) {
     let left = on.on.lab.ssh(

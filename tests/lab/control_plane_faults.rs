@@ -1,4 +1,4 @@
-//! A control plane on real hosts while its leaders die, its hosts are lost, and those who work on it are ended.
+//! Tests of a control plane on real hosts with killed leaders, lost hosts and interrupted applies.
 
 use std::time::Duration;
 
@@ -7,32 +7,32 @@ use harness::lab::control_plane::ControlPlaneEnv;
 use harness::processes::until_within;
 use harness::run::Run;
 
-use crate::during::{Kills, LIMIT, during, interrupt, killed_after_steps};
+use crate::running_apply::{Kills, LIMIT, during, interrupt, killed_after_steps};
 
 const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 const ABD: [(&str, usize); 3] = [("a", 0), ("b", 1), ("d", 3)];
 const CONTROLLERS: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
 
-/// A lease runs out after 15 s, and is asked for every 2 s.
+/// The time limit for a new leader. A lease expires after 15 s, and candidates retry every 2 s.
 const TAKEOVER: Duration = Duration::from_secs(40);
 
-/// The component that leads: the name of a host, `_`, and an id of the process, as it is in etcd.
+/// Reads the holder of a component's lease from etcd: a host name, `_` and the ID of the process.
 fn holder(on: &ControlPlaneEnv, component: &str) -> Option<String> {
     let key = format!("/registry/leases/kube-system/{component}");
     let found = on.on.etcdctl_of("store", 0, &["get", "--print-value-only", &key]).ok()?;
     let mut words = found.split(|it: char| !(it.is_ascii_alphanumeric() || "_-".contains(it)));
-    let is_it = |it: &&str| it.starts_with('h') && it.get(2..3) == Some("_");
-    words.find(is_it).map(str::to_owned)
+    let is_holder = |it: &&str| it.starts_with('h') && it.get(2..3) == Some("_");
+    words.find(is_holder).map(str::to_owned)
 }
 
-/// The host of the component that leads.
+/// Returns the host of a component's leader.
 #[track_caller]
 fn leader(on: &ControlPlaneEnv, component: &str) -> usize {
     let held = until_within(TAKEOVER, "a component leads", || holder(on, component));
     held[1..2].parse().unwrap()
 }
 
-/// When the API server of a host was started, by the clock that all of them share.
+/// Returns the start time of a host's API server, on the monotonic clock that all hosts share.
 fn started(on: &ControlPlaneEnv, host: usize) -> u64 {
     on.shown(host, "kube-apiserver", "ExecMainStartTimestampMonotonic").parse().unwrap()
 }
@@ -47,7 +47,7 @@ fn survives_loss_of_leaders_and_hosts() {
     on.spec(&ABC, "shutdown_delay = \"1s\"");
     on.on.at.apply_until_clean();
 
-    // Another takes over from who is killed, though systemd starts that one again.
+    // The lease of a killed leader passes to another process, even though systemd restarts the killed one.
     for component in CONTROLLERS {
         let before = holder(&on, component).unwrap();
         let host = leader(&on, component);
@@ -56,7 +56,7 @@ fn survives_loss_of_leaders_and_hosts() {
         until_within(TAKEOVER, &format!("another {component} leads"), taken);
     }
 
-    // The leader comes last.
+    // The leader's host restarts last.
     let last = leader(&on, "kube-controller-manager");
     on.spec(&ABC, "shutdown_delay = \"2s\"");
     on.on.at.apply_until_clean();
@@ -64,7 +64,7 @@ fn survives_loss_of_leaders_and_hosts() {
     order.sort_by_key(|it| started(&on, *it));
     assert_eq!(order[2], last, "{order:?}");
 
-    // A run that is interrupted ends its step, and the next continues.
+    // An interrupted apply finishes its step, and the next apply continues.
     on.spec(&ABC, "shutdown_delay = \"3s\"");
     let running = during(&on.on.at, "restart kube-apiserver");
     interrupt(&running);
@@ -74,7 +74,7 @@ fn survives_loss_of_leaders_and_hosts() {
     on.on.at.apply_until_clean();
     assert_eq!(ready(&on, &[0, 1, 2]), 3);
 
-    // A host is gone for good: another takes its place, and then the new one leaves.
+    // A lost host is replaced. Then its replacement is lost too, and is removed.
     on.on.lab.cut_power(2);
     on.spec(&ABD, "shutdown_delay = \"3s\"");
     on.on.at.apply_until_clean();
@@ -85,12 +85,12 @@ fn survives_loss_of_leaders_and_hosts() {
     on.on.at.destroy();
 }
 
-/// Every operation loses its provider after each of its first steps.
+/// Kills the provider after each of the first 30 steps of every operation.
 #[test]
 #[ignore = "minutes; `make soak` runs it"]
 fn survives_killed_providers() {
     let Some(on) = ControlPlaneEnv::new(Engine::Terraform, 4) else { return };
-    let kills = Kills { chosen: |run| run < 30, limit: Duration::from_mins(6), most: 60 };
+    let kills = Kills { chosen: |run| run < 30, limit: Duration::from_mins(6), max_runs: 60 };
     let operations: [(&[(&str, usize)], &str); 4] = [
         (&ABC, "shutdown_delay = \"1s\""),
         (&ABC, "shutdown_delay = \"2s\""),

@@ -1,4 +1,4 @@
-//! All hosts are lost, and with them the keys of what was encrypted. A copy of a snapshot and a recovery bundle are left.
+//! A recovery from the loss of all hosts, including the encryption keys, with only a snapshot and a recovery bundle.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -10,14 +10,14 @@ use harness::lab::control_plane::{ControlPlaneEnv, VERSION};
 use harness::processes::until_within;
 
 const ALL: [usize; 3] = [0, 1, 2];
-/// Of `age-keygen`.
+/// A key pair from `age-keygen`.
 const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
-/// Three API servers become ready on two processors.
-const UP: Duration = Duration::from_mins(3);
+/// The time limit for three API servers to become ready on two cores.
+const READY_TIMEOUT: Duration = Duration::from_mins(3);
 
-/// A member and a node on each host, as the machines are now, and `number` of snapshots that were asked for.
+/// Configures a member and a node on each host, with the current host keys, and a backup with the trigger `number`.
 fn spec_all(on: &ControlPlaneEnv, number: u32, cluster: &str, control_plane: &str) {
     let element = |host: usize| {
         let (address, key) = (on.on.lab.address(host), on.on.host_key(host));
@@ -39,7 +39,7 @@ fn spec_all(on: &ControlPlaneEnv, number: u32, cluster: &str, control_plane: &st
     ));
 }
 
-fn ask(on: &ControlPlaneEnv, host: usize, arguments: &[&str]) -> Output {
+fn kubectl(on: &ControlPlaneEnv, host: usize, arguments: &[&str]) -> Output {
     Command::new(on.on.artifacts().join("kubectl"))
         .arg(format!("--kubeconfig={}", on.on.at.path("kubeconfig").display()))
         .arg(format!("--server=https://{}:6443", on.on.lab.address(host)))
@@ -51,14 +51,18 @@ fn ask(on: &ControlPlaneEnv, host: usize, arguments: &[&str]) -> Output {
 
 #[track_caller]
 fn until_prints(on: &ControlPlaneEnv, host: usize, arguments: &[&str], printed: &str) {
-    until_within(UP, &format!("{arguments:?} through h{host} prints {printed:?}"), || {
-        let output = ask(on, host, arguments);
-        (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
-    });
+    until_within(
+        READY_TIMEOUT,
+        &format!("{arguments:?} through h{host} prints {printed:?}"),
+        || {
+            let output = kubectl(on, host, arguments);
+            (String::from_utf8_lossy(&output.stdout).trim() == printed).then_some(())
+        },
+    );
 }
 
-/// Copies what is on a host of the newest snapshot. The path of its data here.
-fn take_along(on: &ControlPlaneEnv) -> String {
+/// Copies the newest snapshot and its manifest into the working directory, and returns the path of the copy.
+fn copy_newest_snapshot(on: &ControlPlaneEnv) -> String {
     let mut found = Vec::new();
     for host in ALL {
         let Ok(dir) = fs::read_dir(on.on.lab.hosts[host].root().join("srv/etcd")) else {
@@ -66,7 +70,7 @@ fn take_along(on: &ControlPlaneEnv) -> String {
         };
         found.extend(dir.map(|it| it.unwrap().path()));
     }
-    found.retain(|it| it.extension().is_some_and(|it| it == "zst"));
+    found.retain(|path| path.extension().is_some_and(|it| it == "zst"));
     found.sort_by_key(|it| it.file_name().unwrap().to_owned());
     let newest = found.pop().unwrap();
     let copy = on.on.at.path(newest.file_name().unwrap().to_str().unwrap());
@@ -83,11 +87,12 @@ fn reads_secrets_on_rebuilt_hosts() {
     spec_all(&on, 0, "", "");
     on.on.at.apply_until_clean();
     let word = ["get", "secret", "cave", "-o", "jsonpath={.data.word}"];
-    let made = ask(&on, 0, &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
+    let made =
+        kubectl(&on, 0, &["create", "secret", "generic", "cave", "--from-literal=word=Sesame"]);
     assert!(made.status.success(), "{made:?}");
     spec_all(&on, 1, "", "");
     on.on.at.apply_until_clean();
-    let snapshot = take_along(&on);
+    let snapshot = copy_newest_snapshot(&on);
     let state = on.on.at.stored_of("ha_control_plane", "this").unwrap();
     let bundle = state["attributes"]["recovery_bundle"].as_str().unwrap();
     let retained = on.on.at.path("kept.age");
@@ -102,11 +107,11 @@ fn reads_secrets_on_rebuilt_hosts() {
     spec_all(&on, 1, &restore, &format!("recover_from = file(\"{}\")", retained.display()));
     on.on.at.apply_until_clean();
     for host in ALL {
-        // In base64: its key is on the nodes again.
+        // "Sesame" in base64. It can be read, so the nodes have the encryption key again.
         until_prints(&on, host, &word, "U2VzYW1l");
     }
-    // The component that works on what is there sees it.
-    let made = ask(&on, 1, &["create", "namespace", "shop"]);
+    // The controller manager works: it creates the service account of a new namespace.
+    let made = kubectl(&on, 1, &["create", "namespace", "shop"]);
     assert!(made.status.success(), "{made:?}");
     let account = ["get", "serviceaccount", "default", "-n", "shop", "-o", "name"];
     until_prints(&on, 2, &account, "serviceaccount/default");

@@ -52,7 +52,7 @@ resource "ha_kubeconfig_file" "admin" {{
     let both = bind.shows("api", "A");
     assert!(both.contains(first) && both.contains(second), "{both}");
 
-    // The worst case for a client: it has both addresses, and the one that fails comes first.
+    // The worst case for a client: it has both addresses, and tries the failing one first.
     let home = lab.hosts[0].root().join("root");
     fs::copy(on.control_plane.on.artifacts().join("kubectl"), home.join("kubectl")).unwrap();
     fs::copy(at.path("kubeconfig"), home.join("kubeconfig")).unwrap();

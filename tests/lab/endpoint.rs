@@ -1,12 +1,12 @@
-//! All of it on real hosts: real API servers behind a load balancer with a virtual IP, and what fifty requests a second notice
-//! when one of these ends, as planned or not. Each request reads from etcd, with the credentials of a kubeconfig.
+//! A test of real API servers behind a load balancer with a virtual IP. Clients send 50 requests a second while API servers and load
+//! balancers restart or fail. Each request authenticates with a kubeconfig and reads from etcd.
 
 use harness::engine::Engine;
 use harness::lab::endpoint::{BOTH, EndpointEnv, SERVERS};
 use harness::load::Load;
 use rustix::process::Signal;
 
-use crate::balancer::faults::{FAILOVER, FOUND, during};
+use crate::load_balancer::faults::{DETECTION, FAILOVER, during};
 
 #[test]
 fn serves_clients_through_load_balancer() {
@@ -28,13 +28,13 @@ fn serves_clients_through_load_balancer() {
         on.signal(1, Signal::KILL);
         on.until_all_are_up();
     });
-    assert!(lap.failed <= 4 && lap.outage < FOUND, "{lap:?}");
+    assert!(lap.failed <= 4 && lap.outage < DETECTION, "{lap:?}");
     let lap = during(&load, "an API server is frozen", || on.signal(2, Signal::STOP));
-    assert!(lap.failed <= 6 && !lap.has_waited() && lap.until < FOUND, "{lap:?}");
+    assert!(lap.failed <= 6 && !lap.has_waited() && lap.until < DETECTION, "{lap:?}");
     on.signal(2, Signal::CONT);
     on.until_all_are_up();
 
-    // All of them, one at a time, by an apply.
+    // An apply restarts all API servers, one at a time.
     on.spec("api_server = { extra_args = [\"--v=1\"] }");
     let lap = during(&load, "an apply restarts every API server", || {
         on.control_plane.on.at.apply().prints("restart kube-apiserver on c");

@@ -1,5 +1,5 @@
-//! HAProxy and Nginx in front of the same three API servers: what their clients notice of the same faults. It prints the table of
-//! the guide to load balancers.
+//! A comparison of HAProxy and Nginx in front of the same three API servers, under the same faults. It prints the table in the load
+//! balancer guide.
 
 use std::time::Duration;
 use std::{fs, thread};
@@ -13,7 +13,7 @@ use rustix::process::Signal;
 /// Units and hosts of the two load balancers.
 const SIDES: [(&str, [usize; 2]); 2] = [("haproxy-api", BOTH), ("nginx-other", [5, 6])];
 
-/// How long clients are watched after a fault: longer than they wait for an answer.
+/// The measurement time after a fault, which is longer than the clients' request timeout.
 const WINDOW: Duration = Duration::from_secs(6);
 
 /// The default of `proxy_timeouts.connect`, in milliseconds.
@@ -25,7 +25,7 @@ struct Comparison {
 }
 
 impl Comparison {
-    /// Another `connect_timeout`, in milliseconds, needs a reload of both.
+    /// Applies both load balancers. A new `connect_timeout`, in milliseconds, reloads both.
     fn configure(&self, connect_timeout: usize) {
         let [one, two] = SIDES[1].1.map(|it| self.on.lab().address(it));
         let timeouts = format!("proxy_timeouts = {{ connect = \"{connect_timeout}ms\" }}");
@@ -49,7 +49,7 @@ impl Comparison {
         at.run(&["apply", "-auto-approve", "-refresh=false"]).succeeds();
     }
 
-    /// With new clients, whose connections are spread over all API servers.
+    /// Measures the effect of a fault on new clients, whose connections are spread over all API servers.
     fn measure(&self, what: &str, fault: impl FnOnce()) -> [Lap; 2] {
         self.on.until_all_are_up_for(&BOTH);
         let start = |it| Load::start(format!("{it}:6443").parse().unwrap(), &self.on.caller());
@@ -87,23 +87,28 @@ impl Comparison {
 fn compares_haproxy_and_nginx() {
     let Some(lab) = Lab::with_packages(7) else { return };
     let addresses = [lab.virtual_ip(), format!("{}1", lab.virtual_ip().strip_suffix('0').unwrap())];
-    let it = Comparison { on: EndpointEnv::on(lab, Engine::Terraform), addresses };
-    it.on.spec("");
-    it.configure(CONNECT);
-    let (lab, [(_, first), (_, second), (_, third)]) = (it.on.lab(), SERVERS);
+    let comparison = Comparison { on: EndpointEnv::on(lab, Engine::Terraform), addresses };
+    comparison.on.spec("");
+    comparison.configure(CONNECT);
+    let (lab, [(_, first), (_, second), (_, third)]) = (comparison.on.lab(), SERVERS);
     let systemctl = |host, command: &str| drop(lab.ssh(host, &format!("systemctl {command}")));
 
-    it.measure("an API server is killed", || it.on.signal(first, Signal::KILL));
-    it.measure("an API server hangs", || it.on.signal(second, Signal::STOP));
-    it.on.signal(second, Signal::CONT);
-    it.measure("an API server restarts", || systemctl(third, "restart kube-apiserver-prod"));
+    comparison.measure("an API server is killed", || comparison.on.signal(first, Signal::KILL));
+    comparison.measure("an API server hangs", || comparison.on.signal(second, Signal::STOP));
+    comparison.on.signal(second, Signal::CONT);
+    comparison
+        .measure("an API server restarts", || systemctl(third, "restart kube-apiserver-prod"));
 
     let signal = |name| move |unit: &str, host| systemctl(host, &format!("kill -s {name} {unit}"));
-    it.measure_holders("the proxy is killed", signal("KILL"), |_, _| ());
-    it.measure_holders("the proxy hangs", signal("STOP"), signal("CONT"));
-    it.measure_holders("its host loses power", |_, it| lab.cut_power(it), |_, it| lab.start(it));
+    comparison.measure_holders("the proxy is killed", signal("KILL"), |_, _| ());
+    comparison.measure_holders("the proxy hangs", signal("STOP"), signal("CONT"));
+    comparison.measure_holders(
+        "its host loses power",
+        |_, host| lab.cut_power(host),
+        |_, host| lab.start(host),
+    );
 
-    let laps =
-        it.measure("100 changes", || (1..=100).for_each(|more| it.configure(CONNECT + more)));
+    let laps = comparison
+        .measure("100 changes", || (1..=100).for_each(|more| comparison.configure(CONNECT + more)));
     assert!(laps.iter().all(|it| it.failed * 1000 <= it.answered), "{laps:?}");
 }

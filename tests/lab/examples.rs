@@ -1,4 +1,4 @@
-//! The examples for real hosts where they are in the repository, as users get them.
+//! Tests that run the repository's examples unchanged on real hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -12,14 +12,14 @@ use harness::processes::until;
 use harness::published::Published;
 use serde_json::json;
 
-use crate::balancer::faults::{FAILOVER, FOUND, during};
 use crate::etcd::client::Client;
+use crate::load_balancer::faults::{DETECTION, FAILOVER, during};
 
 /// Hosts by their names in the examples, and their numbers in the lab.
 const HOSTS: [(&str, usize); 5] = [("a", 0), ("b", 1), ("c", 2), ("lb1", 3), ("lb2", 4)];
 pub(crate) const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
-/// An example with what each of them asks for; `hosts` are those that it has.
+/// Returns the example in `dir` on these hosts, with the variables that all examples need.
 pub(crate) fn example<'a>(
     on: &'a EndpointEnv,
     dir: &'a str,
@@ -63,7 +63,7 @@ fn runs_ssh_example_on_five_hosts() {
     let virtual_ip = on.lab().virtual_ip();
     assert_eq!(bind.shows("api", "A"), format!("30: {virtual_ip}"));
 
-    // Another host in the place of one, while clients write to etcd and ask the API.
+    // Replace a host while clients write to etcd and call the API.
     let client = Client::start(&on.control_plane.on, &ALL);
     let load = Load::start(on.to(), &on.caller());
     load.runs_on();
@@ -85,14 +85,14 @@ fn runs_ssh_example_on_five_hosts() {
     }
 }
 
-/// After a destroy nothing more is on a host than the guide lists, and nothing runs.
+/// Asserts that a destroy has left only the files that the hosts guide lists, and no running service.
 #[track_caller]
 pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSet<String>) {
     let page = include_str!("../../docs/guides/hosts.md");
     let (_, table) = page.split_once("\n## What a destroy leaves\n").unwrap();
     let rows = table.lines().filter_map(|it| it.strip_prefix("| `")?.split_once("` | "));
     let paths = rows.flat_map(|it| it.0.split("`, `"));
-    // What clusters are called in the lab.
+    // The cluster names in the lab.
     let named = paths.flat_map(|it| ["prod", "store"].map(|name| it.replace("<name>", name)));
     let named: Vec<_> = named.map(|it| it.trim_end_matches('…').to_owned()).collect();
     let left = lab.hosts[host].own_files();
@@ -101,13 +101,13 @@ pub(crate) fn leaves_what_is_documented(lab: &Lab, host: usize, before: &BTreeSe
     assert!(unreported.is_empty(), "h{host}: {unreported:?}");
     let records = "/var/lib/ha-agent/records/";
     assert!(!left.iter().any(|it| it.starts_with(records)), "h{host} has records: {left:?}");
-    // HAProxy and keepalived of the distribution are not ours.
+    // The patterns exclude the distribution's own HAProxy and keepalived units.
     let running = "pgrep -l '^(etcd|kube-|ha-agent)'; systemctl list-units --plain --no-legend 'haproxy-*' 'keepalived-*' 'etcd-*' 'renew-*' || true";
-    // The agent of the run that has just ended may be at its end.
+    // The agent of the last run may still be exiting.
     until("nothing runs", || lab.ssh(host, running).is_empty().then_some(()));
 }
 
-/// `examples/stacked` on three hosts, of which the one with the virtual IP has just lost its power. Returns its number.
+/// Applies `examples/stacked` on three hosts, and cuts the power of the host with the virtual IP. Also returns that host's number.
 fn create_and_fail_over(on: &EndpointEnv) -> (Published<'_>, Load, usize) {
     let example = example(on, "examples/stacked", &HOSTS[..3]);
     let began = Instant::now();
@@ -123,12 +123,12 @@ fn create_and_fail_over(on: &EndpointEnv) -> (Published<'_>, Load, usize) {
         on.lab().cut_power(holder);
         on.holder(&others);
     });
-    // Once the address has moved, an answer may still wait for the API server that is gone.
-    assert!(lap.outage < FAILOVER + FOUND, "{lap:?}");
+    // After the virtual IP has moved, a request may still wait for the dead API server.
+    assert!(lap.outage < FAILOVER + DETECTION, "{lap:?}");
     (example, load, holder)
 }
 
-/// By the fourth host.
+/// Replaces a host with the fourth host.
 fn replace(on: &EndpointEnv, example: &mut Published<'_>, host: usize) {
     let stay = HOSTS[..3].iter().filter(|it| it.1 != host).chain([&("d", 3)]);
     let hosts: BTreeMap<_, _> = stay.map(|it| (it.0, on.lab().address(it.1))).collect();
@@ -139,7 +139,7 @@ fn replace(on: &EndpointEnv, example: &mut Published<'_>, host: usize) {
     on.lab().ssh(3, "systemctl is-active etcd-stacked && pgrep -x kube-apiserver && systemctl is-active haproxy-stacked");
 }
 
-/// The life of the module with a suite of Debian: create, failover, replacement of the dead host, destroy.
+/// Tests create, failover, replacement of the dead host and destroy on a Debian suite.
 fn replaces_dead_host_on(suite: &'static str) {
     let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
     let on = EndpointEnv::on(lab, Engine::Tofu);
@@ -148,7 +148,7 @@ fn replaces_dead_host_on(suite: &'static str) {
     example.variables.insert("lost_hosts", json!([HOSTS[dead].0]).to_string());
     replace(&on, &mut example, dead);
     Load::start(on.to(), &on.caller()).runs_on();
-    // etcd would wait for the watches of the dead host, be it for a restart or for this destroy.
+    // Without this timeout, a restart or a destroy would wait for the dead host's etcd watches.
     assert_eq!(on.lab().ssh(3, "systemctl show --value -p TimeoutStopUSec etcd-stacked"), "15s\n");
     example.run_on_state("destroy", &["-auto-approve"]).succeeds();
     for host in (0..4).filter(|it| *it != dead) {
@@ -167,7 +167,7 @@ fn replaces_dead_host_on_debian_13() {
     replaces_dead_host_on("trixie");
 }
 
-/// The same at length, under load: the host returns before it is replaced, and Nginx replaces HAProxy.
+/// Tests a longer lifecycle under load: the failed host returns before it is replaced, and Nginx replaces HAProxy.
 fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     let Some(lab) = Lab::with_packages_of(suite, 4) else { return };
     let on = EndpointEnv::on(lab, engine);

@@ -1,4 +1,4 @@
-//! The lab itself: its hosts are there, and each fault does what it reports, seen from here and from another host.
+//! Tests of the lab itself: its hosts start, and each fault has the intended effect, seen from this machine and from another host.
 
 use std::env;
 use std::fs;
@@ -14,13 +14,13 @@ use harness::lab::network::End;
 use harness::lab::program::{text, within};
 use harness::lab::{ECHO_PASSWORD, Lab};
 
-/// Whether a host gets an answer from another.
+/// Returns true if one host can ping another.
 fn pings(lab: &Lab, from: usize, to: usize) -> bool {
     let ping = format!("ping -q -c 1 -W 1 {}", lab.address(to));
     lab.ssh_as("root", from, &ping).status.success()
 }
 
-/// A session that lasts until something ends it.
+/// Opens an SSH session that stays idle.
 fn session(lab: &Lab, host: usize) -> Child {
     let mut command = lab.ssh_command("root", host, "echo ready; sleep 600");
     let mut session = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -71,7 +71,7 @@ fn requires_password_of_one_sudo_user() {
     assert!(!try_as("ops", "which haproxy").status.success());
 }
 
-/// A service that leaves a file behind when it is asked to stop.
+/// A service that creates a file when it is stopped cleanly.
 const WITNESS: &str = "systemd-run --quiet --unit=witness --property='ExecStop=touch /root/stopped' sleep infinity; \
                        touch /root/before; sync";
 
@@ -171,7 +171,7 @@ fn partitions_groups() {
     assert!(pings(&lab, 0, 1));
 }
 
-/// Echo requests that the host received since it booted.
+/// Returns the number of echo requests that the host has received since it booted.
 fn echo_requests(lab: &Lab, host: usize) -> u32 {
     let both = lab.ssh(host, "grep ^Icmp: /proc/net/snmp");
     let (names, values) = both.trim().split_once('\n').unwrap();
@@ -182,7 +182,7 @@ fn echo_requests(lab: &Lab, host: usize) -> u32 {
 #[test]
 fn blocks_one_direction() {
     let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    // Both know where the other is, so that requests need no answer to be sent.
+    // Fill both ARP caches, so that sending a request needs no reply.
     assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
     let before = (echo_requests(&lab, 0), echo_requests(&lab, 1));
 
@@ -203,7 +203,7 @@ fn blocks_one_direction() {
 #[test]
 fn drops_packets() {
     let Some(lab) = Lab::with_plain_hosts(2) else { return };
-    // Both know where the other is: a lost ARP request would take the echo requests behind it along.
+    // Fill both ARP caches: a lost ARP request would also drop the echo requests queued behind it.
     assert!(pings(&lab, 0, 1) && pings(&lab, 1, 0));
     lab.lose(30, End::Host(0), End::Host(1));
     let ping = format!("ping -q -c 400 -i 0.004 -W 1 {} || true", lab.address(1));
@@ -234,8 +234,8 @@ fn freezes_host() {
     let mut stream = TcpStream::connect((lab.address(0), 22)).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();
     let mut banner = [0; 4];
-    let unreachability = stream.read(&mut banner).unwrap_err();
-    assert_eq!(unreachability.kind(), ErrorKind::WouldBlock);
+    let error = stream.read(&mut banner).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::WouldBlock);
     assert!(!lab.is_reachable(0));
     assert!(lab.is_reachable(1));
     let greeting = format!("timeout 2 bash -c 'read -r line </dev/tcp/{}/22'", lab.address(0));
@@ -259,8 +259,8 @@ fn fills_disk() {
     lab.ssh(0, "echo something >/var/lib/elsewhere");
     lab.free(0, "/var/lib/data");
     lab.ssh(0, write);
-    let other_address = lab.ssh_as("root", 0, "mountpoint /var/lib");
-    assert!(!other_address.status.success(), "only what was asked for is a file system");
+    let parent = lab.ssh_as("root", 0, "mountpoint /var/lib");
+    assert!(!parent.status.success(), "only what was asked for is a file system");
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn rebuilds_host_as_other_machine() {
     assert!(lab.is_reachable(1));
 }
 
-/// What a lab of that name has on this machine.
+/// Lists the mounts, links, processes, nftables tables and files that the lab with this name has on this machine.
 fn traces(name: &str, directory: &Path) -> Vec<String> {
     let mut found = mounts_below(directory);
     found.extend(links_with(&format!("vb-{name}-")));
@@ -319,7 +319,7 @@ fn cleans_up_at_end() {
     assert_eq!(traces(&name, &directory), [""; 0]);
 }
 
-/// A lab in a process of its own: its name, and the directory.
+/// Starts a lab in a child process. Returns the process, and the lab's name and directory.
 fn lab_of_other_process() -> (Child, String, String) {
     let mut child = Command::new(env::current_exe().unwrap())
         .args(["--ignored", "--exact", "--nocapture", "hosts::starts_lab_for_other_test"])
@@ -339,7 +339,7 @@ fn lab_of_other_process() -> (Child, String, String) {
 fn starts_lab_for_other_test() {
     let lab = Lab::with_plain_hosts(1).unwrap();
     eprintln!("{} {}", lab.name(), lab.directory().display());
-    // Until the parent lets go, or is gone itself.
+    // Wait until the parent closes standard input or exits.
     std::io::stdin().read_to_end(&mut Vec::new()).unwrap();
 }
 
@@ -353,7 +353,7 @@ fn cleans_up_killed_labs() {
     let left = traces(&name, Path::new(&directory));
     assert!(left.iter().any(|it| it.starts_with("process")), "{left:?}");
 
-    // The next one takes the name again, so its own traces are recognised by their age.
+    // The next lab reuses the name, so leftovers are recognised by their process IDs.
     let (mut next, next_name, _) = lab_of_other_process();
     let now = traces(&name, Path::new(&directory));
     assert_eq!(next_name, name);
@@ -367,7 +367,7 @@ fn cleans_up_killed_labs() {
     assert!(own.is_reachable(0));
 }
 
-/// Three hosts for trying something by hand, until the file that it names is deleted.
+/// Provides three hosts for manual experiments, until the printed key file is deleted.
 #[test]
 #[ignore = "waits for a person"]
 fn offers_hosts_for_manual_use() {

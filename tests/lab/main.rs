@@ -1,7 +1,7 @@
-//! Real hosts: Debian in systemd-nspawn on this machine, with faults on demand. Needs root, and is run by `make lab`.
+//! Tests on real hosts: Debian in systemd-nspawn on this machine, with fault injection. They need root; `make lab` runs them.
 //!
-//! A test begins with `let Some(lab) = Lab::with_hosts(3) else { return };`. Where a lab is impossible, the reason is
-//! recorded and the test left out; with CI in the environment it fails instead.
+//! A test begins with `let Some(lab) = Lab::with_hosts(3) else { return };`. If this machine cannot run a lab, the reason is recorded
+//! and the test is skipped. With `CI` in the environment, the test fails instead.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -13,24 +13,24 @@
 )]
 
 mod agents;
-mod during;
+mod running_apply;
 
-mod balancer;
 mod cis;
 mod control_plane;
 mod control_plane_faults;
 mod control_plane_restores;
 mod dns_failover;
+mod end_to_end;
 mod endpoint;
 mod engines;
 mod etcd;
 mod examples;
 mod health;
 mod hosts;
+mod load_balancer;
 mod nodes;
 mod regressions;
 mod renewal;
 mod secrets;
 mod ssh;
 mod systemd;
-mod whole;

@@ -1,4 +1,5 @@
-//! Certificates that hosts renew without an apply. The node is not a host of etcd, so it has to ask for one of them.
+//! Tests of certificate renewal without an apply. The node runs no etcd member, so it must request its etcd client certificate from
+//! another host.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use harness::processes::until;
 const ETCD: (usize, &str) = (0, "etc/etcd-store/ca");
 const CLUSTER: (usize, &str) = (1, "etc/kubernetes-prod/pki/ca");
 
-/// Host and file of each certificate, and of its CA.
+/// The host and file of each certificate, and the host and directory of its CA.
 const CERTIFICATES: [(usize, &str, (usize, &str)); 5] = [
     (0, "etc/etcd-store/server.crt", ETCD),
     (0, "etc/etcd-store/peer.crt", ETCD),
@@ -30,7 +31,7 @@ fn create() -> Option<ControlPlaneEnv> {
     Some(on)
 }
 
-/// Signs each certificate again, for one day from this offset on. Returns them.
+/// Reissues each certificate with a validity of one day that starts at this offset from now. Returns the certificates.
 fn age(on: &ControlPlaneEnv, offset: &str) -> [Vec<u8>; 5] {
     let path = |host: usize, file: &str| on.on.lab.hosts[host].root().join(file);
     CERTIFICATES.map(|(host, file, ca)| {
@@ -78,10 +79,10 @@ fn outlives_its_certificates() {
         assert_eq!(on.status(1, "/readyz"), "200", "after {:?}", began.elapsed());
         thread::sleep(Duration::from_secs(1));
     }
-    // A controller that is refused loses its lease, and ends.
+    // A controller with a rejected certificate would lose its lease and exit.
     assert_eq!(on.pids(1), before);
     on.on.at.plan_is_empty();
-    // The API server connects again, with the certificate that it has now.
+    // Force the API server to reconnect with its renewed certificate.
     on.on.lab.ssh(0, "systemctl restart etcd-store");
     thread::sleep(Duration::from_secs(10));
     on.until_ready(1);

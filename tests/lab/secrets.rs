@@ -1,5 +1,5 @@
-//! Secrets that were planted in the configuration of the provider are found nowhere afterwards, and in no list of
-//! processes meanwhile. What the engine was given in its environment is passed on to its children by it.
+//! A test that secrets in the provider configuration appear in no file afterwards, and in no process list during a run. Local
+//! environments are not searched, because Terraform passes its environment on to its children.
 
 use std::fs;
 use std::io::Write as _;
@@ -14,7 +14,7 @@ use harness::lab::{Lab, PASSWORD};
 
 const PASSPHRASE: &str = "planted-passphrase-of-the-key";
 
-/// Ephemeral, since a plan file holds all others.
+/// Ephemeral variables, because a plan file stores all others.
 const VARIABLES: &str = "variable \"key\" {\n  ephemeral = true\n  sensitive = true\n}\n\
                          variable \"passphrase\" {\n  ephemeral = true\n  sensitive = true\n}\n";
 
@@ -46,7 +46,7 @@ fn leaves_no_secret() {
     at.environment.extend(environment.map(|(name, value)| (name.to_owned(), value)));
 
     let keys = plain.lines().chain(encrypted.lines()).filter(|it| !it.starts_with("-----"));
-    // The first lines of every key are alike.
+    // All keys have the same first line.
     let keys = keys.filter(|it| !it.starts_with("b3BlbnNzaC1rZXktdjE"));
     let secrets: Vec<_> =
         [PASSPHRASE, PASSWORD].into_iter().chain(keys).map(str::to_owned).collect();
@@ -57,10 +57,10 @@ fn leaves_no_secret() {
         life.join().unwrap();
         seen
     });
-    assert!(50 < observations, "only {observations} looks at the processes");
+    assert!(50 < observations, "only {observations} scans of the processes");
     assert_eq!(shown, [""; 0]);
 
-    // That it can be found at all.
+    // A planted sample proves that the search works.
     let here = on.at.path("");
     fs::write(on.at.path("sample"), format!("x{}y", secrets[2])).unwrap();
     assert_eq!(holders(&here, &secrets), [on.at.path("sample").display().to_string()]);
@@ -68,7 +68,7 @@ fn leaves_no_secret() {
 
     let mut locations = Vec::new();
     for host in &on.lab.hosts {
-        // What is on its disk next to the image, its journal, and what it holds in memory.
+        // The host's changes to its image, including its journal, and its temporary file systems.
         locations.push(on.lab.directory().join(&host.name).join("upper"));
         let process = cgroup::processes(&format!("{}/payload", host.machine))[0];
         locations.extend(
@@ -89,7 +89,7 @@ fn leaves_no_secret() {
     }
 }
 
-/// One of each operation, one that fails among them.
+/// Runs each operation, including a failing apply.
 fn live(on: &Cluster) {
     let spec = |quota: &str| {
         let more = format!("{UNPROTECTED}\n  quota_backend_bytes = {quota}");
@@ -109,8 +109,8 @@ fn live(on: &Cluster) {
     on.at.destroy();
 }
 
-/// Looks until the life is over: at the command lines of all processes, and the environments of those on hosts. How often it
-/// looked, and what it found.
+/// Searches the command lines of all processes, and the environments of processes on hosts, until the thread finishes. Returns the
+/// number of scans and the findings.
 pub(crate) fn watch(
     lab: &Lab,
     secrets: &[String],
@@ -132,12 +132,12 @@ pub(crate) fn watch(
     (observations, found)
 }
 
-/// The files below a place that hold a secret.
+/// Returns the files below a directory that contain a secret.
 pub(crate) fn holders(directory: &Path, secrets: &[String]) -> Vec<String> {
     let mut grep = Command::new("grep");
     grep.args(["-rlFsa", "--devices=skip", "-f", "-"]).arg(directory);
     let mut grep = grep.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    // Not in the command line: another test may be looking there.
+    // The secrets stay off the command line, which another test may be scanning.
     grep.stdin.take().unwrap().write_all(secrets.join("\n").as_bytes()).unwrap();
     let output = grep.wait_with_output().unwrap();
     String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()

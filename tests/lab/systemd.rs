@@ -1,4 +1,4 @@
-//! What the agent does with the systemd and the package manager of a real host.
+//! Tests of the agent with the systemd and the package manager of a real host.
 
 use std::env;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use harness::processes::until;
 use host::messages::service_request::Action;
 use host::{File, Hosts, Locked, Target, Transport, WaitPolicy};
 
-use crate::ssh::{now, root};
+use crate::ssh::{block_on, root};
 
-/// What systemd, a shell or a reader of lines might take for something else.
+/// Strings that systemd, a shell or a line parser might misinterpret.
 const HOSTILE: [&str; 16] = [
     "",
     " ",
@@ -34,7 +34,7 @@ const HOSTILE: [&str; 16] = [
     "a=b\u{a0}*?[~",
 ];
 
-/// Prints a line, and stays.
+/// A script that prints a line and keeps running.
 const PROGRAM: &str = "echo \"it is printed ☃\"; while :; do sleep 60; done";
 
 async fn lock(lab: &Lab) -> Locked {
@@ -48,7 +48,7 @@ async fn lock(lab: &Lab) -> Locked {
 fn runs_services_and_installs_packages() {
     let Some(lab) = Lab::with_plain_hosts(1) else { return };
     make_repository(&lab);
-    now(async {
+    block_on(async {
         let host = lock(&lab).await;
         hostile_strings_arrive(&lab, &host).await;
         assert!(host.ensure_packages(&["lab-package"]).await.unwrap());
@@ -66,7 +66,7 @@ async fn hostile_strings_arrive(lab: &Lab, host: &Locked) {
     let variable =
         |(number, value): (usize, &&str)| (format!("HOSTILE_{number}"), (*value).to_owned());
     service.environment = HOSTILE.iter().enumerate().map(variable).collect();
-    // The one that sleeps does not hear of the end.
+    // The `sleep` child does not receive the stop signal.
     service.stop_timeout = Duration::from_secs(1);
     let definition = Definition::new(service).unwrap();
     let path = format!("/etc/systemd/system/{}", definition.unit());
@@ -84,7 +84,7 @@ async fn hostile_strings_arrive(lab: &Lab, host: &Locked) {
         let text = lab.ssh(0, &format!("cat {process}/{what}"));
         text.trim_end_matches('\0').split('\0').map(str::to_owned).collect()
     };
-    // The binary is recognised by its name, whatever file that is.
+    // Only the arguments are compared, because the program's path may differ.
     assert_eq!(split("cmdline")[1..], definition.arguments);
     let environment = split("environ");
     for (name, value) in &definition.environment {
@@ -98,7 +98,7 @@ async fn hostile_strings_arrive(lab: &Lab, host: &Locked) {
     host.service(Action::Stop, &definition.unit()).await.unwrap();
 }
 
-/// A package in a directory of the host that is its only source.
+/// Creates a local repository with one package, as the host's only apt source.
 fn make_repository(lab: &Lab) {
     let control = "Package: lab-package\\nVersion: 1.0\\nArchitecture: all\\nMaintainer: lab <lab@example.test>\\n\
                    Description: for a test\\n";
@@ -116,8 +116,8 @@ fn make_repository(lab: &Lab) {
     );
 }
 
-/// Packages with the names of those that a load balancer needs, and a repository that both package managers can read. Neither
-/// expects a host without any package, and on Debian rpm has its database in the home of its user.
+/// A script that creates a repository for dnf and zypper, with dummies of the load balancer's packages. Both need at least one installed
+/// package, and Debian's rpm keeps its database in the user's home directory by default.
 const RPM_REPOSITORY: &str = r#"set -e
 mkdir -p /srv/rpm /etc/rpm /etc/yum.repos.d /etc/zypp/repos.d; cd /srv/rpm
 echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros
@@ -134,10 +134,10 @@ rpm --install noarch/filesystem-1.0-1.noarch.rpm"#;
 fn installs_packages_by_dnf_and_zypper() {
     let Some(lab) = Lab::with_rpm(1) else { return };
     lab.ssh(0, RPM_REPOSITORY);
-    now(async {
+    block_on(async {
         let host = lock(&lab).await;
         for (distribution, program) in [("fedora", "dnf"), ("rhel", "dnf5"), ("sles", "zypper")] {
-            // Some hosts have dnf under the name of its successor alone.
+            // Some hosts have dnf only under the name dnf5.
             let name = format!("test {program} != dnf5 || mv /usr/bin/dnf /usr/bin/dnf5");
             lab.ssh(
                 0,

@@ -1,5 +1,5 @@
-//! `probe`: a provider for tests and for the demo, never shipped. It uses every feature of
-//! `tfplugin`, and keeps each object as a JSON file, so that a test sees what really exists.
+//! `probe`, a provider for the tests and the demo that is never released. It uses every feature of `tfplugin`, and stores each object as
+//! a JSON file, so that tests can inspect the objects directly.
 #![allow(clippy::disallowed_methods, reason = "files and clocks are what this provider is about")]
 
 mod provider;
@@ -31,8 +31,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// For the checker of reference documentation, which needs a type of each kind to judge.
-#[expect(clippy::print_stderr, reason = "called like this it is not a plugin")]
+/// Writes the reference pages to `dir`, so that HashiCorp's documentation checker can validate a page of each kind.
+#[expect(clippy::print_stderr, reason = "this command does not run as a plugin")]
 fn write_pages(dir: &Path) -> ExitCode {
     let write = |page: docs::Page| -> io::Result<()> {
         let path = dir.join(page.path);

@@ -16,9 +16,9 @@ use crate::token::Token;
 model! {
     /// A provider for tests. Each object is a JSON file in a directory.
     pub struct ProbeConfig {
-        /// Where the objects are. The environment variable `PROBE_DIRECTORY` by default.
+        /// Directory that holds the objects. Defaults to the environment variable `PROBE_DIRECTORY`.
         directory: Value<String> = optional(),
-        /// A secret that nothing needs.
+        /// An unused secret, to test sensitive provider arguments.
         token: Value<Secret<String>> = optional().sensitive(),
     }
 }
@@ -29,7 +29,7 @@ pub(crate) fn registry() -> Registry<Probe> {
 
 pub(crate) struct Probe;
 
-/// The objects, unless the directory is not known yet.
+/// The object store, or `None` while the provider's `directory` is unknown.
 pub(crate) struct Objects(Option<Store>);
 
 impl Objects {
@@ -40,7 +40,7 @@ impl Objects {
         })
     }
 
-    /// For what must continue without: a read, a plan.
+    /// Returns the store if its directory is known, for operations that must also succeed without it, such as a read.
     pub(crate) fn if_known(&self) -> Option<&Store> {
         self.0.as_ref()
     }
@@ -58,7 +58,7 @@ impl Provider for Probe {
         };
         let Some(directory) = directory else {
             let detail = "Set `directory`, or the environment variable PROBE_DIRECTORY.";
-            let diag = Diagnostic::error("The probe does not know where its objects are", detail);
+            let diag = Diagnostic::error("No object directory is configured", detail);
             return Err(diag.at(Path::root("directory")).into());
         };
         let store = Store::open(directory).map_err(|err| {

@@ -1,4 +1,4 @@
-//! Objects as JSON files, and a log of what was done to them.
+//! The object store: one JSON file for each object, and a log of the operations.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A directory of objects.
 pub(crate) struct Store(PathBuf);
 
-/// What is really there.
+/// The content of an object's file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) name: String,
@@ -19,10 +19,10 @@ pub(crate) struct Record {
     /// The password, to prove that a write-only value arrived.
     #[serde(default)]
     pub(crate) password: Option<String>,
-    /// The last applied state in MessagePack, so that an import finds the thing whole.
+    /// The last applied state in MessagePack, from which an import restores all attributes.
     #[serde(default)]
     pub(crate) state: Vec<u8>,
-    /// Set by hand in a test: another party changed the object.
+    /// Set by a test to simulate a change outside of Terraform.
     #[serde(default)]
     pub(crate) edited: bool,
 }
@@ -45,7 +45,7 @@ impl Store {
         log.write_all(format!("{event}\n").as_bytes())
     }
 
-    /// The object, or `None` when there is proof that there is none.
+    /// Reads an object. Returns `None` only if its file does not exist.
     pub(crate) fn get(&self, name: &str) -> io::Result<Option<Record>> {
         match fs::read(self.path(name)) {
             Ok(json) => Ok(Some(serde_json::from_slice(&json)?)),

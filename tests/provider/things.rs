@@ -10,9 +10,9 @@ use crate::provider::{Objects, Probe};
 model! {
     /// The things that exist.
     pub struct ThingsModel {
-        /// Only things whose names begin with this.
+        /// Lists only things whose names begin with this prefix.
         prefix: Value<String> = optional(),
-        /// The names, in order.
+        /// The names, sorted.
         names: Value<Vec<String>> = computed(),
     }
 }

@@ -13,9 +13,9 @@ use crate::provider::{Objects, Probe};
 model! {
     /// A token that is never stored.
     pub struct TokenModel {
-        /// Whose token it is.
+        /// Name of the token.
         name: Value<String> = required().check(not_empty()),
-        /// After what time it must be renewed; default: never.
+        /// Time after which the token must be renewed. By default, it is never renewed.
         ttl: Value<Duration> = optional(),
         /// The token.
         value: Value<Secret<String>> = computed().sensitive(),
@@ -24,7 +24,7 @@ model! {
 
 pub(crate) struct Token;
 
-/// What renewing and closing need.
+/// The data needed to renew and close a token.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Lease {
     name: String,

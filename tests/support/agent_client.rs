@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 const NONCE: &str = "0123456789abcdef";
-const LONG: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running agent and its client. The process is killed when this is dropped.
 pub(crate) struct Agent {
@@ -23,7 +23,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// An agent for a host in a directory, after its hello.
+    /// Starts an agent for a local host in `root`, and calls `Hello`.
     pub(crate) async fn start(root: &Path) -> Self {
         let mut process = Command::new(built())
             .args(["serve", "--nonce", NONCE, "--root"])
@@ -36,7 +36,7 @@ impl Agent {
         let mut output = process.stdout.take().unwrap();
         let mut line = Vec::new();
         while !line.ends_with(b"\n") {
-            line.push(timeout(LONG, output.read_u8()).await.unwrap().unwrap());
+            line.push(timeout(TIMEOUT, output.read_u8()).await.unwrap().unwrap());
         }
         let stream = tokio::io::join(output, process.stdin.take().unwrap());
         let mut client = Connection::client(stream).await;

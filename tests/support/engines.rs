@@ -1,6 +1,6 @@
-//! Tests that run once for each engine.
+//! Macros that generate a test for each engine.
 
-/// Makes two tests of each function, one for each engine: `lifecycle::tofu::…`.
+/// Generates two tests from each function, one for each engine, such as `lifecycle::tofu::…`.
 macro_rules! for_each_engine {
     ($($test:ident),+ $(,)?) => {
         mod terraform {
@@ -17,8 +17,8 @@ macro_rules! for_each_engine {
 }
 pub(crate) use for_each_engine;
 
-/// Makes two tests of each function, one for each engine; and of those after `once` one, for Terraform. They take minutes,
-/// most of which hosts wait for their clocks without any engine.
+/// Generates a test for each engine from each function. The functions after `once` run only with Terraform: they take minutes, most of
+/// which the hosts spend waiting for timers, regardless of the engine.
 macro_rules! for_each_engine_with_etcd {
     ($($test:ident),* $(; once $($once:ident),+)? $(,)?) => {
         mod terraform {

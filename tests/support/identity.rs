@@ -1,4 +1,4 @@
-//! A client's one-time certificate, and TLS with it, as go-plugin does both.
+//! A plugin client's one-time certificate and TLS configuration, modelled on go-plugin.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
-/// P-521, self-signed, `CA:true`: what makes it hard to verify.
+/// A certificate with the properties that make go-plugin's hard to verify: P-521, self-signed and `CA:true`.
 pub(crate) struct Identity {
     pub(crate) pem: String,
     certificate: CertificateDer<'static>,

@@ -1,4 +1,4 @@
-//! What tests share.
+//! Helpers shared by the integration tests.
 
 pub(crate) mod agent_client;
 pub(crate) mod engines;

@@ -1,7 +1,7 @@
-//! Starts a plugin and calls it, as Terraform does by go-plugin.
+//! A client that starts a plugin and calls it, as Terraform does through go-plugin.
 //!
 //! ```ignore
-//! let mut plugin = Plugin::start(&example("bare-plugin")).await;
+//! let mut plugin = Launch::new(&example("bare-plugin")).start().await;
 //! let schema = plugin.connect().await.provider().get_provider_schema(Request::default()).await;
 //! plugin.shut_down().await;
 //! ```
@@ -39,13 +39,13 @@ use tonic::codegen::Service;
 
 use super::identity::{Identity, tls};
 
-/// Long enough for a busy machine: a test that waits this long has failed.
+/// A timeout that is long enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 const COOKIE: &str = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2";
-/// As much as Terraform takes.
+/// The largest message that Terraform accepts.
 const MESSAGE_LIMIT: usize = 256 << 20;
 
-/// The path of an example of this package, built from the sources as they are now.
+/// Builds this package's examples from the current sources, and returns the path of the named one.
 ///
 /// `cargo test --test …` builds no examples, and would silently test an old one.
 pub(crate) fn example(name: &str) -> PathBuf {
@@ -57,7 +57,7 @@ pub(crate) fn example(name: &str) -> PathBuf {
 }
 
 fn build_examples(profile: &OsStr) {
-    // Absent: the test was built elsewhere, and so were the examples. `make test` builds them in a stage of its own.
+    // Without `CARGO`, the test and the examples were built elsewhere. `make test` builds the examples in a separate stage.
     let Some(cargo) = env::var_os("CARGO") else { return };
     if env::var_os("NEXTEST_PROFILE").is_some_and(|it| it == "ci") {
         return;
@@ -65,7 +65,7 @@ fn build_examples(profile: &OsStr) {
     let profile = if profile == "debug" { OsStr::new("dev") } else { profile };
     let mut build = std::process::Command::new(cargo);
     build.args(["build", "--quiet", "--examples", "--profile"]).arg(profile);
-    // Set for tests alone. The build script of ring watches them, and with other values nearly everything is built again.
+    // Cargo sets these variables for tests. The build script of ring watches them, so keeping them would rebuild nearly everything.
     for (name, _) in env::vars_os() {
         if name
             .to_str()
@@ -77,15 +77,15 @@ fn build_examples(profile: &OsStr) {
     assert!(build.status().unwrap().success(), "cannot build the examples");
 }
 
-/// Waits for the end of `future`, with a bound.
+/// Awaits `future`, and panics after `LIMIT`.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     let Ok(done) = tokio::time::timeout(LIMIT, future).await else {
-        panic!("{what}: still not after {LIMIT:?}");
+        panic!("timed out after {LIMIT:?} waiting for {what}");
     };
     done
 }
 
-/// Waits until `condition` holds, with a bound.
+/// Waits until `condition` holds, and panics after `LIMIT`.
 pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
     let poll = async {
         while !condition() {
@@ -95,7 +95,7 @@ pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
     within(what, poll).await;
 }
 
-/// How to start a plugin.
+/// The command line and environment with which a plugin is started.
 pub(crate) struct Launch {
     program: PathBuf,
     arguments: Vec<OsString>,
@@ -105,7 +105,7 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// As Terraform does it: cookie, versions, and a one-time certificate.
+    /// Prepares a launch like Terraform's, with the magic cookie, the protocol versions and a one-time certificate.
     pub(crate) fn new(plugin: &Path) -> Self {
         let identity = Identity::new();
         let launch = Self {
@@ -130,14 +130,14 @@ impl Launch {
         self
     }
 
-    /// As with `TF_DISABLE_PLUGIN_TLS`.
+    /// Omits the client certificate, as Terraform does with `TF_DISABLE_PLUGIN_TLS`.
     pub(crate) fn without_tls(mut self) -> Self {
         self.identity = None;
         self.environment.retain(|(name, _)| name != "PLUGIN_CLIENT_CERT");
         self
     }
 
-    /// As a human starts it: nothing in the environment.
+    /// Omits Terraform's environment variables, as when a user runs the plugin from a shell.
     pub(crate) fn by_hand(mut self, arguments: &[&str]) -> Self {
         self.arguments = arguments.iter().map(Into::into).collect();
         self.environment.clear();
@@ -145,15 +145,15 @@ impl Launch {
         self
     }
 
-    /// A shell is the parent, so that the parent can be killed.
+    /// Starts the plugin from a shell, so that a test can kill the plugin's parent.
     pub(crate) fn through_a_shell(mut self) -> Self {
         let plugin = std::mem::replace(&mut self.program, "/bin/sh".into());
-        // The last command of a script would replace the shell.
+        // Without `true`, the shell would replace itself with the plugin.
         self.arguments = vec!["-c".into(), "\"$0\"; true".into(), plugin.into()];
         self
     }
 
-    /// No process reads stderr, so it fills.
+    /// Leaves stderr unread, so that its pipe fills.
     pub(crate) fn with_stderr_unread(mut self) -> Self {
         self.reads_stderr = false;
         self
@@ -165,7 +165,7 @@ impl Launch {
         for (name, _) in env::vars().filter(|(name, _)| name.starts_with("TF_")) {
             command.env_remove(name);
         }
-        // The socket of a plugin that is killed goes with this.
+        // A killed plugin leaves its socket behind. Dropping this directory removes it.
         let parent = TempDir::with_prefix("plugin-").unwrap();
         let mut child = command
             .args(&self.arguments)
@@ -198,7 +198,7 @@ impl Launch {
         Plugin { process, handshake }
     }
 
-    /// Starts the process with `--debug` and reads how to attach.
+    /// Starts the process with `--debug`, and reads the value of `TF_REATTACH_PROVIDERS` that it prints.
     pub(crate) async fn debug(self) -> Plugin {
         let mut process = self.by_hand(&["--debug"]).spawn();
         let line = loop {
@@ -223,38 +223,38 @@ async fn collect(mut stderr: ChildStderr, log: Arc<Mutex<String>>) {
     }
 }
 
-/// A process that was started, whatever it will do.
+/// A plugin process, which may not have completed its handshake.
 pub(crate) struct Process {
     child: Child,
     stdout: BufReader<ChildStdout>,
     log: Arc<Mutex<String>>,
     _unread: Option<ChildStderr>,
-    /// The client's, whose certificate was announced to the plugin.
+    /// The client identity whose certificate was passed to the plugin.
     pub(crate) identity: Option<Identity>,
     _parent: TempDir,
 }
 
 impl Process {
-    /// The next line of stdout; empty at its end.
+    /// Reads the next line of stdout. Returns an empty string at the end of the stream.
     pub(crate) async fn line(&mut self) -> String {
         let mut line = String::new();
         within("a line on stdout", self.stdout.read_line(&mut line)).await.unwrap();
         line
     }
 
-    /// What is left on stdout, to its end: which comes once no process has it open.
+    /// Reads the rest of stdout, until every process has closed it.
     pub(crate) async fn rest(&mut self) -> String {
         let mut rest = String::new();
         within("the end of stdout", self.stdout.read_to_string(&mut rest)).await.unwrap();
         rest
     }
 
-    /// What has come on stderr so far.
+    /// Returns the output on stderr so far.
     pub(crate) fn stderr(&self) -> String {
         self.log.lock().unwrap().clone()
     }
 
-    /// The exit of the process.
+    /// Waits for the process to exit.
     pub(crate) async fn exit(&mut self) -> ExitStatus {
         within("the exit of the process", self.child.wait()).await.unwrap()
     }
@@ -266,7 +266,7 @@ impl Process {
     }
 }
 
-/// What the plugin reported about itself.
+/// The plugin's handshake line and its parsed fields.
 #[derive(Debug)]
 pub(crate) struct Handshake {
     pub(crate) line: String,
@@ -279,14 +279,14 @@ impl Handshake {
         let fields: Vec<_> = line.trim_end_matches('\n').split('|').collect();
         assert!(fields.len() >= 6, "not a handshake: {line:?}");
         assert_eq!([fields[0], fields[1], fields[2], fields[4]], ["1", "6", "unix", "grpc"]);
-        // As in go-plugin: what is too short to be a certificate is none.
+        // Like go-plugin, ignores a field that is too short to be a certificate.
         let certificate = (fields[5].len() > 50)
             .then(|| CertificateDer::from(STANDARD_NO_PAD.decode(fields[5]).unwrap()));
         Self { line: line.to_owned(), socket: fields[3].into(), certificate }
     }
 }
 
-/// A plugin that serves.
+/// A plugin that has completed its handshake.
 pub(crate) struct Plugin {
     pub(crate) process: Process,
     pub(crate) handshake: Handshake,
@@ -298,10 +298,7 @@ impl Plugin {
         self.connect_as(self.process.identity.as_ref(), &[&TLS13, &TLS12]).await.unwrap()
     }
 
-    /// Connects as a client, or as no client. With TLS 1.3 a refusal may show only at the first call.
-    ///
-    /// # Errors
-    /// The handshake of TLS or HTTP/2 failed.
+    /// Connects with the given client certificate, or with none. With TLS 1.3, a refusal may appear only at the first call.
     pub(crate) async fn connect_as(
         &self,
         identity: Option<&Identity>,
@@ -318,7 +315,7 @@ impl Plugin {
         Connection::over(stream).await
     }
 
-    /// Asks the plugin to end, closes the connection, and waits. Answers with the time from the answer to the exit.
+    /// Calls `Shutdown`, closes the connection, and returns the time from the response to the exit of the process.
     pub(crate) async fn shut_down(&mut self) -> Duration {
         let connection = self.connect().await;
         within("Shutdown", connection.controller().shutdown(Empty {})).await.unwrap();

@@ -1,4 +1,4 @@
-//! Binaries that are not the version that they are called, and some that report another one than they were built as.
+//! Helpers that make binaries report a different version, or install them under the wrong version.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -6,11 +6,11 @@ use std::process::Command;
 
 use sha2::{Digest as _, Sha256};
 
-/// Copies a binary. It reports that it is the version `to` where it had `from`, which has the same length.
+/// Copies a binary, and replaces the version string `from` with `to`. Both must have the same length.
 pub(crate) fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
     assert_eq!(from.len(), to.len());
     let script = format!("s/{}/{to}/g", from.replace('.', "\\."));
-    // What runs is not written to.
+    // A running binary cannot be overwritten, so it is removed first.
     let _ = fs::remove_file(target);
     let output = File::create(target).unwrap();
     let mut sed = Command::new("sed");
@@ -19,7 +19,8 @@ pub(crate) fn relabel(source: &Path, target: &Path, from: &str, to: &str) {
     make_executable(target);
 }
 
-/// Leaves an installed version as agents did that asked no binary for its version: with these binaries under its name.
+/// Replaces the binaries of an installed version with those in `sources`, as an older agent that did not check versions could have
+/// installed them.
 pub(crate) fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
     let note = installed.join(".digests");
     let mut text = fs::read_to_string(&note).unwrap();
@@ -31,7 +32,7 @@ pub(crate) fn mislabel(installed: &Path, sources: &Path, binaries: &[&str]) {
         make_executable(&target);
         text = text.replace(&before, &digest(&target));
     }
-    // They came out of another archive: its digest stands after their own.
+    // The new binaries come from a different archive. The archive's digest is the field after the binary's own digest.
     let other = "0".repeat(64);
     let line = |line: &str| {
         let mut fields: Vec<_> = line.split('\t').collect();

@@ -10,9 +10,9 @@ use super::http::{self, Route, RouteError};
 use super::tls::backend;
 
 /// Maximum size of a checksum file. Even that of a large release has only a few kilobytes.
-const MOST_TEXT: usize = 1 << 20;
+const MAX_TEXT: usize = 1 << 20;
 /// Maximum size of a release file, equal to the agent's limit for an artifact.
-const MOST_FILE: usize = 2 << 30;
+const MAX_FILE: usize = 2 << 30;
 /// Pauses before the retries after a transient error.
 const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
 const STALL: Duration = Duration::from_secs(15);
@@ -21,10 +21,10 @@ const STALL: Duration = Duration::from_secs(15);
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// The address is not an HTTP or HTTPS URL.
-    #[error("the address of the file is not a URL")]
+    #[error("the download address is not an http or https URL")]
     Url,
     /// The proxy or the CA settings are invalid.
-    #[error("cannot prepare to fetch {url}")]
+    #[error("cannot set up the download of {url}")]
     Route {
         /// The URL, without its query.
         url: String,
@@ -48,19 +48,19 @@ pub enum FetchError {
         status: StatusCode,
     },
     /// A text file was expected, but the response is binary or too large, such as an archive or a web page.
-    #[error("{url} is not a text of at most 1 MiB")]
+    #[error("{url} is not a text file of at most 1 MiB")]
     NoText {
         /// The URL, without its query.
         url: String,
     },
     /// The file exceeds the maximum size.
-    #[error("{url} has more than {MOST_FILE} bytes")]
+    #[error("{url} exceeds the size limit of {MAX_FILE} bytes")]
     TooLarge {
         /// The URL, without its query.
         url: String,
     },
     /// The file does not have the published digest.
-    #[error("{url} is another file: its SHA-256 is {found}, not {wanted}")]
+    #[error("checksum mismatch for {url}: its SHA-256 is {found}, not {wanted}")]
     Digest {
         /// The URL, without its query.
         url: String,
@@ -105,7 +105,7 @@ pub async fn file(url: &str, route: &Route, digest: &[u8; 32]) -> Result<Bytes, 
 }
 
 async fn text_with(url: &str, route: &Route, pauses: &[Duration]) -> Result<String, FetchError> {
-    let (url, content) = get(url, route, pauses, MOST_TEXT).await?;
+    let (url, content) = get(url, route, pauses, MAX_TEXT).await?;
     let content = content.ok_or_else(|| FetchError::NoText { url: url.clone() })?;
     formats::text::decode_lossy(&content).ok_or(FetchError::NoText { url })
 }
@@ -116,7 +116,7 @@ async fn file_with(
     digest: &[u8; 32],
     pauses: &[Duration],
 ) -> Result<Bytes, FetchError> {
-    let (url, content) = get(url, route, pauses, MOST_FILE).await?;
+    let (url, content) = get(url, route, pauses, MAX_FILE).await?;
     let content = content.ok_or_else(|| FetchError::TooLarge { url: url.clone() })?;
     let found = Sha256::digest(&content);
     if found[..] == digest[..] {
@@ -244,7 +244,7 @@ mod tests {
     #[tokio::test]
     async fn refuses_long_or_binary_answer() {
         let long =
-            format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{}", "x".repeat(MOST_TEXT + 1));
+            format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{}", "x".repeat(MAX_TEXT + 1));
         let (done, asked) = answers(&[&long]).await;
         assert!(matches!(done, Err(FetchError::NoText { .. })), "{done:?}");
         assert_eq!(asked, 1);
@@ -264,7 +264,7 @@ mod tests {
         assert_eq!(check(&[CUT, FINE], "abc").await.0.unwrap(), "abc");
         let (done, asked) = check(&[FINE], "abd").await;
         let text = done.unwrap_err().to_string();
-        assert!(text.contains("/SHA256SUMS is another file: its SHA-256 is ba7816bf"), "{text}");
+        assert!(text.contains("/SHA256SUMS: its SHA-256 is ba7816bf"), "{text}");
         assert_eq!(asked, 1);
         assert!(matches!(check(&[NONE], "abc").await.0, Err(FetchError::Status { .. })));
         assert!(matches!(check(&[CUT], "abc").await.0, Err(FetchError::Unreachable { .. })));

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 /// Timeout for a command. A hung process accepts the connection but sends nothing.
 const LIMIT: Duration = Duration::from_secs(3);
 /// Maximum response size. Each backend server takes a few hundred bytes.
-const MOST: u64 = 4 << 20;
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 /// Flags for maintenance and draining that an administrator has forced (`SRV_ADMF_*` in `include/haproxy/server-t.h`).
 const BY_ORDER: u32 = 0x01 | 0x08;
 
@@ -52,7 +52,7 @@ pub async fn order(
     let asked = async {
         stream.write_all(format!("{orders}\n").as_bytes()).await?;
         let mut text = String::new();
-        (&mut stream).take(MOST).read_to_string(&mut text).await?;
+        (&mut stream).take(MAX_RESPONSE_BYTES).read_to_string(&mut text).await?;
         Ok(text)
     };
     timeout(LIMIT, asked).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
@@ -65,7 +65,9 @@ pub async fn order(
 pub async fn status(stream: impl AsyncRead + AsyncWrite + Unpin, part: &str) -> io::Result<Status> {
     let orders = format!("show info;show servers state {part};show stat {part} 4 -1");
     let text = order(stream, &orders).await?;
-    read(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it sends something else"))
+    read(&text).ok_or_else(|| {
+        io::Error::new(io::ErrorKind::InvalidData, "the response is not an HAProxy status")
+    })
 }
 
 /// Parses the output of the status commands. Returns `None` if a part is missing or malformed.

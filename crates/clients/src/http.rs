@@ -13,7 +13,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 /// Maximum number of redirects. A release download from GitHub needs one.
-const MOST_REDIRECTS: usize = 5;
+const MAX_REDIRECTS: usize = 5;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Link-local range (RFC 3927), which bypasses the proxy. Clouds serve instance role credentials there, and a proxy cannot reach it.
 const LINK_LOCAL: &str = "169.254.0.0/16";
@@ -45,7 +45,7 @@ pub enum RouteError {
     #[error("the proxy is not an http or https URL")]
     Proxy,
     /// The CA bundle is empty or is not valid PEM certificates.
-    #[error("the CA certificates are not PEM")]
+    #[error("the CA certificates are not valid PEM")]
     CaBundle,
     /// The cryptography library does not support the required TLS versions.
     #[error("cannot set up TLS")]
@@ -119,7 +119,7 @@ pub(crate) fn with_tls(
 ) -> Result<Client, RouteError> {
     let client = Client::builder()
         .tls_backend_preconfigured(config)
-        .redirect(Policy::limited(MOST_REDIRECTS))
+        .redirect(Policy::limited(MAX_REDIRECTS))
         .referer(false)
         .connect_timeout(CONNECT_LIMIT)
         .read_timeout(stall);

@@ -1,47 +1,47 @@
-//! What the service that renews certificates is started with. Paths are those of the host, without any root.
+//! Settings of the certificate renewal service. Paths are as the host sees them, without the root directory of a local host.
 
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The common name that API servers have as clients of etcd.
+/// Common name in the etcd client certificates of API servers.
 pub const ETCD_CLIENT: &str = "kube-apiserver-etcd-client";
 
-/// One argument of its unit, in JSON.
+/// Renewal settings, passed as one JSON argument in the service's unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// What an apply holds while it changes these certificates.
+    /// Name of the lock that an apply holds while it changes these certificates.
     pub lock: String,
-    /// Of a new certificate, in seconds.
+    /// Lifetime of a new certificate, in seconds.
     pub lifetime: u32,
-    /// The file of each certificate, and the directory of its CA. Where the host does not have that, the hosts of etcd are asked.
+    /// Pairs of certificate file and CA directory. If the host does not have the CA, it requests the certificate from the etcd hosts.
     pub certificates: Vec<(String, String)>,
-    /// Members of etcd.
+    /// Client endpoints of the etcd members.
     pub endpoints: Vec<SocketAddr>,
-    /// The files to ask them with: CA, certificate and key.
+    /// Files for connecting to etcd: CA certificate, client certificate and key.
     pub credentials: [String; 3],
-    /// The directory of the CA with which this host answers the requests of nodes. None: it is not a host of etcd.
+    /// Directory of the CA with which this host signs the requests of nodes. `None` unless the host is an etcd member.
     pub signs_with: Option<String>,
-    /// None: it is not a node of a control plane.
+    /// `None` unless the host is a control plane node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approver: Option<Approver>,
 }
 
-/// How a node of a control plane approves the serving certificates of kubelets.
+/// Settings with which a control plane node approves the serving certificates of kubelets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approver {
-    /// Its own API server.
+    /// Address of the node's own API server.
     pub server: SocketAddr,
     /// The directory with `ca`, `ca.crt` and `apiserver.crt`.
     pub pki: String,
-    /// As whom it asks.
+    /// Kubernetes group as which the approver authenticates.
     pub group: String,
     /// The DNS names of `serving_certificates`, which may begin with `*.`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub serving_names: Vec<String>,
 }
 
-/// Where the newest CA is, which during a rotation is not yet the one in this directory.
+/// Returns the directory of the newest CA. During a rotation, that CA differs from the one in `directory`.
 pub fn newest(directory: &str) -> String {
     format!("{directory}-newest")
 }

@@ -22,7 +22,7 @@ pub(super) enum AgentError {
     #[error("the host is going down: {0}")]
     GoingDown(String),
     /// The agent is shutting down and did not start the operation.
-    #[error("the agent is ending")]
+    #[error("the agent is shutting down")]
     Ending,
 }
 

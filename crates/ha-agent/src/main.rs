@@ -5,58 +5,30 @@
 //! process. Every call that changes the host must name a held lock, is journaled before and after, and runs to completion even if the
 //! client disconnects.
 //!
-//! Reading order: `serve` starts and stops the agent; `rpc` is the table of calls; `change` wraps all calls that change the host; each
-//! other module does one kind of work.
+//! Reading order: `serve` starts and stops the agent; `server::rpc` is the table of calls; `server::change` wraps all calls that change
+//! the host; each other module does one kind of work.
 
 mod artifacts;
 mod backup;
-mod binaries;
-mod change;
-mod clock;
 mod daemon;
-mod dial;
 mod error;
 mod facts;
 mod files;
-mod follow;
-mod forward;
-mod journal;
-mod kubernetes;
-mod life;
-mod line;
-mod listen;
-mod lock;
-mod machine;
-mod mutex;
-mod name;
-mod network_check;
+mod keepalived;
+mod network;
 mod nginx;
-mod oidc;
 mod options;
-mod own;
 mod packages;
-mod part;
-mod path_handle;
 mod pki;
-mod probe;
-mod process;
-mod program;
-mod record;
-mod recovery;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;
 mod restore;
-mod rpc;
-mod run;
-mod selinux;
 mod serve;
-mod services;
-mod snapshot;
+mod server;
 mod state;
-mod stdio;
 mod supervise;
-mod users;
+mod system;
 
 use std::process::ExitCode;
 

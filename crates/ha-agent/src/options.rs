@@ -1,14 +1,14 @@
-//! The command line of the agent. Pure.
+//! Parser of the agent's command line. Performs no I/O.
 
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Without a heartbeat for so long the agent ends.
+/// Default time without a heartbeat after which the agent exits.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// keepalived asks every second.
+/// Default timeout of a probe. It is below one second, the interval at which keepalived runs the probe.
 const PROBE_LIMIT: Duration = Duration::from_millis(800);
 
 pub(super) const USAGE: &str = "\
@@ -24,10 +24,9 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent renew-certificates SETTINGS [ROOT]
        ha-agent --version
 
-The provider starts it; there is nothing in it for people.
+The provider starts this program. It is not meant to be run by hand.
 ";
 
-/// What to do.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Subcommand {
     Serve(Options),
@@ -37,45 +36,45 @@ pub(super) enum Subcommand {
     /// Wait until the host has this address.
     AwaitAddress(IpAddr),
     Follow(Follow),
-    /// Become Nginx.
+    /// Replace this process with Nginx.
     Nginx(Nginx),
-    /// Check its backends.
+    /// Run health checks on the backends of Nginx.
     CheckBackends(Nginx),
     Backup(BackupDaemon),
-    /// Renew certificates, below this root.
+    /// Renew certificates, optionally below the root directory of a local host.
     Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
     Version,
 }
 
-/// Which service to keep running.
+/// Arguments of `supervise`, which keeps a service running.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Supervised {
     pub(super) root: Option<PathBuf>,
-    /// With its type: `etcd.service`.
+    /// Unit name with its suffix, such as `etcd.service`.
     pub(super) unit: String,
 }
 
-/// What to become.
+/// Arguments of `launch`, which replaces this process with a program.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Launch {
-    /// Nothing is launched for another, and nothing outlives it.
+    /// Process ID of the expected parent. The program starts only under this parent, and does not outlive it.
     pub(super) parent: i32,
-    /// The largest number of open files; 0: as it is.
+    /// Limit on open files. 0 keeps the inherited limit.
     pub(super) open_files: u64,
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
 }
 
-/// Which proxy to ask.
+/// Arguments of `probe`, which checks that a proxy is alive.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Probe {
-    /// Where it answers.
+    /// Unix socket on which the proxy answers.
     pub(super) socket: PathBuf,
-    /// Who answers later is not alive.
+    /// Timeout after which the proxy counts as dead.
     pub(super) limit: Duration,
 }
 
-/// What to run where an address is.
+/// Arguments of `follow-address`, which runs a program when this host acquires an address.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Follow {
     pub(super) address: IpAddr,
@@ -83,36 +82,36 @@ pub(super) struct Follow {
     pub(super) arguments: Vec<OsString>,
 }
 
-/// Which Nginx. Paths are those of the system, with any root in front.
+/// Arguments of `nginx` and `check-backends`. Paths already include the root directory of a local host.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Nginx {
-    /// Its configuration, with all backends in.
+    /// Configuration file that lists all backends.
     pub(super) config: PathBuf,
-    /// Where it runs.
+    /// Runtime directory.
     pub(super) run: PathBuf,
 }
 
-/// What to back up.
+/// Arguments of `backup`, which takes scheduled snapshots.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct BackupDaemon {
     pub(super) root: Option<PathBuf>,
-    /// As the system calls it, with any root in front.
+    /// Path of the settings file. It already includes the root directory of a local host.
     pub(super) settings: PathBuf,
 }
 
-/// How to serve.
+/// Arguments of `serve`, which answers the provider's calls.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
-    /// Stands in the first line, so that the client finds it behind whatever a login script printed.
+    /// Marker in the agent's first output line, by which the client finds that line after any output of a login script.
     pub(super) nonce: String,
-    /// A directory that stands for the host.
+    /// Directory that acts as the file system root of a local host.
     pub(super) root: Option<PathBuf>,
-    /// Where the host keeps binaries.
+    /// Directory for binaries on the host.
     pub(super) binaries: Option<String>,
     pub(super) client_silence: Duration,
 }
 
-/// Reads the arguments, without the name of the binary. None: they make no sense.
+/// Parses the arguments that follow the program name. Returns `None` if they are invalid.
 pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Subcommand> {
     let mut arguments = arguments.into_iter();
     match arguments.next()?.to_str()? {

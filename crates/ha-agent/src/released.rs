@@ -7,11 +7,11 @@ use std::path::Path;
 use agent_api::Claim;
 
 use super::artifacts;
-use super::journal;
-use super::lock::{Asker, Locks, Outcome};
-use super::path_handle::Root;
-use super::record::get_records;
 use super::supervise;
+use crate::files::path_handle::Root;
+use crate::server::lock::{Asker, Locks, Outcome};
+use crate::state::journal;
+use crate::state::record::get_records;
 
 const CAPTURED: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/hosts/a");

@@ -14,13 +14,15 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::change::Host;
-use super::life::Life;
-use super::lock::Locks;
 use super::options::{self, Options, Subcommand, USAGE};
-use super::path_handle::Root;
-use super::rpc::{FORMAT, MESSAGE_LIMIT, Rpc};
-use super::{backup, follow, nginx, probe, stdio, supervise};
+use super::{backup, nginx, supervise};
+use crate::files::path_handle::Root;
+use crate::keepalived::{address_hook, probe};
+use crate::server::change::Host;
+use crate::server::lifetime::Life;
+use crate::server::lock::Locks;
+use crate::server::rpc::{FORMAT, MESSAGE_LIMIT, Rpc};
+use crate::server::stdio;
 
 /// The interval and timeout of HTTP/2 pings. A network partition releases the locks within twice this time, whereas sshd alone would
 /// keep the connection for hours.
@@ -41,7 +43,7 @@ pub(super) fn run() -> ExitCode {
         Some(Subcommand::Launch(args)) => Err(supervise::launch(&args)),
         Some(Subcommand::Probe(args)) => probe::probe(&args),
         Some(Subcommand::AwaitAddress(address)) => probe::await_address(address),
-        Some(Subcommand::Follow(args)) => follow::follow(&args),
+        Some(Subcommand::Follow(args)) => address_hook::follow(&args),
         Some(Subcommand::Nginx(args)) => Err(nginx::start(&args)),
         Some(Subcommand::CheckBackends(args)) => nginx::watch(&args),
         Some(Subcommand::Backup(args)) => backup::stay(&args),

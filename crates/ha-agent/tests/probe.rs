@@ -1,4 +1,4 @@
-//! `ha-agent probe`, as keepalived starts it. For this test cargo builds the binary, which those of the provider start, too.
+//! Tests of `ha-agent probe`, as keepalived runs it. They also make Cargo build the agent binary, which the provider's tests need.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test starts a program")]
 
 use std::io::{Read as _, Write as _};
@@ -13,7 +13,7 @@ fn probe(socket: &Path, limit: &str) -> Output {
     command.output().unwrap()
 }
 
-/// Answers once, in pieces.
+/// Serves one request, and writes the response in the given pieces.
 fn answer_with(socket: &Path, pieces: &'static [&'static str]) -> std::thread::JoinHandle<()> {
     let listener = UnixListener::bind(socket).unwrap();
     std::thread::spawn(move || {
@@ -30,7 +30,7 @@ fn answer_with(socket: &Path, pieces: &'static [&'static str]) -> std::thread::J
 #[test]
 fn accepts_ready_proxy() {
     let dir = tempfile::tempdir().unwrap();
-    for (at, (pieces, alive)) in [
+    for (index, (pieces, alive)) in [
         (&["HTTP/1.1 200 OK\r\n\r\n"][..], true),
         (&["HTTP/1", ".1 200", " OK\r\nconnection: close\r\n\r\n", "alive"][..], true),
         (&["HTTP/1.1 503 Service Unavailable\r\n\r\n"][..], false),
@@ -39,7 +39,7 @@ fn accepts_ready_proxy() {
     .into_iter()
     .enumerate()
     {
-        let socket = dir.path().join(format!("{at}.sock"));
+        let socket = dir.path().join(format!("{index}.sock"));
         let server = answer_with(&socket, pieces);
         let output = probe(&socket, "20000");
         server.join().unwrap();
@@ -48,7 +48,7 @@ fn accepts_ready_proxy() {
     }
 }
 
-/// As Nginx does: the question stays unread, and the connection is reset.
+/// Responds without reading the request, as Nginx does, so that the connection is reset.
 #[test]
 fn accepts_answer_without_question() {
     let dir = tempfile::tempdir().unwrap();
@@ -68,9 +68,9 @@ fn refuses_dead_or_hung_proxy() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("x.sock");
     let output = probe(&socket, "20000");
-    assert!(!output.status.success(), "there is none: {output:?}");
+    assert!(!output.status.success(), "the socket does not exist: {output:?}");
 
-    // It is there, and takes no connection: as one that was stopped by a signal.
+    // The socket exists but never accepts a connection, like that of a proxy stopped by a signal.
     let listener = UnixListener::bind(&socket).unwrap();
     let began = Instant::now();
     let output = probe(&socket, "200");

@@ -23,7 +23,7 @@ use super::{HostError, Locked};
 
 /// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
-const WAITING: usize = 8;
+const MAX_QUEUED_CHUNKS: usize = 8;
 /// Minimum interval between log lines about download progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -65,8 +65,8 @@ impl Locked {
             Origin::File(path) => {
                 let unreadable = |err: std::io::Error| HostError::Failed {
                     host: self.name().clone(),
-                    call: format!("take {}", artifact.file),
-                    reason: format!("{} cannot be read here: {err}", path.display()),
+                    call: format!("upload {}", artifact.file),
+                    reason: format!("the local file {} cannot be read: {err}", path.display()),
                 };
                 let file = File::open(path).await.map_err(unreadable)?;
                 let size = file.metadata().await.map_err(unreadable)?.len();
@@ -81,7 +81,7 @@ impl Locked {
 
     async fn fetch(&self, request: FetchArtifactRequest) -> Result<bool, HostError> {
         let file = request.artifact.as_ref().map(|it| it.file.clone()).unwrap_or_default();
-        let call = format!("fetch {file}");
+        let call = format!("download {file}");
         let host = self.name().clone();
         let fetched = self.call(call.clone(), async |mut it| {
             let mut replies = it.fetch_artifact(request).await?.into_inner();
@@ -91,12 +91,14 @@ impl Locked {
                     Some(Fetching::Fetched(fetched)) => return Ok(Response::new(fetched.changed)),
                     Some(Fetching::Progress(it)) if PROGRESS_INTERVAL <= reported.elapsed() => {
                         reported = tokio::time::Instant::now();
-                        info!(%host, file, done = it.done, total = it.total, "fetches");
+                        info!(%host, file, done = it.done, total = it.total, "downloading");
                     }
                     _ => {}
                 }
             }
-            Err(tonic::Status::data_loss("the answer ended too early"))
+            Err(tonic::Status::data_loss(
+                "the agent's response ended before the download was complete",
+            ))
         });
         fetched.await
     }
@@ -107,9 +109,9 @@ impl Locked {
         content: impl AsyncRead + Send + Unpin + 'static,
         size: u64,
     ) -> Result<bool, HostError> {
-        let call = format!("take {}", artifact.file);
+        let call = format!("upload {}", artifact.file);
         let open = UploadArtifactOpen { claim: self.claim(), artifact: Some(artifact), size };
-        let (sender, requests) = mpsc::channel(WAITING);
+        let (sender, requests) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let reads = tokio::spawn(send(content, open, sender));
         let requests = ReceiverStream::new(requests);
         let taken = self.call(call, async |mut it| it.upload_artifact(requests).await).await;

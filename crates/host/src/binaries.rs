@@ -37,7 +37,7 @@ pub struct Binary {
 pub enum BinariesError {
     /// The directory contains no agent for any architecture.
     #[error(
-        "there is no agent in {}: `{}` and `{}` belong next to the provider, or into the directory that {VARIABLE} names",
+        "no agent binary was found in {}: put `{}` and `{}` next to the provider binary, or in the directory that {VARIABLE} names",
         directory.display(), FILES[0].0, FILES[1].0
     )]
     Missing {
@@ -45,7 +45,7 @@ pub enum BinariesError {
         directory: PathBuf,
     },
     /// An agent binary exists but cannot be read.
-    #[error("the agent {} cannot be read", path.display())]
+    #[error("the agent binary {} cannot be read", path.display())]
     Unreadable {
         /// The path of the binary.
         path: PathBuf,
@@ -53,7 +53,7 @@ pub enum BinariesError {
         source: io::Error,
     },
     /// The path of the running provider cannot be determined.
-    #[error("the path of this binary is not known")]
+    #[error("cannot determine the path of the provider binary")]
     Lost(#[source] io::Error),
 }
 

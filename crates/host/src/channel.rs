@@ -13,10 +13,10 @@ use tonic::codegen::Service;
 
 use super::connect::Stream;
 
-/// Interval between HTTP/2 pings. Together with `WAIT_LIMIT`, it detects a stalled peer within 13 s. SSH keepalives alone would not
+/// Interval between HTTP/2 pings. Together with `PING_TIMEOUT`, it detects a stalled peer within 13 s. SSH keepalives alone would not
 /// detect a stopped agent.
-const PING: Duration = Duration::from_secs(5);
-const WAIT_LIMIT: Duration = Duration::from_secs(8);
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(8);
 /// Flow-control window. The HTTP/2 defaults make uploads slow on high-latency links. The agent uses the same sizes.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
@@ -29,11 +29,21 @@ pub(super) struct Channel(http2::SendRequest<Body>);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Broken {
     /// No part of the request was sent.
-    #[error("the connection had ended before")]
+    #[error("the connection was already closed")]
     Before(#[source] hyper::Error),
     /// All or part of the request was sent.
-    #[error("the connection broke")]
+    #[error("{}", describe(.0))]
     Partway(#[source] hyper::Error),
+}
+
+/// Describes the failure of a request that was sent. A single stream can fail, such as by a reset, while the connection stays open.
+fn describe(error: &hyper::Error) -> &'static str {
+    let is_io = error.source().and_then(|it| it.downcast_ref::<std::io::Error>()).is_some();
+    if is_io || error.is_closed() || error.is_canceled() || error.is_timeout() {
+        "connection lost"
+    } else {
+        "no response from the agent"
+    }
 }
 
 impl Channel {
@@ -46,8 +56,8 @@ impl Channel {
             .timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .keep_alive_interval(PING)
-            .keep_alive_timeout(WAIT_LIMIT)
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);
         let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
         Ok((Self(sender), connection))

@@ -4,6 +4,7 @@
     reason = "heartbeats are sent by the clock, and clocks are compared"
 )]
 
+use std::error::Error as _;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -23,7 +24,7 @@ use super::messages::{
     HelloRequest, JournalEntry, ListenReply, ListenRequest, LogsRequest, ReadJournalRequest,
     ReadReply, ReadRequest, Record,
 };
-use super::{HostError, HostName, InstallDirectory};
+use super::{Cause, HostError, HostName, InstallDirectory};
 
 /// Interval between heartbeats. The agent exits 30 s after the last heartbeat.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -105,29 +106,29 @@ impl Host {
             .max_decoding_message_size(MESSAGE_LIMIT)
             .max_encoding_message_size(MESSAGE_LIMIT);
         let hello = HelloRequest { caller: caller.to_owned() };
-        let printed = client
+        let reply = client
             .clone()
             .hello(hello)
             .await
             .map_err(|it| ConnectError::NoAnswer(it.into()))?
             .into_inner();
-        if printed.format != FORMAT {
-            let (theirs, version) = (printed.format, printed.version);
-            let text =
-                format!("the agent {version} speaks format {theirs}, and this provider {FORMAT}");
-            return Err(ConnectError::Refused(text.into()));
-        }
-        if !printed.other_directory.is_empty() {
-            let directory = InstallDirectory::of(&printed.other_directory);
+        if reply.format != FORMAT {
+            let (theirs, version) = (reply.format, reply.version);
             let text = format!(
-                "its services run binaries from {directory}, and a host keeps its directory: set `install_directory` of the \
-                 provider block to {directory:?}, or destroy what it runs first"
+                "agent {version} uses protocol version {theirs}, but this provider uses {FORMAT}"
             );
             return Err(ConnectError::Refused(text.into()));
         }
-        tokio::spawn(beat(client.clone(), end.clone()));
-        let inner =
-            Inner { name, key, user: printed.user, channel, client, _end: end.drop_guard() };
+        if !reply.other_directory.is_empty() {
+            let directory = InstallDirectory::of(&reply.other_directory);
+            let text = format!(
+                "its services run binaries from {directory}, and that directory cannot be changed: set `install_directory` of the \
+                 provider block to {directory:?}, or first destroy the resources on this host"
+            );
+            return Err(ConnectError::Refused(text.into()));
+        }
+        tokio::spawn(send_heartbeats(client.clone(), end.clone()));
+        let inner = Inner { name, key, user: reply.user, channel, client, _end: end.drop_guard() };
         Ok(Self(Arc::new(inner)))
     }
 
@@ -162,7 +163,8 @@ impl Host {
     /// Fails if the connection fails or the agent cannot collect the facts; see [`HostError`].
     pub async fn facts(&self, request: FactsRequest) -> Result<Facts, HostError> {
         let asked = SystemTime::now();
-        let call = self.call("report its facts", async |mut it| it.facts(request).await);
+        let call =
+            self.call("collect facts about the host", async |mut it| it.facts(request).await);
         let reply = call.await?;
         let ahead = ahead(reply.clock, asked, SystemTime::now());
         Ok(Facts { reply, ahead })
@@ -200,7 +202,8 @@ impl Host {
     /// Fails if a record cannot be read.
     pub async fn records(&self, names: &[&str]) -> Result<Vec<Record>, HostError> {
         let request = GetRecordsRequest { names: names.iter().map(|&it| it.to_owned()).collect() };
-        let read = self.call("report its records", async |mut it| it.get_records(request).await);
+        let read =
+            self.call("read the resource records", async |mut it| it.get_records(request).await);
         Ok(read.await?.records)
     }
 
@@ -221,7 +224,8 @@ impl Host {
     /// Fails if the journal cannot be read.
     pub async fn journal(&self, lock: &str, last: u32) -> Result<Vec<JournalEntry>, HostError> {
         let request = ReadJournalRequest { last, lock: lock.to_owned() };
-        let read = self.call("read its journal", async |mut it| it.read_journal(request).await);
+        let read =
+            self.call("read the agent's journal", async |mut it| it.read_journal(request).await);
         Ok(read.await?.entries)
     }
 
@@ -253,7 +257,8 @@ impl Host {
     }
 
     async fn dials(&self, request: DialRequest) -> Result<Vec<Dialled>, HostError> {
-        let dialled = self.call("reach other hosts", async |mut it| it.dial(request).await);
+        let dialled =
+            self.call("test connections to other hosts", async |mut it| it.dial(request).await);
         Ok(dialled.await?.dialled)
     }
 
@@ -262,7 +267,10 @@ impl Host {
     /// # Errors
     /// Fails if the connection fails, the request is invalid, or the agent cannot listen on the interface.
     pub async fn listen(&self, request: ListenRequest) -> Result<ListenReply, HostError> {
-        self.call("listen on its network", async |mut it| it.listen(request).await).await
+        self.call("check the network for IP address and VRRP conflicts", async |mut it| {
+            it.listen(request).await
+        })
+        .await
     }
 
     pub(super) fn client(&self) -> AgentClient<Channel> {
@@ -276,36 +284,47 @@ impl Host {
         call: impl AsyncFnOnce(AgentClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T, HostError> {
         if !self.is_open() {
-            let source = "the connection had ended before".into();
+            let source = "the connection was already closed".into();
             return Err(HostError::Unreachable { host: self.0.name.clone(), source });
         }
         let what = what.into();
         let answer = call(self.client()).await;
-        answer.map(Response::into_inner).map_err(|it| self.explain(&what, it))
+        answer.map(Response::into_inner).map_err(|it| self.explain(&what, &it))
     }
 
     /// Classifies a failed call as unreachable, failed or interrupted. The status code alone is not enough, because tonic uses the same
     /// codes for the agent's errors and for transport errors. Only transport errors have a source.
-    pub(super) fn explain(&self, call: &str, status: Status) -> HostError {
+    pub(super) fn explain(&self, call: &str, status: &Status) -> HostError {
         let (host, call) = (self.0.name.clone(), call.to_owned());
-        match (broken(&status), status.code()) {
-            (Some(Broken::Before(_)), _) => {
-                HostError::Unreachable { host, source: Box::new(status) }
-            }
+        match (broken(status), status.code()) {
+            (Some(Broken::Before(_)), _) => HostError::Unreachable { host, source: cause(status) },
             (Some(Broken::Partway(_)), _) => {
-                HostError::Interrupted { host, call, source: Box::new(status) }
+                HostError::Interrupted { host, call, source: cause(status) }
             }
             // Either the agent is shutting down and did not start the call, or tonic found the connection closed before sending.
             (None, Code::Aborted | Code::Unknown) => {
                 HostError::Unreachable { host, source: status.message().into() }
             }
             (None, Code::InvalidArgument | Code::FailedPrecondition | Code::Internal)
-                if std::error::Error::source(&status).is_none() =>
+                if status.source().is_none() =>
             {
                 HostError::Failed { host, call, reason: status.message().to_owned() }
             }
-            _ => HostError::Interrupted { host, call, source: Box::new(status) },
+            _ => HostError::Interrupted { host, call, source: cause(status) },
         }
+    }
+}
+
+/// Returns the readable cause of a failed call: the chain of transport errors if there is one, otherwise the text that the agent sent.
+fn cause(status: &Status) -> Cause {
+    let sources = std::iter::successors(status.source(), |it| (*it).source());
+    let sources: Vec<_> = sources.map(ToString::to_string).collect();
+    if !sources.is_empty() {
+        sources.join(": ").into()
+    } else if status.message().is_empty() {
+        status.code().description().into()
+    } else {
+        status.message().into()
     }
 }
 
@@ -315,7 +334,7 @@ impl fmt::Debug for Host {
     }
 }
 
-async fn beat(mut client: AgentClient<Channel>, end: CancellationToken) {
+async fn send_heartbeats(mut client: AgentClient<Channel>, end: CancellationToken) {
     let mut beats = interval(HEARTBEAT);
     while end.run_until_cancelled(beats.tick()).await.is_some() {
         if client.heartbeat(HeartbeatRequest {}).await.is_err() {
@@ -327,6 +346,14 @@ async fn beat(mut client: AgentClient<Channel>, end: CancellationToken) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reports_text_of_agent_or_transport() {
+        let mut status = Status::unavailable("the host is shutting down");
+        assert_eq!(cause(&status).to_string(), "the host is shutting down");
+        status.set_source(Arc::new(std::io::Error::other("broken pipe")));
+        assert_eq!(cause(&status).to_string(), "broken pipe");
+    }
 
     #[test]
     fn tolerates_clock_within_round_trip() {

@@ -13,7 +13,7 @@ pub type Cause = Box<dyn Error + Send + Sync>;
 /// An error never means that something is absent from the host. Only a successful answer can show that.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
-    /// It never started: trying again is safe.
+    /// The call never reached the host, so trying again is safe.
     #[error("{host}: cannot be reached")]
     Unreachable {
         /// The host.
@@ -31,14 +31,15 @@ pub enum HostError {
         /// The reason that the host reported.
         reason: String,
     },
-    /// The connection broke during the call, so the call may have run. Observe the host before doing anything else.
-    #[error("{host}: lost the connection, having asked it to {call}")]
+    /// The call may have run: the connection broke during it, or the server returned an error that leaves its effect uncertain. Observe
+    /// the host before doing anything else.
+    #[error("{host}: could not confirm the request to {call}")]
     Interrupted {
         /// The host.
         host: HostName,
         /// The operation, in the imperative and without secrets.
         call: String,
-        /// The underlying connection error.
+        /// The connection error, or the error that the server returned.
         source: Cause,
     },
 }
@@ -98,7 +99,7 @@ mod tests {
         );
         check(
             &HostError::Interrupted { host, call, source: cause() },
-            "b: lost the connection, having asked it to start etcd.service",
+            "b: could not confirm the request to start etcd.service",
             Some("connection reset"),
         );
     }

@@ -13,7 +13,7 @@ use super::{Host, HostError, Stream};
 /// Number of bytes buffered in each direction before the writer has to wait.
 const PIPE: usize = 256 << 10;
 const CHUNK: usize = 64 << 10;
-const WAITING: usize = 4;
+const MAX_QUEUED_CHUNKS: usize = 4;
 
 impl Host {
     /// Connects to a TCP port on the host. `address` is one of the host's own IP addresses with the port.
@@ -38,7 +38,7 @@ impl Host {
         called: &str,
     ) -> Result<impl Stream + use<>, HostError> {
         let call = format!("connect to {called}");
-        let (sender, requests) = mpsc::channel(WAITING);
+        let (sender, requests) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let open = ForwardOpen { target: Some(target) };
         let open = forward_request::Message::Open(open);
         // The channel is empty, so the first message always fits.

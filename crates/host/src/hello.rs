@@ -4,9 +4,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use rustls::crypto::aws_lc_rs;
 
 /// Maximum number of unrelated bytes that are skipped before the agent's line.
-const MOST_NOISE: usize = 1 << 20;
+const MAX_NOISE: usize = 1 << 20;
 /// Maximum length of an agent's line. Real lines are far shorter.
-const LONGEST_LINE: usize = 256;
+const MAX_LINE_BYTES: usize = 256;
 const NONCE_BYTES: usize = 16;
 
 /// A random token of 32 hexadecimal digits that marks the agent's lines. No login script can know it.
@@ -15,7 +15,7 @@ pub(super) struct Nonce(String);
 
 /// The error for too much output without a complete line from the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("more than {MOST_NOISE} bytes come before the first word of the agent")]
+#[error("more than {MAX_NOISE} bytes of output preceded the agent's greeting")]
 pub(super) struct Noisy;
 
 /// An incremental parser that finds the lines `ha-agent NONCE …` in a byte stream.
@@ -56,14 +56,14 @@ impl Lines {
         let noise = found.unwrap_or(self.heard.len().saturating_sub(self.mark.len()));
         self.heard.advance(noise);
         self.noise += noise;
-        if MOST_NOISE < self.noise {
+        if MAX_NOISE < self.noise {
             return Err(Noisy);
         }
         if found.is_none() {
             return Ok(None);
         }
         let Some(end) = self.heard.iter().position(|it| *it == b'\n') else {
-            return if LONGEST_LINE < self.heard.len() { Err(Noisy) } else { Ok(None) };
+            return if MAX_LINE_BYTES < self.heard.len() { Err(Noisy) } else { Ok(None) };
         };
         let line = self.heard.split_to(end + 1);
         let text = line.get(self.mark.len()..end).unwrap_or_default();
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(refused.last(), Some(Err(Noisy)));
         let mut lines = Lines::new(&Nonce("cafe".to_owned()));
         lines.hear(b"ha-agent cafe ");
-        lines.hear(&[b'x'; LONGEST_LINE]);
+        lines.hear(&[b'x'; MAX_LINE_BYTES]);
         assert_eq!(lines.line(), Err(Noisy));
     }
 

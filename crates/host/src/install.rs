@@ -1,7 +1,7 @@
 //! The directory in which hosts keep installed binaries.
 
 /// The default install directory.
-const USUAL: &str = "/usr/local/lib/ha";
+const DEFAULT_DIRECTORY: &str = "/usr/local/lib/ha";
 
 /// The install directory on hosts. It contains only characters that need no quoting in shells, unit files or configuration files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,12 +20,16 @@ impl InstallDirectory {
     /// Returns the directory for release binaries and for the copy of the agent that services run. A custom install directory gets a
     /// `bin` subdirectory, because SELinux labels files in a `bin` below `/opt` as executables that services may run.
     pub fn binaries(&self) -> String {
-        if self.0 == USUAL { self.0.clone() } else { format!("{}/bin", self.0) }
+        if self.0 == DEFAULT_DIRECTORY { self.0.clone() } else { format!("{}/bin", self.0) }
     }
 
     /// Returns the directory for agent binaries, which are stored by digest. It must hold nothing else, because old entries are removed.
     pub(super) fn agents(&self) -> String {
-        if self.0 == USUAL { format!("{USUAL}-agent") } else { format!("{}/bin/ha-agent", self.0) }
+        if self.0 == DEFAULT_DIRECTORY {
+            format!("{DEFAULT_DIRECTORY}-agent")
+        } else {
+            format!("{}/bin/ha-agent", self.0)
+        }
     }
 
     /// Returns the install directory that has `binaries` as its binaries directory.
@@ -36,7 +40,7 @@ impl InstallDirectory {
 
 impl Default for InstallDirectory {
     fn default() -> Self {
-        Self(USUAL.to_owned())
+        Self(DEFAULT_DIRECTORY.to_owned())
     }
 }
 

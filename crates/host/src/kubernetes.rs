@@ -9,7 +9,7 @@ impl Host {
     /// # Errors
     /// Fails if one of the files does not exist.
     pub async fn seal_files(&self, request: SealFilesRequest) -> Result<String, HostError> {
-        let call = "seal a recovery bundle";
+        let call = "encrypt a recovery bundle";
         Ok(self.call(call, async |mut it| it.seal_files(request).await).await?.bundle)
     }
 }
@@ -25,7 +25,8 @@ impl Locked {
         request: BindAdministratorsRequest,
     ) -> Result<bool, HostError> {
         let request = BindAdministratorsRequest { claim: self.claim(), ..request };
-        let call = format!("let {} administrate through {}", request.group, request.server);
+        let call =
+            format!("grant administrator rights to {} through {}", request.group, request.server);
         let reply: BindAdministratorsReply =
             self.call(call, async |mut it| it.bind_administrators(request).await).await?;
         Ok(reply.changed)

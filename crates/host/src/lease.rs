@@ -13,7 +13,7 @@ use super::{Host, HostError, Hosts, Locked, Target, WaitPolicy};
 
 /// Maximum wait for the agent of a lost connection to release its lock. That agent finishes its step and exits, which it begins at the
 /// latest 30 s after the last heartbeat.
-const LINGER: Duration = Duration::from_secs(40);
+const LOCK_WAIT: Duration = Duration::from_secs(40);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// A run's lock on one host, with the generation that lets the run reacquire it.
@@ -65,7 +65,7 @@ impl Lease {
     }
 
     async fn lock(&self, host: &Host) -> Result<Locked, HostError> {
-        let until = Instant::now() + LINGER;
+        let until = Instant::now() + LOCK_WAIT;
         // The holder may be this run's previous agent, which has not yet noticed that its connection is lost.
         let is_ours =
             |holder: &Holder| self.generation != 0 && holder.caller == self.hosts.caller();
@@ -75,7 +75,7 @@ impl Lease {
                 Asked::Taken(holder)
                     if (holder.ending || is_ours(&holder)) && Instant::now() < until =>
                 {
-                    debug!(host = %host.name(), holder = holder.caller, "waiting for the end of its step");
+                    debug!(host = %host.name(), holder = holder.caller, "waiting for the lock holder to finish its step");
                     sleep(PAUSE).await;
                 }
                 _ => return host.lock(&self.lock, self.generation).await,
@@ -88,7 +88,7 @@ impl Lease {
         if let Some(held) = self.held.take()
             && let Err(error) = held.release().await
         {
-            debug!(%error, "the lock ends with the connection");
+            debug!(%error, "could not release the lock; it is released when the connection closes");
         }
     }
 }

@@ -18,10 +18,10 @@ mod local;
 mod locked;
 mod name;
 mod network;
-mod pace;
 mod pki;
 mod pool;
 mod restore;
+mod retry_delay;
 mod snapshot;
 pub mod ssh;
 
@@ -36,6 +36,6 @@ pub use self::locked::{File, Locked};
 pub use self::name::{HostName, HostNameError};
 pub use self::network::OpenPorts;
 pub use self::pool::{Hosts, Target, Transport, WaitPolicy};
-pub use self::restore::{Feed, read_here, sum_here};
+pub use self::restore::{Feed, local_file_digest, read_local_file};
 /// The messages of `agent.proto`.
 pub use agent_api as messages;

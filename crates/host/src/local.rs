@@ -13,9 +13,9 @@ use tracing::debug;
 use super::connect::{ConnectError, Stream};
 
 /// Timeout for the agent's start, which normally takes milliseconds.
-const LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes read of the agent's first line, and of its stderr.
-const MOST: usize = 4096;
+const MAX_OUTPUT_BYTES: usize = 4096;
 
 /// Starts an agent for the directory `root`. When the stream is dropped, the agent finishes its current step and exits.
 ///
@@ -30,9 +30,9 @@ pub(super) async fn open(
         |what: String, err: io::Error| ConnectError::Refused(format!("{what}: {err}").into());
     if may_make {
         let made = tokio::fs::create_dir_all(root).await;
-        made.map_err(|it| refused(format!("cannot make {}", root.display()), it))?;
+        made.map_err(|it| refused(format!("cannot create {}", root.display()), it))?;
     } else if !tokio::fs::try_exists(root).await.unwrap_or(true) {
-        let what = format!("there is no directory {} yet", root.display());
+        let what = format!("the directory {} does not exist yet", root.display());
         return Err(ConnectError::NoAnswer(what.into()));
     }
     // A direct child prints nothing before its first line, so the nonce need not be random.
@@ -50,24 +50,26 @@ pub(super) async fn open(
     let mut child =
         started.map_err(|it| refused(format!("cannot start {}", agent.display()), it))?;
     let (Some(input), Some(mut output)) = (child.stdin.take(), child.stdout.take()) else {
-        return Err(ConnectError::Refused("the agent has no pipes".into()));
+        return Err(ConnectError::Refused(
+            "cannot open the agent's standard input and output".into(),
+        ));
     };
-    let line = timeout(LIMIT, first_line(&mut output)).await;
+    let line = timeout(START_TIMEOUT, first_line(&mut output)).await;
     if !matches!(&line, Ok(Ok(line)) if line.starts_with(&format!("ha-agent {nonce} "))) {
         drop(input);
-        let printed = last_words(child).await;
+        let printed = exit_report(child).await;
         return Err(ConnectError::Refused(format!("the agent did not start: {printed}").into()));
     }
     tokio::spawn(async move {
-        let printed = last_words(child).await;
-        debug!(printed, "a local agent ended");
+        let printed = exit_report(child).await;
+        debug!(printed, "a local agent exited");
     });
     Ok(tokio::io::join(output, input))
 }
 
 async fn first_line(output: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
     let mut line = Vec::new();
-    while line.len() < MOST {
+    while line.len() < MAX_OUTPUT_BYTES {
         match output.read_u8().await? {
             b'\n' => break,
             byte => line.push(byte),
@@ -77,11 +79,11 @@ async fn first_line(output: &mut (impl AsyncRead + Unpin)) -> io::Result<String>
 }
 
 /// Waits for the process to exit, and returns its exit status and stderr as text.
-async fn last_words(mut child: Child) -> String {
+async fn exit_report(mut child: Child) -> String {
     let mut printed = Vec::new();
     if let Some(errors) = child.stderr.take() {
         // On a read error, report whatever was read so far.
-        let _ = errors.take(MOST as u64).read_to_end(&mut printed).await;
+        let _ = errors.take(MAX_OUTPUT_BYTES as u64).read_to_end(&mut printed).await;
     }
     let status = child.wait().await.map_or_else(|it| it.to_string(), |it| it.to_string());
     format!("{status} {}", String::from_utf8_lossy(&printed).trim())

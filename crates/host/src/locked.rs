@@ -15,7 +15,7 @@ use super::{Host, HostError};
 
 /// Timeout for stopping a service, in seconds. It is long so that the service manager's own stop timeout expires first and kills the
 /// service. An API server that has lost etcd does not exit otherwise.
-const LONGEST_STOP: u32 = 900;
+const MAX_STOP_SECONDS: u32 = 900;
 
 /// A host on which this run holds a lock, so that no other run can change it under the same lock name. The lock lasts until the
 /// connection closes or [`Locked::release`] is called.
@@ -55,16 +55,17 @@ impl Host {
     pub async fn lock(&self, name: &str, generation: u64) -> Result<Locked, HostError> {
         match self.ask_lock(name, generation).await? {
             Asked::Held(locked) => Ok(locked),
-            Asked::Taken(holder) => Err(self.has_no_lock(
+            Asked::Taken(holder) => Err(self.lock_error(
                 name,
                 format!(
-                    "{} holds it (run {}, agent process {})",
+                    "the lock is held by {} (run {}, agent process {})",
                     holder.caller, holder.generation, holder.process
                 ),
             )),
-            Asked::Outdated(last) => {
-                Err(self.has_no_lock(name, format!("run {last} has been at work since")))
-            }
+            Asked::Outdated(last) => Err(self.lock_error(
+                name,
+                format!("another run (run {last}) has held the lock in the meantime"),
+            )),
         }
     }
 
@@ -75,11 +76,11 @@ impl Host {
             Some(Outcome::Held(claim)) => Ok(Asked::Held(Locked { host: self.clone(), claim })),
             Some(Outcome::Taken(holder)) => Ok(Asked::Taken(holder)),
             Some(Outcome::Outdated(last)) => Ok(Asked::Outdated(last)),
-            None => Err(self.has_no_lock(name, "its answer is not known here".to_owned())),
+            None => Err(self.lock_error(name, "the agent's response is not recognised".to_owned())),
         }
     }
 
-    fn has_no_lock(&self, name: &str, reason: String) -> HostError {
+    fn lock_error(&self, name: &str, reason: String) -> HostError {
         HostError::Failed { host: self.name().clone(), call: format!("lock {name}"), reason }
     }
 }
@@ -100,7 +101,7 @@ impl Locked {
     /// # Errors
     /// Fails if the connection fails or the file cannot be written; see [`HostError`].
     pub async fn put(&self, file: File) -> Result<bool, HostError> {
-        let call = format!("put {}", file.path);
+        let call = format!("write {}", file.path);
         let request = PutRequest {
             claim: self.claim(),
             path: file.path.into(),
@@ -151,7 +152,7 @@ impl Locked {
         parents: bool,
     ) -> Result<bool, HostError> {
         let request = MakeDirectoryRequest { parents, ..self.directory(path, mode, owner) };
-        let call = format!("make the directory {path}");
+        let call = format!("create the directory {path}");
         Ok(self.call(call, async |mut it| it.make_directory(request).await).await?.changed)
     }
 
@@ -202,7 +203,7 @@ impl Locked {
             group: group.to_owned(),
             home: home.to_owned().into(),
         };
-        let call = format!("ensure the user {name}");
+        let call = format!("create the user {name}");
         self.call(call, async |mut it| it.ensure_user(request).await).await
     }
 
@@ -212,7 +213,7 @@ impl Locked {
     /// # Errors
     /// Fails if the connection fails, or if the action fails or times out.
     pub async fn service(&self, action: Action, unit: &str) -> Result<Option<Unit>, HostError> {
-        let limit = if action == Action::Stop { LONGEST_STOP } else { 0 };
+        let limit = if action == Action::Stop { MAX_STOP_SECONDS } else { 0 };
         self.service_within(action, unit, limit).await
     }
 
@@ -277,12 +278,12 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.ensure_packages(request).await).await?.changed)
     }
 
-    /// Creates or replaces a record. Returns true if the record changed.
+    /// Creates or replaces a record, which is metadata that the provider stores on the host. Returns true if the record changed.
     ///
     /// # Errors
     /// Fails if the connection fails or the record cannot be written.
     pub async fn put_record(&self, record: Record) -> Result<bool, HostError> {
-        let call = format!("put the record {}", record.name);
+        let call = format!("write the record {}", record.name);
         let request = PutRecordRequest { claim: self.claim(), record: Some(record) };
         Ok(self.call(call, async |mut it| it.put_record(request).await).await?.changed)
     }
@@ -308,7 +309,8 @@ impl Locked {
             what: what.to_owned(),
             ..AppendJournalRequest::default()
         };
-        self.call("write its journal", async |mut it| it.append_journal(request).await).await?;
+        self.call("append to the agent's journal", async |mut it| it.append_journal(request).await)
+            .await?;
         Ok(())
     }
 
@@ -326,7 +328,7 @@ impl Locked {
     /// Fails if the connection fails or the agent rejects the claim.
     pub async fn release(self) -> Result<(), HostError> {
         let request = UnlockRequest { claim: self.claim() };
-        self.call("release its lock", async |mut it| it.unlock(request).await).await?;
+        self.call("release the lock", async |mut it| it.unlock(request).await).await?;
         Ok(())
     }
 }

@@ -11,18 +11,18 @@ pub struct HostName(String);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostNameError {
     /// The name is empty.
-    #[error("a host needs a name")]
+    #[error("a host name must not be empty")]
     Empty,
     /// The name is longer than a DNS name can be.
-    #[error("the name of a host has at most {MOST_BYTES} characters")]
+    #[error("a host name must have at most {MAX_BYTES} characters")]
     TooLong,
     /// The name contains a forbidden character, such as a space, a quote, a line break or a non-ASCII letter.
-    #[error("{0:?} has no place in the name of a host: use letters, digits, `.`, `-`, `_` and `:`")]
+    #[error("{0:?} is not allowed in a host name: use letters, digits, `.`, `-`, `_` and `:`")]
     Sign(char),
 }
 
 /// The maximum length of a DNS name in text form.
-const MOST_BYTES: usize = 253;
+const MAX_BYTES: usize = 253;
 
 impl HostName {
     /// Returns the name as the user wrote it.
@@ -40,7 +40,7 @@ impl FromStr for HostName {
         match text.chars().find(|it| !is_fine(*it)) {
             _ if text.is_empty() => Err(HostNameError::Empty),
             Some(sign) => Err(HostNameError::Sign(sign)),
-            None if MOST_BYTES < text.len() => Err(HostNameError::TooLong),
+            None if MAX_BYTES < text.len() => Err(HostNameError::TooLong),
             None => Ok(Self(text.to_owned())),
         }
     }

@@ -20,7 +20,7 @@ impl Host {
         &self,
         request: CheckNetworkRequest,
     ) -> Result<(CheckNetworkReply, OpenPorts), HostError> {
-        let checked = self.call("check its network", async |mut it| {
+        let checked = self.call("run the network check", async |mut it| {
             let mut replies = it.check_network(request).await?.into_inner();
             let reply = replies.message().await?.unwrap_or_default();
             Ok(Response::new((reply, OpenPorts { _call: replies })))

@@ -12,7 +12,7 @@ impl Host {
     /// Fails if the key does not exist.
     pub async fn make_csr(&self, key: &str, subject: Subject) -> Result<String, HostError> {
         let request = MakeCsrRequest { path: key.to_owned().into(), subject: Some(subject) };
-        let call = format!("make a request with {key}");
+        let call = format!("create a certificate signing request with {key}");
         Ok(self.call(call, async |mut it| it.make_csr(request).await).await?.csr)
     }
 
@@ -46,7 +46,7 @@ impl Locked {
             user: user.to_owned(),
             group: group.to_owned(),
         };
-        let call = format!("make the key {path}");
+        let call = format!("generate the key {path}");
         self.call(call, async |mut it| it.make_key(request).await).await
     }
 
@@ -66,7 +66,7 @@ impl Locked {
             common_name: common_name.to_owned(),
             days,
         };
-        let call = format!("make a CA in {directory}");
+        let call = format!("create a CA in {directory}");
         self.call(call, async |mut it| it.make_ca(request).await).await
     }
 

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info};
 
 use super::connect::{ConnectError, Connector, Stream};
-use super::pace::{self, Pace};
 use super::{Binaries, Host, HostError, HostName, InstallDirectory, local, ssh};
+use crate::retry_delay::{self, Pace};
 
 /// A host to connect to.
 #[derive(Clone, Debug)]
@@ -88,9 +88,9 @@ pub enum WaitPolicy {
 }
 
 /// The time that a single attempt waits while another task is connecting to the same host.
-const ONCE: Duration = Duration::from_secs(10);
+const SINGLE_ATTEMPT_WAIT: Duration = Duration::from_secs(10);
 /// Unanswered attempts that fail faster than this are cheap to repeat, so they are not cached.
-const SLOW: Duration = Duration::from_secs(1);
+const SLOW_ATTEMPT: Duration = Duration::from_secs(1);
 
 /// A pool of connections to agents, indexed by destination.
 #[derive(Debug)]
@@ -118,8 +118,8 @@ impl Slot {
     fn note(&mut self, error: ConnectError, until: Instant, took: Duration) -> ConnectError {
         let (noted, until) = match error {
             ConnectError::Closed(_) | ConnectError::Denied(_) => (&mut self.refusal, until),
-            ConnectError::NoAnswer(_) if SLOW <= took => {
-                (&mut self.no_answer, Instant::now() + pace::skip(took))
+            ConnectError::NoAnswer(_) if SLOW_ATTEMPT <= took => {
+                (&mut self.no_answer, Instant::now() + retry_delay::skip(took))
             }
             ConnectError::NoAnswer(_) | ConnectError::Refused(_) => return error,
         };
@@ -170,7 +170,8 @@ impl Hosts {
     pub fn agent_digest(&self, machine: &str) -> Result<[u8; 32], String> {
         let agents = self.agents().map_err(|err| err.to_string())?;
         let agent = agents.of(machine).map(|it| it.sha256);
-        agent.ok_or_else(|| format!("no agent for {machine} came with the provider"))
+        agent
+            .ok_or_else(|| format!("the provider includes no agent for the architecture {machine}"))
     }
 
     /// Returns the caller description that is sent to agents.
@@ -194,11 +195,13 @@ impl Hosts {
         };
         let slot = self.slot(&target.transport);
         let limit = match wait_policy {
-            WaitPolicy::Once => ONCE,
-            WaitPolicy::Boot(by) => by.saturating_duration_since(Instant::now()).max(ONCE),
+            WaitPolicy::Once => SINGLE_ATTEMPT_WAIT,
+            WaitPolicy::Boot(by) => {
+                by.saturating_duration_since(Instant::now()).max(SINGLE_ATTEMPT_WAIT)
+            }
         };
         let Ok(mut slot) = timeout(limit, slot.lock()).await else {
-            let what = "another task is waiting for it";
+            let what = "another connection attempt to this host is still in progress";
             return Err(unreachable(ConnectError::NoAnswer(what.into())));
         };
         if let Some(host) = slot.host.as_ref().filter(|it| it.is_open()) {
@@ -228,12 +231,12 @@ impl Hosts {
             };
             tries += 1;
             let pause = pace.pause(&error, began.elapsed());
-            let until = Instant::now() + pause.unwrap_or(pace::FIRST);
+            let until = Instant::now() + pause.unwrap_or(retry_delay::FIRST_DELAY);
             if pause.is_none() || !may_wait(until) {
                 return Err(unreachable(slot.note(error, until, since.elapsed())));
             }
             if tries == 1 {
-                info!(host = %target.name, reason = %error, "waits for the host to answer");
+                info!(host = %target.name, reason = %error, "waiting for the host to become reachable");
             }
             sleep_until(until).await;
         }
@@ -251,7 +254,7 @@ impl Hosts {
     ) -> Result<Box<dyn Stream>, ConnectError> {
         let machine = std::env::consts::ARCH;
         let Some(agent) = self.agents()?.of(machine) else {
-            let text = format!("no agent for {machine} came with the provider");
+            let text = format!("the provider includes no agent for the architecture {machine}");
             return Err(ConnectError::Refused(text.into()));
         };
         let may_make = matches!(wait_policy, WaitPolicy::Boot(_));
@@ -271,7 +274,9 @@ impl Hosts {
                 if let Some(connector) = self.connectors.get(&target.address) {
                     let (stream, key) = (connector.connect()?, connector.host_key());
                     if target.host_key.is_some() && target.host_key != key {
-                        return Err(ConnectError::Refused("its host key is another".into()));
+                        return Err(ConnectError::Refused(
+                            "its host key does not match the pinned key".into(),
+                        ));
                     }
                     (stream, key)
                 } else {

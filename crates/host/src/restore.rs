@@ -20,7 +20,7 @@ use super::{Host, HostError, Locked};
 
 /// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
-const WAITING: usize = 8;
+const MAX_QUEUED_CHUNKS: usize = 8;
 
 /// The source of a file that is copied to a host.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl Locked {
     ) -> Result<UnpackSnapshotReply, HostError> {
         let path = String::from_utf8_lossy(&request.path).into_owned();
         let request = UnpackSnapshotRequest { claim: self.claim(), ..request };
-        let call = format!("prove the snapshot {path}");
+        let call = format!("verify and unpack the snapshot {path}");
         self.call(call, async |mut it| it.unpack_snapshot(request).await).await
     }
 
@@ -62,7 +62,7 @@ impl Locked {
             digest: digest.to_vec().into(),
             size,
         };
-        let (sender, requests) = mpsc::channel(WAITING);
+        let (sender, requests) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let sends = tokio::spawn(async move {
             let first = PutSnapshotRequest { message: Some(Message::Open(open)) };
             if sender.send(first).await.is_ok() {
@@ -71,7 +71,7 @@ impl Locked {
             Ok::<_, HostError>(())
         });
         let requests = ReceiverStream::new(requests);
-        let call = format!("take {path}");
+        let call = format!("upload the snapshot {path}");
         let taken = self.call(call, async |mut it| it.put_snapshot(requests).await).await;
         // Prefer the source's error: the receiving host can only report that the file was truncated.
         if taken.is_err()
@@ -91,7 +91,7 @@ impl Locked {
     pub async fn prepare_member(&self, request: PrepareMemberRequest) -> Result<bool, HostError> {
         let path = String::from_utf8_lossy(&request.data_dir).into_owned();
         let request = PrepareMemberRequest { claim: self.claim(), ..request };
-        let call = format!("prepare what takes the place of {path}");
+        let call = format!("restore the snapshot into a directory next to {path}");
         Ok(self.call(call, async |mut it| it.prepare_member(request).await).await?.changed)
     }
 
@@ -106,7 +106,7 @@ impl Locked {
     ) -> Result<Option<String>, HostError> {
         let path = String::from_utf8_lossy(&request.data_dir).into_owned();
         let request = SwitchMemberRequest { claim: self.claim(), ..request };
-        let call = format!("put what was prepared in the place of {path}");
+        let call = format!("replace {path} with the restored data");
         let aside = self.call(call, async |mut it| it.switch_member(request).await).await?.aside;
         Ok((!aside.is_empty()).then(|| String::from_utf8_lossy(&aside).into_owned()))
     }
@@ -116,7 +116,7 @@ impl Locked {
 ///
 /// # Errors
 /// Fails if the file cannot be read.
-pub async fn sum_here(path: &Path) -> io::Result<([u8; 32], u64)> {
+pub async fn local_file_digest(path: &Path) -> io::Result<([u8; 32], u64)> {
     let (mut file, mut digest, mut size) = (File::open(path).await?, Sha256::new(), 0);
     let mut part = vec![0; CHUNK];
     loop {
@@ -133,11 +133,11 @@ pub async fn sum_here(path: &Path) -> io::Result<([u8; 32], u64)> {
 ///
 /// # Errors
 /// Fails if the file is larger or cannot be read.
-pub async fn read_here(path: &Path, most: u64) -> io::Result<Vec<u8>> {
+pub async fn read_local_file(path: &Path, most: u64) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path).await?.take(most + 1).read_to_end(&mut content).await?;
     if most < content.len() as u64 {
-        return Err(io::Error::other(format!("it has more than {most} bytes")));
+        return Err(io::Error::other(format!("the file is larger than {most} bytes")));
     }
     Ok(content)
 }
@@ -166,7 +166,7 @@ async fn feed(from: Feed, sender: mpsc::Sender<PutSnapshotRequest>) -> Result<()
             let mut parts =
                 host.call(call.clone(), async |mut it| it.read_snapshot(request).await).await?;
             while let Some(part) =
-                parts.message().await.map_err(|status| host.explain(&call, status))?
+                parts.message().await.map_err(|status| host.explain(&call, &status))?
             {
                 if sender.send(data(part.data)).await.is_err() {
                     break;

@@ -44,7 +44,7 @@ impl Host {
             store: Some(store),
             ..ListBackupsRequest::default()
         };
-        let call = "list the snapshots of a store";
+        let call = "list the snapshots in the backup store";
         Ok(self.call(call, async |mut it| it.list_backups(request).await).await?.backups)
     }
 }
@@ -60,7 +60,7 @@ impl Locked {
         request: SaveSnapshotRequest,
     ) -> Result<SaveSnapshotReply, HostError> {
         let request = SaveSnapshotRequest { claim: self.claim(), ..request };
-        let call = format!("keep a snapshot of {}", request.member);
+        let call = format!("save a snapshot of {}", request.member);
         self.call(call, async |mut it| it.save_snapshot(request).await).await
     }
 
@@ -70,7 +70,7 @@ impl Locked {
     /// Fails if the connection fails or the file cannot be written.
     pub async fn install_agent(&self, path: &str) -> Result<bool, HostError> {
         let request = InstallAgentRequest { claim: self.claim(), path: path.to_owned().into() };
-        let call = format!("place the agent at {path}");
+        let call = format!("install the agent at {path}");
         Ok(self.call(call, async |mut it| it.install_agent(request).await).await?.changed)
     }
 
@@ -101,7 +101,7 @@ impl Locked {
             name: name.to_owned(),
             directory: directory.to_owned().into(),
         };
-        let call = format!("download the snapshot {name} from a store");
+        let call = format!("download the snapshot {name} from the backup store");
         let reply = self.call(call, async |mut it| it.fetch_backup(request).await).await?;
         Ok((reply.manifest.to_vec(), reply.changed))
     }
@@ -122,7 +122,7 @@ impl Locked {
             name: name.to_owned(),
             cluster_resource: resource.to_owned(),
         };
-        let call = format!("remove the snapshots {name} of {cluster} from a store");
+        let call = format!("remove the snapshots {name} of {cluster} from the backup store");
         Ok(self.call(call, async |mut it| it.forget_backups(request).await).await?.count)
     }
 }

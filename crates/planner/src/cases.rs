@@ -1,4 +1,4 @@
-//! Cases of the planners as text files: facts in, steps out. A new case is a paragraph in a file below `cases`:
+//! Planner test cases as text files: facts in, steps out. To add a case, add a paragraph to a file below `cases`:
 //!
 //! ```text
 //! # A dead member is removed before its replacement joins.
@@ -9,9 +9,9 @@
 //! done
 //! ```
 //!
-//! `next` is followed by one step, `steps` by all until none is left, each as if it had done what it is for, `warn` by what
-//! a plan warns of. `wait`, `refuse` and `done` explain why no step follows. A paragraph may have several `have` for its `want`.
-//! With `UPDATE=1` the tests write down what the planner reports now: review that like code.
+//! `next` expects one step. `steps` expects all remaining steps, assuming that each succeeds. `warn` expects the plan's warnings.
+//! `wait`, `refuse` and `done` give the reason why no step follows. One `want` may be followed by several `have` lines. With `UPDATE=1`,
+//! the tests write the planner's current output into the files: review the diff like code.
 #![expect(clippy::disallowed_methods, reason = "cases are files")]
 
 use std::fmt::Display;
@@ -21,29 +21,32 @@ use std::{env, fs};
 use crate::name::Name;
 use crate::{Next, Step};
 
-/// What a planner is asked in a case.
+/// The input of a planner in one test case.
 pub(crate) trait Case: Sized {
     type Step: Step;
     type Refusal: Display;
 
-    /// Reads what follows `want` and `have`. Fails with the words that it does not know.
+    /// Parses the text after `want` and `have`. The error names the unknown words.
     fn read(want: &str, have: &str) -> Result<Self, String>;
     fn next(&self) -> Next<Self::Step, Self::Refusal>;
     fn predict(&mut self, step: &Self::Step);
     fn warnings(&self) -> Vec<String>;
 }
 
-/// Words that change what they follow. They are tried in order, so "healthy leader" stands before "healthy".
+/// Phrases of the case notation, each with the edit that it applies. They are tried in order, so "healthy leader" must precede
+/// "healthy".
 pub(crate) type Words<T> = [(&'static str, fn(&mut T))];
 
-/// The name at the start of "a healthy": a letter. What is reported of all hosts begins with a longer word.
+/// Splits the one-letter host name from a text such as "a healthy". Returns `None` for facts about all hosts, which begin with a longer
+/// word.
 pub(crate) fn letter(text: &str) -> Option<(Name, &str)> {
     let (name, rest) = text.split_once(' ').unwrap_or((text, ""));
     let is_letter = matches!(name.as_bytes(), [b'a'..=b'z']);
     Some((name.parse().ok().filter(|_| is_letter)?, rest))
 }
 
-/// Applies each of these words, with "and" or "with" between them or not. What starts with a digit is a version.
+/// Applies the phrases in `text` to `target`, and skips "and" and "with". A word that starts with a digit is a version and is passed to
+/// `run`.
 pub(crate) fn apply<T>(
     text: &str,
     words: &Words<T>,
@@ -52,8 +55,10 @@ pub(crate) fn apply<T>(
 ) -> Result<(), String> {
     let mut rest = text.trim();
     while !rest.is_empty() {
-        let follows = |it: &str| {
-            rest.strip_prefix(it).filter(|it| it.is_empty() || it.starts_with(' ')).map(str::trim)
+        let follows = |phrase: &str| {
+            rest.strip_prefix(phrase)
+                .filter(|it| it.is_empty() || it.starts_with(' '))
+                .map(str::trim)
         };
         let known = words.iter().find_map(|(it, edit)| Some((follows(it)?, edit)));
         let (word, after) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -72,7 +77,7 @@ pub(crate) fn apply<T>(
     Ok(())
 }
 
-/// Asks the planner every case in the files of this directory.
+/// Runs every case in the files of this directory.
 pub(crate) fn check<C: Case>(directory: &str) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(directory);
     let mut errors = Vec::new();
@@ -90,7 +95,7 @@ pub(crate) fn check<C: Case>(directory: &str) {
     assert!(errors.is_empty(), "{}\nUPDATE=1 accepts new answers", errors.join("\n"));
 }
 
-/// The same text with what the planner answers now. Reports each line from which that differs.
+/// Returns `text` with the planner's current answers, and reports each line at which they differ from the file.
 fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String {
     let (mut answered, mut want, mut have) = (String::new(), String::new(), (0, String::new()));
     let mut lines = text.lines().zip(1..).peekable();
@@ -107,7 +112,7 @@ fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String 
             "want" => (want, have) = (facts(), (at, String::new())),
             "have" => have = (at, facts()),
             "next" | "steps" | "warn" | "wait" | "refuse" | "done" => {
-                // How a whole sequence ended is reported with it.
+                // The line that ends a sequence of steps belongs to the same answer.
                 let is_end =
                     |it: &str| ["wait", "refuse", "done"].iter().any(|end| it.starts_with(end));
                 if let Some((line, _)) = lines.next_if(|it| keyword == "steps" && is_end(it.0)) {
@@ -132,7 +137,7 @@ fn answer<C: Case>(text: &str, report: &mut dyn FnMut(usize, String)) -> String 
     answered
 }
 
-/// What a planner answers, with a keyword before each kind of answer.
+/// Formats the planner's answer in the notation of the case files.
 fn answer_of<C: Case>(mut case: C, keyword: &str) -> String {
     if keyword == "warn" {
         return print(keyword, &case.warnings());
@@ -145,7 +150,7 @@ fn answer_of<C: Case>(mut case: C, keyword: &str) -> String {
                 if keyword != "steps" {
                     return print("next", &steps);
                 }
-                assert!(steps.len() < 100, "it goes in circles: {steps:#?}");
+                assert!(steps.len() < 100, "the planner does not converge: {steps:#?}");
                 case.predict(&step);
             }
             Next::Wait(reason) => break print("wait", &[format!("for {reason}")]),

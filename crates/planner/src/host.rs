@@ -1,36 +1,35 @@
-//! What planners know of a host whatever runs there: where and which it is, whose, and how its service and certificates
-//! are.
+//! Facts about a host that all planners share: its address, identity and owner, and the state of its service and certificates.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Where hosts keep binaries, unless the provider is given another directory.
+/// Default directory for binaries on hosts.
 pub const BINARIES: &str = "/usr/local/lib/ha";
 
-/// Where a member or a node is to be.
+/// The network location of an etcd member or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// Where the cluster reaches it, and what it binds to.
+    /// Address that it binds to and at which the cluster reaches it.
     pub address: IpAddr,
-    /// Whether its host is this machine itself.
+    /// True if its host is the machine that runs the provider.
     pub is_local: bool,
 }
 
-/// From where metrics can be read.
+/// The addresses on which metrics are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metrics {
-    /// The host itself.
+    /// Only the loopback address.
     Loopback,
-    /// Wherever the address of the host is reached.
+    /// The host's address, reachable from other machines.
     Node,
 }
 
 impl Metrics {
-    /// By the value of the attribute `metrics`.
+    /// Parses the value of the `metrics` attribute.
     pub fn named(name: Option<&String>) -> Self {
         if name.is_some_and(|it| it == "node") { Self::Node } else { Self::Loopback }
     }
 
-    /// Where they are served. Local hosts would share 127.0.0.1, so each uses its address.
+    /// Returns the address to serve metrics on. Local hosts would share 127.0.0.1, so each uses its own address.
     pub fn address(self, placement: Placement) -> IpAddr {
         if placement.is_local || self == Self::Node {
             return placement.address;
@@ -39,71 +38,71 @@ impl Metrics {
     }
 }
 
-/// Which machine it is: its machine id, with the id in its `root` for a local host. Never a name or an address.
+/// Identity of a machine: its machine ID, combined for a local host with the ID in its `root`. Never a name or an address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MachineId(pub String);
 
-/// Gives a clone an identity of its own: a machine-id, which systemd would take from D-Bus again where that keeps one in a file
-/// (`src/shared/machine-id-setup.c`), and host keys for SSH.
+/// Shell command that gives a cloned machine a new machine ID and new SSH host keys. It also deletes the D-Bus machine ID, from which
+/// systemd would restore the old ID (`src/shared/machine-id-setup.c`).
 pub const RENEW_IDENTITY: &str = "rm -f /etc/machine-id /var/lib/dbus/machine-id /etc/ssh/ssh_host_* && systemd-machine-id-setup && ssh-keygen -A";
 
-/// Whose a host is.
+/// The resource that owns a host, according to the host's record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// No resource's: it has no record of a resource of this kind and name.
+    /// The host has no record of a resource of this kind and name.
     Unowned,
-    /// This resource's, whose creation stopped partway.
+    /// This resource owns the host, but its creation was interrupted.
     Unfinished,
-    /// This resource's.
+    /// This resource owns the host.
     Ours {
-        /// Whether the record contains the spec now.
+        /// True if the record contains the current spec.
         is_current: bool,
     },
-    /// Another one's, or this one's whose state was lost: its name and id.
+    /// Another resource owns the host, or this resource did before its state was lost. Holds the owner's name and ID.
     Foreign(String),
-    /// A later provider's; the format of its record.
+    /// A newer provider version wrote the record. Holds the record's format version.
     Newer(u32),
 }
 
-/// A service.
+/// The state of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// There is none, or it is masked.
+    /// The unit does not exist, or is masked.
     Absent,
-    /// It does not run, or has failed.
+    /// The service is stopped or has failed.
     Stopped,
-    /// It runs and does not serve yet: a member has not joined, an API server is not ready.
+    /// The service runs but does not serve yet: a member has not joined, or an API server is not ready.
     Starting,
-    /// It serves.
+    /// The service runs and serves requests.
     Running,
-    /// It has had more time than it needs, and does not serve.
+    /// The service runs but still does not serve after its startup time has passed.
     Stuck,
 }
 
-/// How good the certificates of a host are.
+/// The state of a host's certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Certificates {
-    /// At least one of them, or the CA, is not there.
+    /// At least one certificate, or the CA, is missing.
     Missing,
-    /// Past their time, or made by another CA: no client accepts them.
+    /// A certificate has expired or was issued by another CA, so no client accepts it.
     Invalid,
-    /// Another address or name is specified.
+    /// A certificate's addresses or names differ from the configured ones.
     OtherNames,
-    /// Less than a third of their time is left.
+    /// Less than a third of a certificate's lifetime remains.
     Due,
-    /// As specified.
+    /// The certificates are valid and match the configuration.
     Good,
 }
 
 impl Unit {
-    /// Whether no process is there.
+    /// Returns true if the service has no process.
     pub fn is_down(self) -> bool {
         matches!(self, Self::Absent | Self::Stopped)
     }
 }
 
 impl Owner {
-    /// Whether a run of ours has put something there, and may change it.
+    /// Returns true if this resource owns the host and may change it, even if its creation is unfinished.
     pub fn is_us(&self) -> bool {
         matches!(self, Self::Unfinished | Self::Ours { .. })
     }

@@ -1,26 +1,27 @@
-//! The planners of the provider: facts in, one next step out. Pure: nothing here awaits, reads a clock or meets a host, so every
-//! decision can be tested on simulated fleets.
+//! The provider's planners, which turn observed facts into the next step. They are pure: nothing here awaits, reads a clock or contacts
+//! a host, so every decision can be tested on simulated hosts.
 //!
-//! Each topic has a `Desired`, an `Observed`, a `Step`, a `Refusal` and a planner `next`. At the root is what they share.
+//! Each domain has a `Desired`, an `Observed`, a `Step`, a `Refusal` and a planner function `next`. The crate root holds the types that
+//! they share.
 
 pub mod artifacts;
 pub mod backup;
-pub mod balancer;
 #[cfg(test)]
 mod cases;
+pub mod control_plane;
 pub mod dns;
 pub mod etcd;
 pub mod health;
 pub mod host;
-pub mod kubernetes;
-mod likely;
+pub mod load_balancer;
 pub mod log;
 pub mod maintenance;
 pub mod name;
+pub mod node_pool;
 pub mod pki;
-pub mod pool;
 mod step;
 mod text;
+mod unit_hint;
 pub mod yaml;
 
 pub use self::step::{Kind, Next, Step};

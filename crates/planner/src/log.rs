@@ -100,7 +100,7 @@ impl<'a> Run<'a> {
         }
         let error = entries().next_back().map(|it| it.text);
         let Some(exit) = self.exit() else { return error };
-        // What a process printed before it was killed does not explain the signal.
+        // A process's last output does not explain why a signal killed it.
         let is_own_exit = exit.contains("code=exited") || exit.starts_with("exit status");
         let last_output = || {
             let is_output = |it: &&str| !it.contains(".service") && !it.starts_with("Start");
@@ -143,7 +143,7 @@ impl Entry {
         let Line { level, msg, error } = serde_json::from_str(line).ok()?;
         let is_fatal = matches!(level.as_str(), "fatal" | "panic");
         let text = match error {
-            // etcd logs every error of its start under this message.
+            // etcd logs every startup error under this message.
             Some(error) if msg == "discovery failed" => error,
             Some(error) => format!("{msg}: {error}"),
             None => msg,
@@ -236,7 +236,7 @@ mod tests {
         for (output, expected) in cases {
             let run = [&[STARTED], output, &[EXITED], &RESTART].concat();
             let two_runs = [run.clone(), run.clone()].concat();
-            // At every moment of the second run.
+            // Truncate the log after each line of the second run.
             for length in run.len()..=two_runs.len() {
                 let line = decisive_line(&journal(&two_runs[..length]));
                 assert_eq!(line.as_deref(), Some(expected), "after {length} lines");

@@ -1,74 +1,74 @@
-//! Takes the hosts of a cluster out of service and back, never two at once. Pure.
+//! Planner that takes the hosts of a cluster out of service and back, one at a time. It performs no I/O.
 
 use std::fmt;
 
-use crate::pool::Cordon;
+use crate::node_pool::Cordon;
 use crate::{Kind, Next};
 
-/// One observation.
+/// Observed state of the cluster during a maintenance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Those that answered, in their order.
+    /// The hosts that answered, in maintenance order.
     pub hosts: Vec<Facts>,
-    /// The first thing that is wrong with the cluster, such as a host that does not answer.
+    /// The first health problem of the cluster, such as an unreachable host.
     pub trouble: Option<String>,
-    /// That has lasted longer than a start takes.
+    /// True if the problem has lasted longer than services need to start.
     pub is_overdue: bool,
 }
 
-/// A host.
+/// Observed state of one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// As the user calls it.
+    /// Name of the host in the configuration.
     pub name: String,
-    /// How far it is.
+    /// Progress of the host's maintenance.
     pub phase: Phase,
-    /// Whether all its services run.
+    /// True if all the host's services are running.
     pub runs: bool,
-    /// Of its Node object. None: it is not a node.
+    /// Progress of the drain, or `None` if the host is not a Kubernetes node.
     pub cordon: Option<Cordon>,
 }
 
-/// How far a host is.
+/// Progress of one host's maintenance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Its turn has not come.
+    /// The host's maintenance has not begun.
     Pending,
-    /// It has, also in an earlier maintenance that was not finished.
+    /// The host's maintenance has begun, possibly in an earlier maintenance that was not finished.
     Begun,
-    /// The command of an interrupted apply still runs.
+    /// The command that an interrupted apply has started is still running.
     Working,
-    /// The command has succeeded, and it has rebooted if it was to.
+    /// The command has succeeded, and the host has rebooted if a reboot was requested.
     Maintained,
-    /// It serves again.
+    /// The host is back in service.
     Done,
 }
 
-/// What is done, and on which host.
+/// An action, and the name of the host to perform it on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step(pub Action, pub String);
 
-/// What a step does.
+/// The operation that a step performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Notes on the host that it has its turn.
+    /// Record on the host that its maintenance has begun.
     Begin,
-    /// Moves its pods.
+    /// Cordon the node and evict its pods.
     Drain,
-    /// Stops its services from the front to the back, runs the command, and reboots.
+    /// Stop the host's services, the client-facing ones first, then run the command and reboot.
     Maintain,
-    /// Starts its services.
+    /// Start the host's services.
     Start,
-    /// Uncordons it, and notes that it is done.
+    /// Uncordon the node, and record on the host that its maintenance is done.
     Finish,
 }
 
-/// The cluster would not tolerate the loss of a host.
+/// Refusal to take a host out of service, because the cluster might not tolerate it. The field describes the health problem.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no host is taken out of service while {0}: repair that first")]
+#[error("the cluster is not healthy: {0}. No host is taken out of service until that is repaired")]
 pub struct Unhealthy(pub String);
 
-/// The one next step. A host is drained or stopped only while the whole cluster is healthy.
+/// Returns the next step. A host is drained or stopped only while the whole cluster is healthy.
 pub fn next(observed: &Observed) -> Next<Step, Unhealthy> {
     let host = observed
         .hosts
@@ -77,7 +77,7 @@ pub fn next(observed: &Observed) -> Next<Step, Unhealthy> {
         .min_by_key(|it| it.phase == Phase::Pending);
     let (host, action) = match (host, &observed.trouble) {
         (Some(it), _) if it.phase == Phase::Working => {
-            return Next::Wait(format!("the command on {} to end", it.name));
+            return Next::Wait(format!("the maintenance command on {} to finish", it.name));
         }
         (Some(it), _) if it.phase != Phase::Pending && !it.runs => (it, Action::Start),
         (_, Some(trouble)) if observed.is_overdue => {
@@ -103,18 +103,24 @@ impl crate::Step for Step {
     fn hosts(&self) -> Vec<&str> {
         vec![&self.1]
     }
+
+    fn is_bookkeeping(&self) -> bool {
+        self.0 == Action::Begin
+    }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = match self.0 {
-            Action::Begin => "begin the maintenance of",
-            Action::Drain => "drain",
-            Action::Maintain => "stop and maintain",
-            Action::Start => "start the services of",
-            Action::Finish => "end the maintenance of",
-        };
-        write!(f, "{text} {}", self.1)
+        let Self(action, host) = self;
+        match action {
+            Action::Begin => write!(f, "record the start of maintenance on {host}"),
+            Action::Drain => write!(f, "drain {host} for maintenance"),
+            Action::Maintain => {
+                write!(f, "stop the services on {host} and perform the maintenance")
+            }
+            Action::Start => write!(f, "start the services on {host}"),
+            Action::Finish => write!(f, "return {host} to service"),
+        }
     }
 }
 
@@ -125,15 +131,21 @@ mod tests {
     #[test]
     fn finishes_one_host_before_another() {
         for (phase, runs, cordon, is_healthy, expected) in [
-            (Phase::Done, true, None, true, "begin the maintenance of a"),
+            (Phase::Done, true, None, true, "record the start of maintenance on a"),
             (Phase::Done, true, None, false, "refuse"),
-            (Phase::Begun, true, Some(Cordon::Draining), true, "drain b"),
-            (Phase::Begun, true, Some(Cordon::Drained), true, "stop and maintain b"),
+            (Phase::Begun, true, Some(Cordon::Draining), true, "drain b for maintenance"),
+            (
+                Phase::Begun,
+                true,
+                Some(Cordon::Drained),
+                true,
+                "stop the services on b and perform the maintenance",
+            ),
             (Phase::Begun, true, Some(Cordon::Drained), false, "refuse"),
-            (Phase::Begun, false, None, false, "start the services of b"),
-            (Phase::Working, false, None, false, "the command on b to end"),
+            (Phase::Begun, false, None, false, "start the services on b"),
+            (Phase::Working, false, None, false, "the maintenance command on b to finish"),
             (Phase::Maintained, true, None, false, "refuse"),
-            (Phase::Maintained, true, None, true, "end the maintenance of b"),
+            (Phase::Maintained, true, None, true, "return b to service"),
         ] {
             let a = Facts { name: "a".to_owned(), phase: Phase::Pending, runs: true, cordon: None };
             let hosts = vec![a, Facts { name: "b".to_owned(), phase, runs, cordon }];

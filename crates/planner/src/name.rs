@@ -1,38 +1,40 @@
-//! Names and paths that are safe wherever they are printed, and what all resources with data describe in the same words.
+//! Validated names and paths that are safe to print anywhere, and small types that several planners share.
 
 use std::fmt;
 
 use super::text::texts;
 
-/// Why a text is none of these.
+/// The reason why a name or a path is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
-    /// Of a member or a node.
-    #[error("it is named with 1 to 63 letters, digits, `-`, `_` and `.`")]
+    /// Invalid member or node name.
+    #[error("the name must consist of 1 to 63 letters, digits, `-`, `_` and `.`")]
     Name,
-    /// Of a cluster.
-    #[error("a cluster is named with 1 to 40 lower-case letters, digits and `-`, none at the ends")]
-    ClusterName,
-    /// Of a directory.
+    /// Invalid cluster name.
     #[error(
-        "a directory is an absolute path of letters, digits, `-`, `_`, `.` and `/`, without `..`"
+        "a cluster name must consist of 1 to 40 lower-case letters, digits and `-`, and must not begin or end with `-`"
+    )]
+    ClusterName,
+    /// Invalid directory path.
+    #[error(
+        "a directory must be an absolute path of letters, digits, `-`, `_`, `.` and `/`, without `..`"
     )]
     DirPath,
 }
 
-/// What becomes of what a resource keeps on its hosts when it is destroyed.
+/// The treatment of a resource's data on its hosts when the resource is destroyed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDestroy {
-    /// Moved aside.
+    /// The data is moved aside.
     Keep,
-    /// Deleted.
+    /// The data is deleted.
     Purge,
 }
 
 texts! { TextError:
-    /// The name of a member or a node: its key in the map. A label, never part of a path.
+    /// The name of a member or a node, which is its key in the configured map. It is only a label, never part of a path.
     Name else Name if |it| (1..=63).contains(&it.len()) && it.bytes().all(|it| is_plain(it, b"-_."));
-    /// The name of a cluster or a control plane: part of its units and its paths.
+    /// The name of a cluster or a control plane. It is part of unit names and paths.
     ClusterName else ClusterName if |it| {
         let is_fine = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
         (1..=40).contains(&it.len())
@@ -40,7 +42,7 @@ texts! { TextError:
             && !it.starts_with('-')
             && !it.ends_with('-')
     };
-    /// An absolute path without surprises: no `..`, no spaces, no signs that a unit file would expand, no slash at its end.
+    /// A normalised absolute path: no `..`, spaces, trailing slash, or characters that a unit file would expand.
     DirPath else DirPath if |it| {
         let is_part = |it: &str| !it.is_empty() && it != "." && it != "..";
         it.bytes().all(|it| is_plain(it, b"-_./"))
@@ -52,14 +54,14 @@ fn is_plain(it: u8, signs: &[u8]) -> bool {
     it.is_ascii_alphanumeric() || signs.contains(&it)
 }
 
-/// Whether this can be a variable of a process in the file of a unit: its value could otherwise end its line.
+/// Returns true if this environment variable is safe in a unit file. A control character in the value could end the line.
 pub fn is_variable(name: &str, value: &str) -> bool {
     name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
         && name.starts_with(|it: char| !it.is_ascii_digit())
         && !value.contains(char::is_control)
 }
 
-/// Names, or what else has one, with commas between them.
+/// A slice that is displayed as a comma-separated list.
 pub struct List<'a, T = Name>(pub &'a [T]);
 
 impl<T: fmt::Display> fmt::Display for List<'_, T> {

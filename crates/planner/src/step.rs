@@ -1,46 +1,51 @@
-//! What a planner answers, and what all steps have in common.
+//! The result of a planner, and the interface that all steps share.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a planner wants to happen, after one observation at everything.
+/// A planner's decision after one observation of all hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<S, R> {
-    /// All is as desired.
+    /// The observed state matches the desired state.
     Done,
-    /// Do this one thing, then look again.
+    /// Perform this step, then observe again.
     Act(S),
-    /// Nothing can be done until this has come about on its own: "b to become healthy".
+    /// No step is possible until this condition is met. The text completes "waiting for": "b to become healthy".
     Wait(String),
-    /// It must not continue.
+    /// The run must stop for this reason.
     Refuse(R),
 }
 
-/// One thing to do: plain data whose text states what it does, in the imperative: "restart etcd on b".
+/// One action, as plain data. Its `Display` text is an imperative phrase: "restart etcd on b".
 pub trait Step: fmt::Display + Clone + PartialEq + Send + Sync {
-    /// What it means to those who use the cluster.
+    /// Returns the step's impact on users of the cluster.
     fn kind(&self) -> Kind;
 
-    /// The hosts that it changes, by the names that the user gave them. Empty when it changes none in particular.
+    /// Returns the configured names of the hosts that the step changes. Empty if the step targets no particular host.
     fn hosts(&self) -> Vec<&str>;
+
+    /// Returns true if the step only updates the provider's own records on the hosts. A plan does not list such steps.
+    fn is_bookkeeping(&self) -> bool {
+        false
+    }
 }
 
-/// What a step means to those who use the cluster, from harmless to grave.
+/// A step's impact on users of the cluster, ordered from harmless to severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// Nothing that runs notices: files, packages, reloads.
+    /// A change that disturbs no running service: files, packages, reloads.
     Prepare,
-    /// Something new takes part.
+    /// A member or a service is added.
     Join,
-    /// Something that runs is away for a moment.
+    /// A running service is briefly unavailable.
     Restart,
-    /// Something that took part does not any more.
+    /// A member or a service is removed.
     Remove,
-    /// Data is put where nothing reads it any more.
+    /// Data is moved to a location where it is no longer used.
     MoveAside,
-    /// Older data takes the place of newer.
+    /// Current data is replaced with older data.
     Restore,
 }
 
@@ -49,17 +54,12 @@ impl Kind {
     pub const ALL: &[Self] =
         &[Self::Prepare, Self::Join, Self::Restart, Self::Remove, Self::MoveAside, Self::Restore];
 
-    /// Whether it is done only if the plan has shown it.
+    /// Returns true if an apply may perform such a step only when the plan showed it.
     pub fn is_destructive(self) -> bool {
         match self {
             Self::Prepare | Self::Join | Self::Restart => false,
             Self::Remove | Self::MoveAside | Self::Restore => true,
         }
-    }
-
-    /// Whether a user wants to read of it before it happens.
-    pub fn is_notable(self) -> bool {
-        self != Self::Prepare
     }
 }
 
@@ -81,22 +81,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_destructive_steps_notable() {
-        let texts: Vec<_> = Kind::ALL
-            .iter()
-            .map(|it| format!("{it} {} {}", it.is_notable(), it.is_destructive()))
-            .collect();
-        assert_eq!(
-            texts,
-            [
-                "preparation false false",
-                "join true false",
-                "restart true false",
-                "removal true true",
-                "move-aside true true",
-                "restore true true",
-            ]
-        );
+    fn marks_destructive_kinds() {
+        let destructive = Kind::ALL.iter().filter(|it| it.is_destructive());
+        let names: Vec<_> = destructive.map(ToString::to_string).collect();
+        assert_eq!(names, ["removal", "move-aside", "restore"]);
         assert!(Kind::ALL.is_sorted());
     }
 }

@@ -1,7 +1,7 @@
-//! What types of text have in common, each of which admits one safe spelling.
+//! A macro for validated string types, and a parser for release numbers.
 
-/// Types that hold a text as it was written, once a rule has found it fine. Each line: its documentation, its name, the
-/// variant of the error for whatever else is written, and the rule.
+/// Defines string types that hold their text unchanged after validating it. Each entry consists of the documentation, the type's name,
+/// the error variant for invalid text, and the predicate.
 macro_rules! texts {
     ($error:ident: $($(#[$doc:meta])* $name:ident else $variant:ident if $is_fine:expr;)*) => {$(
         $(#[$doc])*
@@ -9,7 +9,7 @@ macro_rules! texts {
         pub struct $name(String);
 
         impl $name {
-            /// As it was written.
+            /// Returns the text as it was parsed.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -33,7 +33,7 @@ macro_rules! texts {
 }
 pub(super) use texts;
 
-/// The three numbers of a release, `3.6.16`: without leading zeros, signs and anything after them.
+/// Parses a release number such as `3.6.16`. Rejects leading zeros, signs and suffixes.
 pub(super) fn release(text: &str) -> Option<(u16, u16, u16)> {
     let number = |it: &str| -> Option<u16> {
         let number: u16 = it.parse().ok()?;

@@ -1,4 +1,4 @@
-//! YAML that people write, as far as it is needed to find out what a file holds, and YAML for binaries. JSON is YAML.
+//! A minimal YAML reader for inspecting user-supplied files, and a writer for generated configuration. The reader also accepts JSON.
 
 mod json;
 mod tabs;
@@ -19,7 +19,7 @@ pub const MAX_BYTES: usize = 1 << 20;
 /// Maximum nesting of sequences and mappings.
 pub const MAX_DEPTH: usize = 100;
 
-/// A value. Without tags and types: a number is its text.
+/// A YAML value without tags or types: a number is kept as its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
     /// A scalar.
@@ -30,62 +30,64 @@ pub enum Node {
     Map(Vec<(String, Self)>),
 }
 
-/// Why a text was not read.
+/// The reason why a text cannot be read as YAML.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum YamlError {
-    /// Only between brackets may a line begin so.
-    #[error("line {0} is indented with a tab: YAML takes spaces")]
+    /// This line is indented with a tab, which is allowed only between brackets.
+    #[error("line {0} is indented with a tab: YAML requires spaces")]
     Tab(usize),
-    /// It is not YAML.
+    /// The text is not valid YAML.
     #[error("line {line}, column {column}: {reason}")]
     Syntax {
-        /// From 1.
+        /// Line number, starting at 1.
         line: usize,
-        /// From 1.
+        /// Column number, starting at 1.
         column: usize,
-        /// In the words of the parser.
+        /// The parser's error message.
         reason: String,
     },
-    /// It is YAML that is not understood here.
+    /// The text uses a YAML construct that this module does not support.
     #[error("{0}")]
     Unsupported(&'static str),
     /// A syntax error by the YAML specification that Go's parser accepts, such as `"a"#comment`.
     #[error("{0}")]
     Nonstandard(Box<Self>),
     /// The text has this many bytes, which is more than [`MAX_BYTES`].
-    #[error("it has {0} bytes, and the limit is 1 MiB ({MAX_BYTES} bytes): shorten it")]
+    #[error("the document has {0} bytes, and the limit is 1 MiB ({MAX_BYTES} bytes): shorten it")]
     TooLarge(usize),
     /// The nesting exceeds [`MAX_DEPTH`] in this line.
     #[error("line {0} is nested more than {MAX_DEPTH} levels deep: reduce the nesting")]
     TooDeep(usize),
     /// The alias in this line expands the document beyond [`MAX_BYTES`].
-    #[error("the alias in line {0} expands it beyond the limit of 1 MiB: use fewer aliases")]
+    #[error(
+        "the alias in line {0} expands the document beyond the limit of 1 MiB: use fewer aliases"
+    )]
     AliasExpansion(usize),
 }
 
 impl Node {
-    /// Whether nothing is written there.
+    /// Returns true for an empty or null scalar.
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Text(it) if ["", "~", "null"].contains(&it.as_str()))
     }
 
-    /// The value of a field, if this is a mapping that has it.
+    /// Returns the value of a field, if this is a mapping that has it.
     pub fn field(&self, name: &str) -> Option<&Self> {
         let Self::Map(entries) = self else { return None };
         entries.iter().find(|it| it.0 == name).map(|it| &it.1)
     }
 
-    /// The items, if this is a sequence.
+    /// Returns the items of a sequence, or an empty slice for any other node.
     pub fn items(&self) -> &[Self] {
         if let Self::List(items) = self { items } else { &[] }
     }
 
-    /// The text, if this is a scalar.
+    /// Returns the text of a scalar.
     pub fn text(&self) -> Option<&str> {
         if let Self::Text(text) = self { Some(text) } else { None }
     }
 
-    /// A document. Each scalar is in quotes, so that it stays one text, whatever is in it; names of fields are not.
+    /// Renders the node as a document. Scalar values are quoted, so that any content stays one string. Keys are not quoted.
     pub fn print(&self) -> String {
         self.lines().into_iter().flat_map(|it| [it, "\n".to_owned()]).collect()
     }
@@ -104,37 +106,37 @@ impl Node {
         }
     }
 
-    /// Indented, the first one by this.
+    /// Renders the lines with `first` before the first line, and two spaces before each other line.
     fn lines_after(&self, first: &'static str) -> Vec<String> {
         let starts = once(first).chain(repeat("  "));
         starts.zip(self.lines()).map(|(start, line)| format!("{start}{line}")).collect()
     }
 }
 
-/// A scalar.
+/// Creates a scalar.
 pub(crate) fn text(it: &str) -> Node {
     Node::Text(it.to_owned())
 }
 
-/// A mapping, without the fields that have no value.
+/// Creates a mapping, and omits the fields that are `None`.
 pub(crate) fn map<const N: usize>(fields: [(&str, Option<Node>); N]) -> Node {
     Node::Map(fields.into_iter().filter_map(|(name, it)| Some((name.to_owned(), it?))).collect())
 }
 
-/// A sequence. None: it would be empty.
+/// Creates a sequence, or returns `None` if there are no items.
 pub(crate) fn list(items: impl Iterator<Item = Node>) -> Option<Node> {
     let items: Vec<_> = items.collect();
     (!items.is_empty()).then_some(Node::List(items))
 }
 
-/// In double quotes, as YAML and JSON read it.
+/// Renders a double-quoted string that is valid in both YAML and JSON.
 fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for sign in text.chars() {
         match sign {
             '"' | '\\' => quoted.extend(['\\', sign]),
             '\n' => quoted.push_str("\\n"),
-            // YAML has no place for them, or ends a line there.
+            // YAML forbids these characters or treats them as line breaks.
             _ if sign.is_control() || "\u{2028}\u{2029}\u{feff}".contains(sign) => {
                 // Writing to a string cannot fail.
                 let _ = write!(quoted, "\\u{:04x}", u32::from(sign));
@@ -146,10 +148,10 @@ fn quoted(text: &str) -> String {
     quoted
 }
 
-/// All documents of a text.
+/// Parses all documents in a text.
 ///
 /// # Errors
-/// Where it is not YAML, or has what is not understood here.
+/// The text is not valid YAML, exceeds a limit, or uses an unsupported construct.
 pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
     check_size(text)?;
     let spaced = spaced_lines(text);
@@ -165,7 +167,7 @@ pub fn parse(text: &str) -> Result<Vec<Node>, YamlError> {
     }
 }
 
-/// Checks the size limit alone.
+/// Checks only the size limit.
 ///
 /// # Errors
 /// The text is larger than [`MAX_BYTES`].
@@ -179,18 +181,18 @@ fn spaced_lines(text: &str) -> String {
     text.split_inclusive('\n').map(spaced).collect()
 }
 
-/// The indentation of a line, and the rest.
+/// Splits a line into its indentation and its content.
 fn indentation(line: &str) -> (&str, &str) {
     line.split_at(line.len() - line.trim_start_matches([' ', '\t']).len())
 }
 
-/// Indented with spaces alone.
+/// Replaces each tab in a line's indentation with spaces.
 fn spaced(line: &str) -> String {
     let (blanks, content) = indentation(line);
     blanks.replace('\t', "        ") + content
 }
 
-/// Lines whose indentation has a tab, from 1.
+/// Returns the numbers, starting at 1, of the non-blank lines whose indentation has a tab.
 fn tabbed(text: &str) -> BTreeSet<usize> {
     let is_tabbed = |line: &str| {
         let (blanks, content) = indentation(line);
@@ -231,7 +233,8 @@ impl<'a> Reader<'a> {
     }
 
     fn next(&mut self) -> Result<Event<'a>, YamlError> {
-        let next = self.events.next().ok_or(YamlError::Unsupported("it ends early"))?;
+        let next =
+            self.events.next().ok_or(YamlError::Unsupported("the document ends unexpectedly"))?;
         let (event, span) = next.map_err(|error| self.explain(&error))?;
         let line = span.start.line();
         let is_node = matches!(
@@ -305,17 +308,17 @@ impl<'a> Reader<'a> {
                         event => self.node(event)?,
                     };
                     let Node::Text(key) = key else {
-                        return Err(YamlError::Unsupported("the name of a field is not a text"));
+                        return Err(YamlError::Unsupported("a mapping key is not a string"));
                     };
                     if !keys.insert(key.clone()) {
-                        return Err(YamlError::Unsupported("a mapping has a field twice"));
+                        return Err(YamlError::Unsupported("a mapping has a duplicate key"));
                     }
                     let event = self.next()?;
                     entries.push((key, self.node(event)?));
                 }
             }
             _ => Err(YamlError::Unsupported(
-                "it has an alias (`*name`): write out what it stands for",
+                "aliases (`*name`) are not supported: replace the alias with its value",
             )),
         }
     }

@@ -1,4 +1,4 @@
-//! What tests of several crates share, and no binary: chance that is the same each time, and how many cases a run tries.
+//! Test support that several crates share: fake hosts, reproducible random numbers, and the number of cases that a run tries.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[cfg(feature = "hosts")]
@@ -6,12 +6,12 @@ pub mod hosts;
 #[cfg(feature = "hosts")]
 pub mod sequences;
 
-/// Small, quick, and the same for the same seed (xorshift).
+/// A small, fast random number generator (xorshift). The same seed gives the same numbers.
 #[derive(Debug)]
 pub struct Rng(pub u64);
 
 impl Rng {
-    /// A number below `end`.
+    /// Returns a number below `end`.
     ///
     /// # Panics
     /// `end` is 0.
@@ -22,13 +22,13 @@ impl Rng {
         usize::try_from(self.0 % end as u64).unwrap()
     }
 
-    /// True once in so many times.
+    /// Returns true with a probability of 1 in `odds`.
     pub fn one_in(&mut self, odds: usize) -> bool {
         self.below(odds) == 0
     }
 }
 
-/// How many of all cases a run of the tests tries: a fifth, or all of them with `SWEEP=every`.
+/// Returns how many of `all` cases a test run tries: a fifth, or all of them with `SWEEP=every`.
 pub fn some_of(all: u64) -> u64 {
     let is_full = std::env::var("SWEEP").is_ok_and(|it| it == "every");
     if is_full { all } else { all / 5 }

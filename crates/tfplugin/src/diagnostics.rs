@@ -84,7 +84,7 @@ impl Diagnostic {
         if self.path.steps().len() < 2 || is_reported {
             return self.detail.clone();
         }
-        self.clone().hint(&format!("This is about `{path}`.")).detail
+        self.clone().hint(&format!("Affected attribute: `{path}`.")).detail
     }
 
     fn to_proto(&self) -> tfplugin6::Diagnostic {
@@ -213,7 +213,7 @@ mod tests {
         let nested = Path::root("members").key("a").attribute("address");
         let error = |text: &str| Diagnostic::error("Two members share an address", text);
         assert_eq!(detail(error("Why.").at(Path::root("members"))), "Why.");
-        let named = "Why.\n\nThis is about `members[\"a\"].address`.";
+        let named = "Why.\n\nAffected attribute: `members[\"a\"].address`.";
         assert_eq!(detail(error("Why.").at(nested.clone())), named);
         let reported = "`members[\"a\"].address` is used twice.";
         assert_eq!(detail(error(reported).at(nested)), reported);

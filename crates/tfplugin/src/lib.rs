@@ -3,6 +3,7 @@
 //! A provider implements the traits in [`api`], declares its attributes with [`model!`], and passes both to [`serve::run`]. The library
 //! handles the rest, from the handshake to the rules that Terraform and OpenTofu enforce on each response. It does not depend on any
 //! particular provider. See `examples/note.rs` for a small example.
+#![deny(missing_docs)]
 
 pub mod api;
 pub mod diagnostics;

@@ -34,7 +34,7 @@ pub enum TypeError {
     #[error("the type cannot be read as JSON")]
     Syntax(#[source] serde_json::Error),
     /// No type has this name.
-    #[error("there is no type {0:?}")]
+    #[error("unknown type {0:?}")]
     Name(String),
     /// The JSON is neither a type name nor an array of a type kind and its arguments.
     #[error("found {0}, wanted a type")]
@@ -90,7 +90,7 @@ impl Type {
                     |(name, of): (&String, _)| Ok((name.clone(), Self::from_value(of)?));
                 of.iter().map(attribute).collect::<Result<_, _>>().map(Self::Object)
             }
-            _ => Err(TypeError::Shape("a list that does not state what it is a type of")),
+            _ => Err(TypeError::Shape("a list that is not a valid type kind with its arguments")),
         }
     }
 
@@ -159,10 +159,11 @@ mod tests {
         check("", "the type cannot be read as JSON");
         check("\"string\" ", r#""string""#);
         check("\"string\" 1", "the type cannot be read as JSON");
-        check(r#""text""#, r#"there is no type "text""#);
+        check(r#""text""#, r#"unknown type "text""#);
         check("1", "found a value that is neither a string nor a list, wanted a type");
         check("{}", "found an object, wanted a type");
-        let unfinished = "found a list that does not state what it is a type of, wanted a type";
+        let unfinished =
+            "found a list that is not a valid type kind with its arguments, wanted a type";
         for json in ["[]", r#"["list"]"#, r#"["list","bool","bool"]"#, r#"["tuple","bool"]"#] {
             check(json, unfinished);
         }

@@ -1,4 +1,4 @@
-# What two resolvers report at this moment.
+# Query two resolvers for their current answers.
 data "ha_dns_lookup" "api" {
   name    = "api.example.test"
   type    = "A"

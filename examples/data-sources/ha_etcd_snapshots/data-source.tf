@@ -4,7 +4,7 @@ data "ha_etcd_snapshots" "nightly" {
   name    = "nightly"
 }
 
-# Reported by every plan, and never makes it fail.
+# Every plan evaluates this check. A failed check is only a warning.
 check "backup" {
   assert {
     condition     = data.ha_etcd_snapshots.nightly.newest_verified != null

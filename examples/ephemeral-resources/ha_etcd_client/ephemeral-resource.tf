@@ -1,10 +1,10 @@
-# Valid for this run, and never stored.
+# Short-lived credentials for this run. They are not stored in the plan or the state.
 ephemeral "ha_etcd_client" "root" {
   cluster = ha_etcd_cluster.this.access
   ttl     = "30m"
 }
 
-# For a provider that speaks to etcd.
+# Pass the credentials to a provider that connects to etcd.
 provider "etcd" {
   endpoints = ephemeral.ha_etcd_client.root.endpoints
   ca        = ephemeral.ha_etcd_client.root.ca_certificate

@@ -1,4 +1,4 @@
-# Valid for this run, and never stored.
+# Short-lived credentials for this run. They are not stored in the plan or the state.
 ephemeral "ha_kubeconfig" "admin" {
   control_plane = ha_control_plane.this.access
   ttl           = "30m"

@@ -1,5 +1,5 @@
 locals {
-  # A literal: the load balancer behind it needs the control plane, so nothing of it can be asked here.
+  # Use a literal. The load balancer depends on the control plane, so a reference to it would be a cycle.
   endpoint = "api.example.test:6443"
 }
 
@@ -15,11 +15,11 @@ resource "ha_control_plane" "this" {
     cp3 = { host = { address = "10.0.0.23" } }
   }
 
-  # The public half of what `age-keygen` prints. Its private half is kept where the nodes are not.
+  # The public key that `age-keygen` prints. Keep the private key somewhere other than on the nodes.
   recovery_recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"]
 }
 
-# Kept next to the private half, it brings the keys back once all nodes are lost.
+# Save a copy of this output. Together with the age private key, it restores the control plane's keys if all nodes are lost.
 output "recovery_bundle" {
   value = ha_control_plane.this.recovery_bundle
 }

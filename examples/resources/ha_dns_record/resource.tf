@@ -1,4 +1,4 @@
-# The name under which clients find the control plane.
+# The DNS name of the control plane's endpoint.
 resource "ha_dns_record" "api" {
   zone    = "example.test"
   name    = "api"
@@ -6,7 +6,7 @@ resource "ha_dns_record" "api" {
   records = ["10.0.0.100"]
 }
 
-# Two addresses, kept for a minute, and all name servers of the zone show them before the apply ends.
+# Two addresses with a TTL of one minute. The apply waits until all name servers of the zone serve them.
 resource "ha_dns_record" "web" {
   zone     = "example.test"
   name     = "@"

@@ -7,7 +7,7 @@ resource "ha_etcd_backup" "nightly" {
   retention = { last = 7, daily = 14, weekly = 8 }
 }
 
-# In addition, on the hosts themselves: nearer, and gone with them.
+# Additional snapshots on the etcd hosts themselves. They need no download, but are lost with the hosts.
 resource "ha_etcd_backup" "hourly" {
   name      = "hourly"
   cluster   = ha_etcd_cluster.this.access

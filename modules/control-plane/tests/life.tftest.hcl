@@ -28,7 +28,7 @@ run "starts_on_one_host" {
 
   assert {
     condition     = output.etcd_endpoints == tolist(["https://${var.hosts["a"].address}:2379"])
-    error_message = "The etcd endpoint is not that of host a."
+    error_message = "The etcd endpoint is not the address of host a."
   }
 
   assert {
@@ -48,7 +48,7 @@ run "adds_hosts_load_balancer_and_backup" {
 
   assert {
     condition     = ha_etcd_backup.this[0].id != ""
-    error_message = "There is no backup."
+    error_message = "The backup was not created."
   }
 
   assert {
@@ -58,7 +58,7 @@ run "adds_hosts_load_balancer_and_backup" {
 
   assert {
     condition     = keys(output.api_servers) == tolist(["a", "b"])
-    error_message = "The API servers are not those of hosts a and b."
+    error_message = "The API servers are not on hosts a and b."
   }
 
   assert {
@@ -68,7 +68,7 @@ run "adds_hosts_load_balancer_and_backup" {
 
   assert {
     condition     = output.tolerated_failures == 0 && length(output.problems) == 0
-    error_message = "A healthy cluster with one load balancer has no problem, and cannot lose that host."
+    error_message = "A healthy cluster with one load balancer must report no problems and 0 tolerated failures."
   }
 }
 
@@ -83,7 +83,7 @@ run "plans_no_changes" {
     backup              = { schedule = "0 0 1 1 *", directory = "/srv/etcd", retention = { last = 3 } }
   }
 
-  # A plan that changed a resource would not know these values.
+  # These values would be unknown if the plan changed their resources.
   assert {
     condition     = output.etcd.id != "" && startswith(output.etcd.ca_certificate, "-----BEGIN CERTIFICATE-----")
     error_message = "The plan changes the etcd cluster."
@@ -100,7 +100,7 @@ run "plans_no_changes" {
   }
 }
 
-# The first member and the first node can leave like any other.
+# The first etcd member and the first control plane node can be removed like any other.
 run "removes_first_hosts" {
   variables {
     hosts               = run.setup.hosts
@@ -110,11 +110,11 @@ run "removes_first_hosts" {
 
   assert {
     condition     = output.etcd_endpoints == tolist(["https://${var.hosts["c"].address}:2379"])
-    error_message = "The remaining etcd member is not that of host c."
+    error_message = "The remaining etcd member is not on host c."
   }
 
   assert {
     condition     = output.api_servers == tomap({ b = "${var.hosts["b"].address}:6443" }) && output.load_balancer == null
-    error_message = "The remaining API server is not that of host b, or there is still a load balancer."
+    error_message = "The remaining API server is not on host b, or the load balancer still exists."
   }
 }

@@ -1,4 +1,4 @@
-# What users of the module have in their own tests: no host, no credentials, and no value for what the provider computes.
+# A test as users of the module would write it: a mocked provider, without hosts, credentials or values for computed attributes.
 
 mock_provider "ha" {}
 
@@ -13,7 +13,7 @@ variables {
   dns_zone            = "example.test"
   backup              = { schedule = "0 2 * * *", directory = "/srv/etcd", retention = { daily = 14 } }
 
-  # Where the module is the root, Terraform tests an apply only with a value for each ephemeral variable.
+  # When the module under test is the root module, Terraform requires a value for every ephemeral variable to run an apply.
   etcd_environment_wo         = {}
   etcd_environment_wo_version = 1
   component_environment_wo    = {}
@@ -27,13 +27,13 @@ run "plans_with_mocks" {
 
   assert {
     condition     = length(ha_etcd_cluster.this.members) == 3 && ha_load_balancer.this[0].port == 6443
-    error_message = "The plan does not have what is configured."
+    error_message = "The plan does not have three etcd members and a load balancer on port 6443."
   }
 }
 
 run "applies_with_mocks" {
   assert {
     condition     = ha_dns_record.this[0].name == "api" && output.control_plane.id != ""
-    error_message = "The apply does not have what is configured."
+    error_message = "The apply did not create the DNS record `api` and the control plane."
   }
 }

@@ -1,4 +1,4 @@
-# Plans for hosts and a name server that do not exist.
+# Plan-only tests. The hosts and the name server do not exist.
 
 provider "ha" {
   dns = { rfc2136 = { servers = ["127.0.0.1:1"], timeout = "100ms", retries = 0 } }
@@ -21,7 +21,7 @@ run "plans_with_defaults" {
 
   assert {
     condition     = output.etcd_endpoints == tolist([for it in [1, 2, 3] : "https://127.20.0.2${it}:2379"])
-    error_message = "The endpoints are not those of the members, in the order of their names."
+    error_message = "`etcd_endpoints` does not list the client URLs of the members, sorted by member name."
   }
 
   assert {
@@ -77,7 +77,7 @@ run "passes_etcd_settings" {
 
   assert {
     condition     = ha_etcd_cluster.this.data_dir == "/data/etcd" && ha_etcd_cluster.this.wal_dir == "/log/etcd"
-    error_message = "Data or write-ahead log are not in their directories."
+    error_message = "`etcd_data_dir` or `etcd_wal_dir` is not passed on."
   }
 
   assert {
@@ -132,7 +132,7 @@ run "passes_control_plane_and_load_balancer_settings" {
 
   assert {
     condition     = output.api_servers == tomap({ a = "127.20.0.21:7443", b = "127.20.0.22:7443" })
-    error_message = "The API servers are not those of the nodes."
+    error_message = "`api_servers` does not list the control plane nodes with port 7443."
   }
 
   assert {
@@ -172,7 +172,7 @@ run "passes_control_plane_and_load_balancer_settings" {
 
   assert {
     condition     = ha_dns_record.this[0].type == "A" && ha_dns_record.this[0].ttl == 30
-    error_message = "The type or the TTL is wrong."
+    error_message = "The record is not an A record with a TTL of 30 seconds."
   }
 }
 
@@ -184,7 +184,7 @@ run "passes_access_settings" {
     authorization = { webhooks = [{ name = "policy", kubeconfig_wo_version = 3 }] }
     admission     = { pod_security = { enforce = "baseline" }, kubeconfig_wo_version = 4 }
 
-    # A version without its kubeconfig would be refused.
+    # The provider rejects a `kubeconfig_wo_version` without its kubeconfig.
     webhook_kubeconfigs_wo = {
       audit         = "kind: Config"
       authorization = { policy = "kind: Config" }
@@ -228,7 +228,7 @@ run "points_dns_to_external_load_balancer" {
 
   assert {
     condition     = ha_dns_record.this[0].name == "@" && ha_dns_record.this[0].type == "AAAA"
-    error_message = "The record is not an AAAA record of the zone itself."
+    error_message = "The record is not an AAAA record at the zone apex."
   }
 
   assert {

@@ -1,4 +1,4 @@
-# Invalid variables: each is refused before any resource is planned.
+# Invalid variable values, which validation must reject before any resource is planned.
 
 provider "ha" {}
 

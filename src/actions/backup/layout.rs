@@ -23,7 +23,7 @@ const WAITING: &str = "/var/lib/ha/backups";
 
 /// Destination of snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Where {
+pub enum Destination {
     /// A directory on each host.
     Directory(String),
     /// An object store that all hosts share.
@@ -42,7 +42,7 @@ pub struct RunConfig {
     /// Five-field cron expression and time zone.
     pub schedule: (String, String),
     /// Destination of the snapshots.
-    pub into: Where,
+    pub into: Destination,
     /// Compression of the snapshots.
     pub compression: Compression,
     /// Retention policy.
@@ -87,16 +87,16 @@ impl RunConfig {
     /// Returns the snapshot directory on each host. With a store, snapshots stay there only until they are uploaded.
     pub fn directory(&self) -> String {
         match &self.into {
-            Where::Directory(path) => path.clone(),
-            Where::Store(_) => format!("{WAITING}/{}", self.title()),
+            Destination::Directory(path) => path.clone(),
+            Destination::Store(_) => format!("{WAITING}/{}", self.title()),
         }
     }
 
     /// Returns the object store, if snapshots go to one.
     pub(super) fn store(&self) -> Option<&Arc<ObjectStore>> {
         match &self.into {
-            Where::Directory(_) => None,
-            Where::Store(store) => Some(store),
+            Destination::Directory(_) => None,
+            Destination::Store(store) => Some(store),
         }
     }
 
@@ -232,7 +232,7 @@ mod tests {
             cluster: "prod".parse().unwrap(),
             cluster_id: "7".to_owned(),
             schedule: ("0 2 * * *".to_owned(), "UTC".to_owned()),
-            into: Where::Directory("/srv/etcd".to_owned()),
+            into: Destination::Directory("/srv/etcd".to_owned()),
             compression: Compression::Zstd,
             retention: Retention { last: 7, ..Retention::default() },
             own,
@@ -264,7 +264,7 @@ mod tests {
         };
         let bucket = Bucket { name: "b".to_owned(), ..Bucket::default() };
         let store = ObjectStore { name: "s".to_owned(), bucket, keys: Some(keys) };
-        let run_config = RunConfig { into: Where::Store(Arc::new(store)), ..run_config };
+        let run_config = RunConfig { into: Destination::Store(Arc::new(store)), ..run_config };
         let all = layout("").files(&run_config).unwrap();
         assert!(!format!("{all:?} {run_config:?}").contains("hunter"));
         let settings = Settings::parse(&all[0].content).unwrap().0;

@@ -4,9 +4,9 @@
 
 mod check;
 mod layout;
+mod listing;
 mod observation;
 mod perform;
-mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +17,11 @@ use planner::name::Name;
 
 pub(super) use self::check::check;
 pub(super) use self::layout::unit;
-pub use self::layout::{HostLayout, RunConfig, Where};
+pub use self::layout::{Destination, HostLayout, RunConfig};
+pub(in crate::actions) use self::listing::message;
+pub use self::listing::{Stored, stored, stored_in};
 pub use self::observation::{HostObservation, OTHER_AGENT};
-pub(in crate::actions) use self::stored::message;
-pub use self::stored::{Stored, stored, stored_in};
-use crate::actions::{former_key, is_former, parted, seen};
+use crate::actions::{former_key, is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
 
 /// Kind of this resource in host records.
@@ -127,5 +127,5 @@ pub async fn observe_all(
 ) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
-    parted(answers.await)
+    split_answers(answers.await)
 }

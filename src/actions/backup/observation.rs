@@ -13,7 +13,7 @@ use super::layout::{HostLayout, KEYS_MODE, PROGRAM, RunConfig};
 use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
 
 /// End of the drift message for a host whose agent must be updated.
-pub const OTHER_AGENT: &str = "the backup agent is of another provider version";
+pub const OTHER_AGENT: &str = "the backup agent is from another provider version";
 
 /// Observed state of a host that answered completely.
 #[derive(Clone, Debug)]
@@ -40,25 +40,25 @@ struct Keys {
     /// Digest of the desired file. `None` if the file must not exist.
     specified: Option<[u8; 32]>,
     /// True if something exists at the file's path.
-    are_there: bool,
+    exist: bool,
     /// True if the file has the desired content and mode, or is absent as desired.
-    are_right: bool,
+    are_current: bool,
 }
 
 impl Keys {
     fn of(run_config: &RunConfig, on_disk: Option<&messages::File>) -> Self {
         let specified = run_config.keys().map(Sha256::digest);
         let on_disk = on_disk.filter(|it| it.kind() != file::Kind::Absent);
-        let are_right = match (on_disk, specified) {
+        let are_current = match (on_disk, specified) {
             (None, None) => true,
             (Some(it), Some(specified)) => {
                 let specified: [u8; 32] = specified;
-                let is_it = it.kind() == file::Kind::Regular && *it.digest == specified;
-                is_it && it.mode & 0o7777 == KEYS_MODE
+                let has_content = it.kind() == file::Kind::Regular && *it.digest == specified;
+                has_content && it.mode & 0o7777 == KEYS_MODE
             }
             (None, Some(_)) | (Some(_), None) => false,
         };
-        Self { specified, are_there: on_disk.is_some(), are_right }
+        Self { specified, exist: on_disk.is_some(), are_current }
     }
 }
 
@@ -86,18 +86,20 @@ impl HostObservation {
         }
         let mut found: Vec<_> = self.edited.iter().map(|it| format!("{key}: {it}")).collect();
         if self.program.is_none() {
-            found.push(format!("{key}: {} is gone", layout.program()));
+            found.push(format!("{key}: {} is missing", layout.program()));
         } else if !self.has_agent() {
             found.push(format!("{key}: {OTHER_AGENT}"));
         }
-        if !self.keys.are_right {
-            found.push(format!("{key}: the credential of the store differs"));
+        if !self.keys.are_current {
+            found.push(format!(
+                "{key}: the object store credentials file differs from the configuration"
+            ));
         }
         if let Some(missing) = &self.facts.missing_disk {
             found.push(format!("{key}: {missing}"));
         }
         if self.is_up && found.is_empty() && !self.facts.runs {
-            found.push(format!("{key}: {unit} runs with other settings"));
+            found.push(format!("{key}: {unit} is running with outdated settings"));
         }
         found
     }
@@ -118,7 +120,7 @@ impl HostObservation {
     }
 
     pub(super) fn has_keys(&self) -> bool {
-        self.keys.are_there
+        self.keys.exist
     }
 
     pub(super) fn has_unit(&self) -> bool {
@@ -161,12 +163,13 @@ pub(super) async fn observe(
 ) -> Result<HostObservation, HostError> {
     let incomplete = |reason: String| HostError::Failed {
         host: layout.host.clone(),
-        call: "report all that was asked".to_owned(),
+        call: "inspect the backup".to_owned(),
         reason,
     };
     let files = layout.files(run_config);
-    let files =
-        files.ok_or_else(|| incomplete("no unit file can hold these settings".to_owned()))?;
+    let files = files.ok_or_else(|| {
+        incomplete("the backup settings cannot be written as a systemd unit".to_owned())
+    })?;
     let (unit, member) = (run_config.unit(), run_config.member_unit());
     let mut paths: Vec<_> = files.iter().map(|it| it.path.clone()).collect();
     paths.extend([layout.program(), stamp_path(&unit), run_config.keys_path()]);
@@ -187,14 +190,15 @@ pub(super) async fn observe(
         return Err(incomplete(format!("{path}: {}", it.error)));
     }
     let is_there = |path: &str| all.get(path).is_some_and(|it| it.kind() != file::Kind::Absent);
-    let is_same = |it: &File| {
-        let digest: [u8; 32] = Sha256::digest(&it.content);
-        all.get(&it.path).is_some_and(|it| it.kind() == file::Kind::Regular && *it.digest == digest)
+    let is_same = |wanted: &File| {
+        let digest: [u8; 32] = Sha256::digest(&wanted.content);
+        all.get(&wanted.path)
+            .is_some_and(|it| it.kind() == file::Kind::Regular && *it.digest == digest)
     };
     let edited = |it: &File| match (is_same(it), is_there(&it.path)) {
         (true, _) => None,
         (false, true) => Some(format!("{} was edited", it.path)),
-        (false, false) => Some(format!("{} is gone", it.path)),
+        (false, false) => Some(format!("{} is missing", it.path)),
     };
     let edited: Vec<_> = files.iter().filter_map(edited).collect();
     let program = all.get(&layout.program()).filter(|it| it.kind() == file::Kind::Regular);
@@ -212,7 +216,7 @@ pub(super) async fn observe(
             machine: MachineId(facts.machine_id.clone()),
             owner: run_config.own.owner(&recorded),
             foreign: foreign.filter(|_| recorded == Recorded::Absent),
-            is_written: edited.is_empty() && keys.are_right && program.is_some(),
+            is_written: edited.is_empty() && keys.are_current && program.is_some(),
             agent: if is_outdated { Agent::Outdated } else { Agent::Current },
             runs: running.runs && running.is_current,
             has_member: facts.units.iter().any(|it| it.name == member && it.active == "active"),

@@ -9,7 +9,7 @@ use planner::backup::Step;
 use planner::name::Name;
 
 use super::layout::KEYS_MODE;
-use super::stored::message;
+use super::listing::message;
 use super::{Backups, HostObservation, RunConfig};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
@@ -58,7 +58,7 @@ impl Backups<'_> {
                 host.install_agent(&layouts[&key].program()).await?;
             }
             for file in &observation.files {
-                directory_of(&host, &file.path, 0o755).await?;
+                create_parent_directory(&host, &file.path, 0o755).await?;
                 host.put(file.clone()).await?;
             }
             write_keys(&host, observation, run_config).await?;
@@ -73,7 +73,7 @@ impl Backups<'_> {
         let taken = self.fleet.some(&self.keys(std::slice::from_ref(host), false), taken).await;
         for (key, text) in most_severe(taken)? {
             let text = String::from_utf8_lossy(&text).into_owned();
-            tracing::info!(host = key, manifest = text, "a verified snapshot is kept");
+            tracing::info!(host = key, manifest = text, "stored a verified snapshot");
         }
         self.is_taken = true;
         Ok(())
@@ -156,15 +156,15 @@ async fn remove_snapshots(
     purges: bool,
 ) -> Result<(), HostError> {
     let directory = run_config.directory();
-    let is_own = run_config.store().is_some();
-    if !purges && !is_own {
+    let has_store = run_config.store().is_some();
+    if !purges && !has_store {
         return Ok(());
     }
     let of = run_config.selection();
     // Snapshots that wait for upload may belong to an earlier cluster with the same name, so match any cluster ID.
-    let resource = if is_own { "" } else { of.resource };
+    let resource = if has_store { "" } else { of.resource };
     let all = host.backups(&directory, (of.cluster, resource, of.backup)).await?.backups;
-    if is_own {
+    if has_store {
         if purges {
             host.remove(&directory, true).await?;
         } else if all.is_empty() {
@@ -180,7 +180,7 @@ async fn remove_snapshots(
     Ok(())
 }
 
-async fn directory_of(host: &Locked, path: &str, mode: u32) -> Result<(), HostError> {
+async fn create_parent_directory(host: &Locked, path: &str, mode: u32) -> Result<(), HostError> {
     let Some((directory, _)) = path.rsplit_once('/') else { return Ok(()) };
     host.make_directory(directory, mode, ("", ""), true).await.map(drop)
 }

@@ -1,12 +1,12 @@
-//! Replaces the CAs of an etcd cluster or a control plane (ADR 0025).
+//! Rotation of the CAs of an etcd cluster or a control plane (ADR 0025).
 //!
-//! [`converge_with_rotation`] writes one phase into the ring of each host, and lets the planner of the resource do the rest. That
-//! finds certificates missing, and its step for them calls `sync` first and `mark` last. The mark is in the stamps of services, so
-//! these restart next.
-#![expect(clippy::disallowed_methods, reason = "judges and dates CAs by the clock")]
+//! [`converge_with_rotation`] writes one phase to the rotation file (the [`RotationFile`]) on each host, and leaves the rest to the resource's
+//! planner. That planner finds the certificates outdated. Its step for them calls `sync` first and `mark` last. The restart mark is part
+//! of each service's stamp, so the services restart next.
+#![expect(clippy::disallowed_methods, reason = "checks and sets the validity periods of CAs")]
 
 mod phases;
-mod ring;
+mod rotation_file;
 mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,58 +21,58 @@ use sha256::Sha256;
 use time::OffsetDateTime;
 
 pub use self::phases::{Holders, Rotates, approve_removal, converge_with_rotation, repair_cas};
-pub(super) use self::ring::{RING, Ring};
+pub(super) use self::rotation_file::{ROTATION_FILE, RotationFile};
 use crate::engine::{Fleet, most_severe};
 
-/// Among the certificates.
+/// Name of the restart mark file in the certificate directory. A change of its content restarts the services.
 pub(super) const MARK: &str = "ca-rotation.mark";
-/// As the end of a sentence of `drift`.
-pub const UNFINISHED: &str = "a rotation of CAs is not finished, or its files were edited";
+/// End of the drift message for a host with an unfinished rotation.
+pub const UNFINISHED: &str = "a CA rotation is not finished, or the CA files were edited";
 
-/// The CAs of one resource.
+/// The location and desired state of one resource's CAs.
 pub(super) struct CaSet<'a> {
     pub(super) called: &'a HostName,
-    /// Where each host has them.
+    /// Certificate directory on each host.
     pub(super) directory: String,
     pub(super) certificates: &'a CertificateSpec,
-    /// For a control plane, the CAs of its etcd cluster.
+    /// For a control plane, the CA bundle of its etcd cluster.
     pub(super) etcd: Option<&'a str>,
 }
 
-/// What one host has of them.
+/// Observed rotation state of one host.
 #[derive(Clone, Debug, Default)]
 pub struct Rotation {
-    pub(super) ring: Ring,
+    pub(super) ring: RotationFile,
     pub(super) mark: String,
-    /// Its files follow from its ring, and phases lead from there to the spec.
+    /// True if the host's CA files and restart mark match its rotation file, and the spec can be reached from there.
     pub(super) is_synced: bool,
-    /// And none is due.
+    /// True if the host is synced and no transition is due.
     pub(super) is_finished: bool,
 }
 
 impl Rotation {
-    /// The CAs for clients. None: the first one.
+    /// Returns the CA bundle for clients, or `None` if the main CA is not in the rotation file.
     pub fn published(&self) -> Option<String> {
         self.ring.cas.get(MAIN).map(Ca::published)
     }
 
-    /// Returns true if the host has a file of rotations.
+    /// Returns true if the host has a rotation file.
     pub(super) fn is_recorded(&self) -> bool {
         0 < self.ring.revision
     }
 
-    /// The signing request for the next CA.
+    /// Returns the signing request for the next CA.
     pub fn request(&self) -> Option<String> {
         Some(self.ring.cas.get(MAIN)?.request.as_ref()?.0.certificate.clone())
     }
 
-    /// The one that is furthest.
+    /// Returns the state with the highest revision.
     pub fn latest<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
         all.max_by_key(|it| it.ring.revision).cloned().unwrap_or_default()
     }
 }
 
-/// Hosts of the resource that answered, by the keys of the fleet.
+/// Rotation state of each host that answered, by its key in the fleet.
 pub(super) type Seen<'a> = BTreeMap<&'a String, &'a Rotation>;
 
 /// The CAs on one host.
@@ -83,7 +83,7 @@ pub(super) struct HostCas<'a> {
 }
 
 impl HostCas<'_> {
-    /// Lists the CAs that were never rotated, and so are not in the ring.
+    /// Lists the CAs that were never rotated, and so are not in the rotation file.
     fn outside_ring(&self) -> impl Iterator<Item = (&'static str, &Certificate)> {
         self.signers.iter().filter_map(|(name, found)| match found {
             Found::Is(it) if !self.rotation.ring.cas.contains_key(*name) => Some((*name, it)),
@@ -91,7 +91,7 @@ impl HostCas<'_> {
         })
     }
 
-    /// Returns the key of the first CA of each name. It is the same on all hosts of a resource, in every phase.
+    /// Returns the public key digest of each CA's first generation. It is the same on all hosts of a resource, in every phase.
     fn identities(&self) -> BTreeMap<&str, Digest> {
         let rotated = self.rotation.ring.cas.iter().map(|(name, it)| (name.as_str(), it.identity));
         let mut all: BTreeMap<&str, Digest> = rotated.collect();
@@ -102,7 +102,7 @@ impl HostCas<'_> {
     }
 }
 
-/// Returns the status of each CA on the host whose rotation is furthest.
+/// Returns the status of each CA on the host with the highest revision of the rotation file.
 pub(super) fn statuses<'a, 'b: 'a>(hosts: impl Iterator<Item = &'a HostCas<'b>>) -> CaStatuses {
     let Some(host) = hosts.max_by_key(|it| it.rotation.ring.revision) else {
         return CaStatuses::new();
@@ -116,7 +116,7 @@ fn now() -> OffsetDateTime {
     SystemTime::now().into()
 }
 
-/// Empty where there is no such file.
+/// Reads a text file. Returns an empty string if the file does not exist.
 pub(super) async fn read_text(
     host: &Host,
     directory: &str,
@@ -134,12 +134,12 @@ impl CaSet<'_> {
     fn failed(&self, reason: &(impl ToString + ?Sized)) -> HostError {
         HostError::Failed {
             host: self.called.clone(),
-            call: "replace its CA".to_owned(),
+            call: "rotate the CA".to_owned(),
             reason: reason.to_string(),
         }
     }
 
-    fn missing(&self, ring: &Ring) -> Vec<&'static str> {
+    fn missing(&self, ring: &RotationFile) -> Vec<&'static str> {
         self.certificates
             .cas
             .iter()
@@ -151,8 +151,8 @@ impl CaSet<'_> {
     /// Returns true if a transition is due.
     ///
     /// # Errors
-    /// No transition leads from the ring to the spec.
-    fn check(&self, ring: &Ring) -> Result<bool, RotationError> {
+    /// No transition leads from the rotation file's state to the spec.
+    fn check(&self, ring: &RotationFile) -> Result<bool, RotationError> {
         let mut is_due = false;
         for (name, ca) in &ring.cas {
             let Some(next) = ca.status(now()).next(name, self.spec(name))? else { continue };
@@ -164,21 +164,24 @@ impl CaSet<'_> {
         Ok(is_due)
     }
 
-    fn wanted_mark(&self, ring: &Ring) -> String {
+    fn wanted_mark(&self, ring: &RotationFile) -> String {
         restart_mark(ring.cas.values(), self.etcd.unwrap_or_default())
     }
 
     pub(super) async fn observe(&self, host: &Host) -> Result<Rotation, HostError> {
         let (text, mark) = tokio::try_join!(
-            read_text(host, &self.directory, RING),
+            read_text(host, &self.directory, ROTATION_FILE),
             read_text(host, &self.directory, MARK)
         )?;
-        let ring =
-            if text.is_empty() { Some(Ring::default()) } else { Ring::parse(text.as_bytes()) };
+        let ring = if text.is_empty() {
+            Some(RotationFile::default())
+        } else {
+            RotationFile::parse(text.as_bytes())
+        };
         let ring = ring.ok_or_else(|| HostError::Failed {
             host: host.name().clone(),
-            call: format!("read {}/{RING}", self.directory),
-            reason: "it is damaged, or of a later provider; copy it from another host".to_owned(),
+            call: format!("read {}/{ROTATION_FILE}", self.directory),
+            reason: "the file is damaged, or was written by a newer provider version. Copy it from another host".to_owned(),
         })?;
         let is_due = self.check(&ring);
         let mut is_synced =
@@ -198,15 +201,15 @@ impl CaSet<'_> {
         Ok(Rotation { ring, mark, is_synced, is_finished })
     }
 
-    /// Gives all hosts the latest ring and its files. Before certificates are issued.
+    /// Writes the latest rotation file and the files derived from it to all hosts. Call it before issuing certificates.
     pub(super) async fn sync(&self, fleet: &mut Fleet, seen: &Seen<'_>) -> Result<(), HostError> {
         let ring = Rotation::latest(seen.values().copied()).ring;
         self.check(&ring).map_err(|it| self.failed(&it))?;
         if ring.revision == 0 { Ok(()) } else { self.put(fleet, seen, &ring).await }
     }
 
-    /// Takes the first CAs into the ring where the spec needs that. `is_new`: no client knows them yet, so they are replaced at
-    /// once. True: certificates may have to be issued again.
+    /// Adds the original CAs to the rotation file where the spec requires it. If `is_new` is set, no client knows these CAs yet, so they
+    /// are replaced without phases. Returns true if certificates may have to be reissued.
     pub(super) async fn adopt(
         &self,
         fleet: &mut Fleet,
@@ -233,7 +236,7 @@ impl CaSet<'_> {
         Ok(!missing.is_empty())
     }
 
-    /// Reads a CA that is not in the ring yet from a host.
+    /// Reads a CA that is not in the rotation file yet from the host `from`.
     async fn read_first(&self, fleet: &mut Fleet, from: &str, name: &str) -> Result<Ca, HostError> {
         let directory = format!("{}/{name}", self.directory);
         let read = fleet.one(from, async |_, host| {
@@ -254,7 +257,7 @@ impl CaSet<'_> {
         })
     }
 
-    /// Lets the services of a host restart. After its certificates were issued.
+    /// Updates the restart mark, which makes the host's services restart. Call it after issuing the host's certificates.
     pub(super) async fn mark(&self, host: &Locked, seen: &Rotation) -> Result<(), HostError> {
         let wanted = self.wanted_mark(&seen.ring);
         if wanted != seen.mark {
@@ -263,7 +266,12 @@ impl CaSet<'_> {
         Ok(())
     }
 
-    async fn put(&self, fleet: &mut Fleet, seen: &Seen<'_>, ring: &Ring) -> Result<(), HostError> {
+    async fn put(
+        &self,
+        fleet: &mut Fleet,
+        seen: &Seen<'_>,
+        ring: &RotationFile,
+    ) -> Result<(), HostError> {
         let behind = seen
             .iter()
             .filter(|it| !it.1.is_synced || it.1.ring != *ring)

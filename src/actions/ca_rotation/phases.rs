@@ -12,16 +12,16 @@ use planner::{Kind, Step};
 use tokio::select;
 use tokio::time::timeout_at;
 
-use super::{CaSet, HostCas, Ring, Rotation, Seen, now, statuses};
+use super::{CaSet, HostCas, Rotation, RotationFile, Seen, now, statuses};
 use crate::actions::etcd::RecordedClients;
 use crate::engine::{ApprovedChanges, Converged, Fleet, Run, Stopped, World, converge};
 
-/// A world that has CAs.
+/// A [`World`] whose resource has CAs that can be rotated.
 pub trait Rotates: World {
-    /// Observes the hosts without asking their services, for which a valid CA would be needed.
+    /// Observes the hosts without querying their services, because that would need a valid CA.
     fn observe_cas(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// Returns the hosts as they were last observed, and discards the credentials of the run. `None` during a destroy.
+    /// Returns the hosts as they were last observed, and discards the credentials of the run. Returns `None` during a destroy.
     fn holders(&mut self) -> Option<Holders<'_>>;
 }
 
@@ -29,9 +29,9 @@ pub trait Rotates: World {
 pub struct Holders<'a> {
     pub(in crate::actions) set: CaSet<'a>,
     pub(in crate::actions) fleet: &'a mut Fleet,
-    /// By the keys of the fleet.
+    /// The CAs on each host, by its key in the fleet.
     pub(in crate::actions) hosts: BTreeMap<&'a String, HostCas<'a>>,
-    /// A wanted host that did not answer.
+    /// A configured host that did not answer, if there is one.
     pub(in crate::actions) unreachable: Option<String>,
     /// The certificates that the main CA signs.
     pub(in crate::actions) profiles: Vec<Profile>,
@@ -44,7 +44,7 @@ pub struct Holders<'a> {
 pub(super) struct CaStep {
     pub(super) ca: String,
     pub(super) transition: Transition,
-    /// The name under which a plan approves it.
+    /// The name under which a plan approves this step.
     subject: String,
 }
 
@@ -64,7 +64,8 @@ impl fmt::Display for CaStep {
     }
 }
 
-/// Names a previous CA among the hosts of [`ApprovedChanges`]. No key of a host contains a space.
+/// Returns the name that represents a previous CA among the hosts in [`ApprovedChanges`]. It cannot collide with a host key, because
+/// host keys contain no spaces.
 fn subject(ca: &str) -> String {
     format!("previous {ca}")
 }
@@ -74,7 +75,7 @@ pub fn approve_removal(approved: &mut ApprovedChanges, ca: &str) {
     approved.add(Kind::Remove, [subject(ca).as_str()]);
 }
 
-/// Runs [`converge`], and again after each transition.
+/// Runs [`converge`], and runs it again after each transition.
 pub async fn converge_with_rotation<W: Rotates>(
     world: &mut W,
     run: &Run,
@@ -103,8 +104,8 @@ pub async fn converge_with_rotation<W: Rotates>(
     }
 }
 
-/// Performs the transitions without which services may not work, such as leaving an expired CA. Also checks the transitions that
-/// come after a healthy state, so that a run is refused before its first change.
+/// Performs the transitions without which services may not work, such as replacing an expired CA. Also validates the other transitions
+/// that are due, so that a run is refused before its first change.
 ///
 /// # Errors
 /// A transition is refused, or a host fails.
@@ -130,7 +131,7 @@ fn refused(why: impl Error + Send + Sync + 'static) -> Stopped {
 }
 
 fn failed(source: HostError) -> Stopped {
-    Stopped::Host { step: "begin the next phase".to_owned(), source }
+    Stopped::Host { step: "begin the next phase of the CA rotation".to_owned(), source }
 }
 
 impl Holders<'_> {
@@ -142,7 +143,7 @@ impl Holders<'_> {
         statuses(self.hosts.values())
     }
 
-    /// Returns false if a host has the CAs of another cluster. The planner of the resource deals with that host.
+    /// Returns false if a host has the CAs of another cluster. The resource's planner deals with that host.
     fn belong_together(&self) -> bool {
         let identities: Vec<_> = self.hosts.values().map(HostCas::identities).collect();
         identities.windows(2).all(|it| it[0] == it[1])
@@ -171,7 +172,7 @@ impl Holders<'_> {
         self.perform(&repairs, run).await.map(|()| true)
     }
 
-    /// Performs the next transitions, once all services run as their rings record. Returns false if nothing is left to do.
+    /// Performs the next transitions, once all services run with their host's rotation file. Returns false if nothing is left to do.
     async fn advance(&mut self, run: &Run) -> Result<bool, Stopped> {
         let Rotation { ring, is_finished, .. } = self.latest();
         if self.hosts.values().any(|it| it.rotation.ring != ring) {
@@ -193,13 +194,13 @@ impl Holders<'_> {
             return Err(Stopped::Cancelled { after: None });
         }
         for step in steps {
-            tracing::info!(ca = step.ca, %step, "begins");
+            tracing::info!(ca = step.ca, %step, "starting a CA rotation phase");
         }
         self.put(&ring).await
     }
 
-    /// Returns the ring after these transitions, if all of them are safe. Changes no host.
-    async fn prepare(&mut self, steps: &[CaStep], run: &Run) -> Result<Ring, Stopped> {
+    /// Returns the content of the rotation file after these transitions, if all of them are safe. Changes no host.
+    async fn prepare(&mut self, steps: &[CaStep], run: &Run) -> Result<RotationFile, Stopped> {
         if let Some(step) = steps.iter().find(|it| !run.approved.allows(*it)) {
             return Err(Stopped::NotApproved { step: step.to_string(), kind: step.kind() });
         }
@@ -211,7 +212,7 @@ impl Holders<'_> {
                 ring.cas.insert(ca.clone(), first);
                 continue;
             };
-            // Clients of an expired CA have nothing to lose, and cannot follow until the rotation continues.
+            // If the previous CA has expired, its clients are already broken and cannot recover until the rotation continues.
             if matches!(transition, Transition::Switch | Transition::Drop)
                 && present.status(now()).has_valid_previous()
                 && let Some(clients) = &self.clients
@@ -224,7 +225,7 @@ impl Holders<'_> {
         Ok(ring)
     }
 
-    async fn put(&mut self, ring: &Ring) -> Result<(), Stopped> {
+    async fn put(&mut self, ring: &RotationFile) -> Result<(), Stopped> {
         let seen: Seen<'_> = self.hosts.iter().map(|(key, it)| (*key, it.rotation)).collect();
         self.set.put(self.fleet, &seen, ring).await.map_err(failed)
     }

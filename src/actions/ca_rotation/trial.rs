@@ -65,7 +65,7 @@ fn sign_and_verify(
     Ok(())
 }
 
-/// Signs as the agent does, for a key that is discarded.
+/// Issues a certificate in the same way as the agent, for a throwaway key.
 fn sign(
     signer: &Signer,
     profile: &Profile,

@@ -4,7 +4,7 @@ use clients::dns::{self, Answer, Question, RData, RecordType, rdata};
 use planner::dns::{Data, Name, Observed, Records, Type};
 
 /// Maximum length of one string in a TXT record, in bytes (RFC 1035, section 3.3).
-const PIECE: usize = 255;
+const MAX_TXT_STRING_BYTES: usize = 255;
 
 /// Builds the query for a record set.
 pub fn question(name: &Name, ty: Type) -> Question {
@@ -61,7 +61,9 @@ pub(super) fn data_in_message(data: &Data) -> RData {
         Data::Cname(name) => RData::CNAME(rdata::CNAME(in_message(name))),
         // A TXT record must have at least one string.
         Data::Txt(text) if text.is_empty() => RData::TXT(rdata::TXT::from_bytes(vec![b""])),
-        Data::Txt(text) => RData::TXT(rdata::TXT::from_bytes(text.chunks(PIECE).collect())),
+        Data::Txt(text) => {
+            RData::TXT(rdata::TXT::from_bytes(text.chunks(MAX_TXT_STRING_BYTES).collect()))
+        }
     }
 }
 

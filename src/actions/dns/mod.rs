@@ -10,5 +10,5 @@ mod record_reconciler;
 mod tests;
 
 pub use self::convert::{data, question};
-pub use self::propagation::{NameserverStatus, Shown};
+pub use self::propagation::{NameserverStatus, PropagationState};
 pub use self::record_reconciler::{Limits, RecordReconciler, RunResult, Stopped};

@@ -25,12 +25,12 @@ pub struct NameserverStatus {
     /// Name from the zone's NS record, followed by the address if it is known.
     pub server: String,
     /// The server's last answer.
-    pub shown: Shown,
+    pub shown: PropagationState,
 }
 
 /// The state of the record set on a name server when the wait ends.
 #[derive(Debug)]
-pub enum Shown {
+pub enum PropagationState {
     /// The server has the desired records.
     All,
     /// The server still has this other state.
@@ -63,8 +63,8 @@ impl RecordReconciler<'_> {
         }
         let all = waits.into_iter().map(async |(name, server)| {
             let Some(server) = server else {
-                let error = DnsError::Unresolved(std::io::Error::other("it has no address"));
-                return NameserverStatus { server: name, shown: Shown::Nothing(error) };
+                let error = DnsError::Unresolved(std::io::Error::other("no address found"));
+                return NameserverStatus { server: name, shown: PropagationState::Nothing(error) };
             };
             let shown = wait(&server, settings, &question, &wanted, limits).await;
             NameserverStatus { server: format!("{name} ({server})"), shown }
@@ -116,20 +116,20 @@ async fn wait(
     question: &Question,
     wanted: &Observed,
     limits: &Limits,
-) -> Shown {
+) -> PropagationState {
     loop {
         let seen = match ask(server, settings, question, limits.by).await {
             Ok(answer) => observed(&answer),
-            Err(error) => return Shown::Nothing(error),
+            Err(error) => return PropagationState::Nothing(error),
         };
         if seen == *wanted {
-            return Shown::All;
+            return PropagationState::All;
         }
         if limits.by <= Instant::now() + PAUSE {
-            return Shown::Old(seen);
+            return PropagationState::Old(seen);
         }
         select! {
-            () = limits.cancelled.cancelled() => return Shown::Old(seen),
+            () = limits.cancelled.cancelled() => return PropagationState::Old(seen),
             () = sleep(PAUSE) => {}
         }
     }

@@ -37,7 +37,7 @@ pub enum Stopped {
     #[error(transparent)]
     Refused(Refusal),
     /// No server answered the query or accepted the update.
-    #[error("no server takes the update: {source}")]
+    #[error("no DNS server accepted the update: {source}")]
     Failed {
         /// The error of each server.
         source: Failed,
@@ -45,7 +45,7 @@ pub enum Stopped {
         may_have_run: bool,
     },
     /// The server accepted the update but does not return the result, or keeps rejecting prerequisites that its own answers satisfy.
-    #[error("the server has taken the message to {step}, and still does not show it: {shown}")]
+    #[error("the update to {step} had no visible effect; the server returns {shown}")]
     NoEffect {
         /// The step that was sent.
         step: Step,
@@ -61,9 +61,9 @@ pub enum Stopped {
 }
 
 /// Maximum number of times that an update is sent whose prerequisites fail although a query has just shown that they hold.
-const MOST_UNMET: usize = 5;
+const MAX_UNMET: usize = 5;
 /// Pause between queries while waiting for an accepted update to become visible. Zones that the server signs lag behind.
-const SHOW_PAUSE: Duration = Duration::from_millis(200);
+const VISIBILITY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Initial and maximum pause before the servers are tried again.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -76,12 +76,12 @@ pub struct RecordReconciler<'a> {
 }
 
 /// An observed record set, both in the planner's types and as raw record data.
-struct Sight {
+struct Observation {
     observed: Observed,
     data: Vec<RData>,
 }
 
-impl Sight {
+impl Observation {
     fn absent() -> Self {
         Self { observed: Observed::Absent, data: Vec::new() }
     }
@@ -139,19 +139,20 @@ impl<'a> RecordReconciler<'a> {
         desired: &Desired,
         limits: &Limits,
     ) -> Result<RunResult, Stopped> {
-        let mut sight = Sight::presumed(desired);
+        let mut observation = Observation::presumed(desired);
         let mut run = Run { limits, failures: 0, has_acted: false };
         let (mut taken, mut is_confirmed, mut unmet) = (None, false, 0);
         loop {
-            let seen = match sight.take() {
+            let seen = match observation.take() {
                 Some(it) => it,
-                None => self.see(&mut run).await?,
+                None => self.query(&mut run).await?,
             };
             let step = match (next(desired, &seen.observed), taken) {
                 (Ok(None), _) => return Ok(RunResult { by_us: run.has_acted }),
                 (_, Some(step)) => {
                     let shown = seen.observed.to_string();
-                    run.pause(SHOW_PAUSE, || Stopped::NoEffect { step, shown }).await?;
+                    run.pause(VISIBILITY_POLL_INTERVAL, || Stopped::NoEffect { step, shown })
+                        .await?;
                     continue;
                 }
                 (Err(refusal), None) => {
@@ -160,7 +161,7 @@ impl<'a> RecordReconciler<'a> {
                         return Err(Stopped::Refused(refusal));
                     }
                     is_confirmed = true;
-                    sight = Some(Sight::absent());
+                    observation = Some(Observation::absent());
                     continue;
                 }
                 (Ok(Some(step)), None) => step,
@@ -168,7 +169,7 @@ impl<'a> RecordReconciler<'a> {
             let update = self.update(step, desired, &seen);
             match self.client.update(&update, limits.by).await {
                 Ok(Updated::Done) => {
-                    info!(key = %self.key, %step, "done");
+                    info!(key = %self.key, %step, "DNS update applied");
                     run.has_acted = true;
                     if step == Step::Remove {
                         return Ok(RunResult { by_us: true });
@@ -176,13 +177,14 @@ impl<'a> RecordReconciler<'a> {
                     taken = Some(step);
                 }
                 Ok(Updated::Unmet { of_name, exists }) => {
-                    debug!(key = %self.key, %step, of_name, exists, "a prerequisite does not hold");
+                    debug!(key = %self.key, %step, of_name, exists, "a prerequisite of the DNS update failed");
                     unmet += 1;
-                    if unmet == MOST_UNMET {
-                        let shown = "what it shows is not what it holds".to_owned();
+                    if unmet == MAX_UNMET {
+                        let shown =
+                            "query results that contradict its own prerequisite checks".to_owned();
                         return Err(Stopped::NoEffect { step, shown });
                     }
-                    sight = self.after_unmet(step, of_name, &mut run).await?;
+                    observation = self.after_unmet(step, of_name, &mut run).await?;
                 }
                 Err(failed) => run.fail(failed).await?,
             }
@@ -195,23 +197,23 @@ impl<'a> RecordReconciler<'a> {
         step: Step,
         of_name: bool,
         run: &mut Run<'_>,
-    ) -> Result<Option<Sight>, Stopped> {
+    ) -> Result<Option<Observation>, Stopped> {
         if step != Step::Create {
-            return Ok(self.is_absent(run).await?.then(Sight::absent));
+            return Ok(self.is_absent(run).await?.then(Observation::absent));
         }
-        let mut sight = self.see(run).await?;
-        if of_name && sight.observed == Observed::Absent {
-            sight.observed = Observed::Occupied;
+        let mut observation = self.query(run).await?;
+        if of_name && observation.observed == Observed::Absent {
+            observation.observed = Observed::Occupied;
         }
-        Ok(Some(sight))
+        Ok(Some(observation))
     }
 
-    async fn see(&mut self, run: &mut Run<'_>) -> Result<Sight, Stopped> {
+    async fn query(&mut self, run: &mut Run<'_>) -> Result<Observation, Stopped> {
         let question = question(&self.key.name, self.key.ty);
         loop {
             match self.client.observe(&question, run.limits.by).await {
                 Ok(Lookup { answer, .. }) => {
-                    return Ok(Sight { observed: observed(&answer), data: answer.data });
+                    return Ok(Observation { observed: observed(&answer), data: answer.data });
                 }
                 Err(failed) => run.fail_to_observe(failed).await?,
             }
@@ -231,7 +233,7 @@ impl<'a> RecordReconciler<'a> {
         }
     }
 
-    fn update(&self, step: Step, desired: &Desired, seen: &Sight) -> Update {
+    fn update(&self, step: Step, desired: &Desired, seen: &Observation) -> Update {
         let (name, ty) = (in_message(&self.key.name), type_in_message(self.key.ty));
         let mut changes = Vec::new();
         if step != Step::Create {
@@ -280,7 +282,7 @@ impl Run<'_> {
         if !failed.is_transient() {
             return Err(Stopped::Failed { source: failed, may_have_run });
         }
-        warn!(error = %failed, "tries again");
+        warn!(error = %failed, "DNS request failed; retrying");
         let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(8)).min(LONGEST_PAUSE);
         self.failures += 1;
         self.pause(pause, || Stopped::Failed { source: failed, may_have_run }).await

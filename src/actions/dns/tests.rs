@@ -8,7 +8,7 @@ use planner::dns::{Data, Desired, Key, Records};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Limits, RecordReconciler, Shown};
+use super::{Limits, PropagationState, RecordReconciler};
 
 /// Parses a set such as `10.0.0.1 10.0.0.2/30`. `-` means no set.
 fn records(key: &Key, text: &str) -> Option<Records> {
@@ -87,20 +87,20 @@ async fn creates_then_observes_set() {
 #[tokio::test]
 async fn keeps_foreign_set() {
     let foreign = Case {
-        ends: "it exists already, and holds 10.0.0.9 for 60 s",
+        ends: "the record set already exists with 10.0.0.9 (TTL 60 s)",
         asked: &[CREATE, "A?", PROBE],
         holds: "api A 60 10.0.0.9",
         ..Case::of(API, "api A 60 10.0.0.9", "10.0.0.1/30", "-")
     };
     foreign.check().await;
     let changed = Case {
-        ends: "it was changed outside Terraform meanwhile",
+        ends: "the record set was changed outside Terraform",
         holds: "api A 60 10.0.0.9",
         ..Case::of(API, "api A 60 10.0.0.9", "10.0.0.1/30", "10.0.0.2/30")
     };
     changed.check().await;
     let retained = Case {
-        ends: "it was changed outside Terraform meanwhile",
+        ends: "the record set was changed outside Terraform",
         asked: &["10.0.0.2: remove A", PROBE, "A?", PROBE],
         holds: "api A 60 10.0.0.9",
         ..Case::of(API, "api A 60 10.0.0.9", "-", "10.0.0.2/30")
@@ -180,7 +180,7 @@ async fn retries_failing_server() {
 async fn stops_at_refusal() {
     let case = Case {
         quirks: &[Quirk::Code(ResponseCode::Refused)],
-        ends: "no server takes the update: 127.0.0.1:",
+        ends: "no DNS server accepted the update: 127.0.0.1:",
         asked: &[CREATE],
         ..Case::of(API, "", "10.0.0.1/30", "-")
     };
@@ -262,12 +262,12 @@ async fn waits_for_lagging_server() {
     let seen =
         record_reconciler.propagation(&wanted, &limits(Duration::from_secs(2))).await.unwrap();
     let [first, second] = &seen[..] else { panic!("{seen:?}") };
-    assert!(matches!(first.shown, Shown::All), "{first:?}");
-    assert!(matches!(second.shown, Shown::Nothing(_)), "{second:?}");
+    assert!(matches!(first.shown, PropagationState::All), "{first:?}");
+    assert!(matches!(second.shown, PropagationState::Nothing(_)), "{second:?}");
     assert_eq!(second.server, "ns2.example.test");
 
     primary.has("api A 30 10.0.0.2");
     let seen =
         record_reconciler.propagation(&wanted, &limits(Duration::from_secs(1))).await.unwrap();
-    assert!(matches!(seen[0].shown, Shown::Old(_)), "{seen:?}");
+    assert!(matches!(seen[0].shown, PropagationState::Old(_)), "{seen:?}");
 }

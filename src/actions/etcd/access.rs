@@ -1,4 +1,4 @@
-//! A cluster as those see it who use it: where its members are, and a certificate for a client.
+//! Client access to a cluster: the addresses of its members, and short-lived client certificates.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,21 +12,21 @@ use crate::actions::Issued;
 use crate::actions::signing::Issuer;
 use crate::engine::Fleet;
 
-/// What is known of a cluster without being asked.
+/// The information that a client needs to connect to a cluster.
 #[derive(Clone, Debug)]
 pub struct Access {
-    /// Part of its paths.
+    /// The cluster name, which is part of the paths on its hosts.
     pub name: ClusterName,
-    /// Its CA, PEM.
+    /// The CA certificate, in PEM.
     pub ca: String,
-    /// Where clients reach each member, by its name.
+    /// The client address of each member, by member name.
     pub members: BTreeMap<String, SocketAddr>,
 }
 
-/// Has a certificate for `user` signed by the first host that can, for at most 24 hours. Nothing is written anywhere.
+/// Issues a client certificate for `user`, valid for at most 24 hours. The first host that is able to signs it. No file is written.
 ///
 /// # Errors
-/// Why no host has signed, by its key.
+/// No host signed the certificate. The map holds the reason for each host, by fleet key.
 pub async fn issue(
     fleet: &Fleet,
     access: &Access,
@@ -38,7 +38,7 @@ pub async fn issue(
     issuer.issue(fleet, (user, ""), lifetime).await
 }
 
-/// Returns credentials for the questions of one read, or `None` if no host signs a certificate.
+/// Returns client credentials for the requests of one refresh, or `None` if no host signs a certificate.
 pub(super) async fn credentials(fleet: &Fleet, access: &Access) -> Option<Credentials> {
     let issued = issue(fleet, access, "provider", Duration::from_mins(10)).await.ok()?;
     Credentials::new(&access.ca, &issued.certificate, &issued.key).ok()

@@ -1,4 +1,4 @@
-//! Keys and certificates: what the planner of certificates wants, until it is content.
+//! Keys and certificates of the members: execution of the PKI planner's steps, and support for CA rotation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +18,14 @@ use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
 
-/// CA, copies, keys, leaves, and what is lost in between. More is a planner that is never content.
-const MOST_STEPS: usize = 12;
+/// Enough steps to create and copy the CA, create keys and issue certificates, with retries. More steps mean that the planner does not
+/// converge.
+const MAX_STEPS: usize = 12;
 
-/// What all wanted hosts are to have.
+/// Returns the CA and the certificates that the configured hosts should have.
 ///
 /// # Errors
-/// What no certificate can express, in words.
+/// A name or a lifetime is not valid in a certificate.
 pub(super) fn desired(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
@@ -32,7 +33,7 @@ pub(super) fn desired(
 ) -> Result<Desired, String> {
     let wanted = layouts.iter().filter(|(key, _)| !is_former(key));
     let spec = |(key, layout): (&String, &HostLayout)| {
-        let runs = observations.get(key).and_then(HostObservation::listens);
+        let runs = observations.get(key).and_then(HostObservation::listen_address);
         let leaves = run_config.leaves(layout, runs).map_err(|it| it.to_string())?;
         Ok((key.clone(), Spec { holds_ca: true, leaves }))
     };
@@ -52,13 +53,13 @@ impl EtcdCluster<'_> {
     pub(super) async fn issue_certificates(&mut self, on: &str) -> Result<(), HostError> {
         let host = self.layouts[on].host.clone();
         let refused = |reason: String| {
-            let call = "certify".to_owned();
+            let call = "issue the etcd certificates".to_owned();
             HostError::Failed { host: host.clone(), call, reason }
         };
         let desired =
             desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
         self.run_config.cas().sync(self.fleet, &rotations(&self.observations)).await?;
-        for _ in 0..MOST_STEPS {
+        for _ in 0..MAX_STEPS {
             self.observe_hosts().await;
             let mut observed = observed(&self.layouts, &self.observations);
             observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(key));
@@ -83,11 +84,11 @@ impl EtcdCluster<'_> {
                 Next::Act(step) => self.make(&desired, &step).await?,
             }
         }
-        Err(refused("it does not come to an end".to_owned()))
+        Err(refused(format!("they are still incomplete after {MAX_STEPS} steps")))
     }
 
-    /// Returns whether an unreachable host cannot have a better CA than the others: it is leaving, and either it is in `lost_hosts`
-    /// or a rotation says which CA is the right one.
+    /// Returns true if an unreachable host cannot hold a newer CA than the others: the host is being removed, and either it is in
+    /// `lost_hosts` or a recorded rotation identifies the current CA.
     fn can_ignore(&self, key: &str) -> bool {
         let is_lost = self.run_config.desired.lost_hosts.contains(&self.layouts[key].name);
         let is_rotated = self.observations.values().any(|it| it.ca_rotation.is_recorded());
@@ -127,7 +128,7 @@ impl EtcdCluster<'_> {
         }
     }
 
-    /// Through memory alone; the key goes first.
+    /// Copies files of the CA between hosts, in the order of `parts`. The contents are only held in memory on this machine.
     async fn copy(&mut self, from: &str, to: &[String], parts: &[&str]) -> Result<(), HostError> {
         let layouts = &self.layouts;
         let read = self.fleet.one(from, async |key, host| {
@@ -199,7 +200,8 @@ impl EtcdCluster<'_> {
         most_severe(put).map(drop)
     }
 
-    /// The CA's certificate, next to the leaves, where members look for it; then the service that renews them.
+    /// Writes the CA certificate next to the member's own certificates, where etcd reads it, then sets up the certificate renewal
+    /// service.
     async fn copy_certificates(&mut self) -> Result<(), HostError> {
         let (layouts, observations) = (&self.layouts, &self.observations);
         let wanted = observations.keys().filter(|it| !is_former(it)).cloned().collect();
@@ -229,7 +231,7 @@ fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
     leaves.iter().map(|it| it.host.clone()).collect()
 }
 
-/// What the planner sees of the certificates of one host.
+/// Summarises the state of one host's certificates for the etcd planner.
 pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certificates {
     let Pair { key: Found::Is(_), certificate: Found::Is(ca) } = &seen.ca else {
         return Certificates::Missing;
@@ -257,7 +259,7 @@ pub(super) fn judge(seen: &Seen, specs: &BTreeMap<String, Profile>) -> Certifica
 
 impl Rotates for EtcdCluster<'_> {
     async fn observe_cas(&mut self) {
-        if !self.leaves {
+        if !self.is_destroy {
             self.observe_hosts().await;
         }
     }
@@ -274,12 +276,12 @@ impl Rotates for EtcdCluster<'_> {
             profiles: profiles(&run_config.desired, &run_config.certificates),
             clients: Some(RecordedClients { observations, run_config, connector: self.connector }),
         };
-        (!self.leaves).then_some(holders)
+        (!self.is_destroy).then_some(holders)
     }
 }
 
 fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
-    let holders = observations.iter().filter(|(_, it)| it.is_ours() && it.signs());
+    let holders = observations.iter().filter(|(_, it)| it.is_ours() && it.can_sign());
     holders
         .map(|(key, it)| {
             let signers = vec![(MAIN, &it.pki.ca.certificate)];

@@ -18,7 +18,7 @@ use super::members::{Answer, ask_through};
 use super::run_config::PEER;
 use super::status::alarms;
 use crate::actions::health::{
-    Checked, Links, Services, check_hosts, expiries, insist, without_credentials,
+    Checked, Links, Services, check_hosts, expiries, retry_until, without_credentials,
 };
 use crate::actions::renewal;
 use crate::engine::Fleet;
@@ -78,7 +78,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         }
         health.problems.extend(faults.into_iter().map(|it| Problem::new(key, &unit, it)));
     }
-    // With an alarm, etcd refuses writes already.
+    // An alarm makes etcd refuse writes, which is already an outage.
     if let Some(list) = list.filter(|_| health.alarms.is_empty()) {
         let voters = list.members.iter().filter(|it| !it.is_learner).count();
         health.tolerated_failures = reliable_voters.saturating_sub(quorum(voters));
@@ -101,8 +101,8 @@ async fn check_member(
     let services = Services::read(key, host, request).await?;
 
     let ask = async || ask_through(host, *access.members.get(key)?, credentials?).await;
-    let is_settled = |it: &Option<Answer>| it.as_ref().is_none_or(|it| it.serves);
-    let probe = async || match insist(ask, is_settled).await {
+    let is_settled = |answer: &Option<Answer>| answer.as_ref().is_none_or(|it| it.serves);
+    let probe = async || match retry_until(ask, is_settled).await {
         None if credentials.is_some() => Err(Fault::NoAnswer),
         answer => Ok(answer),
     };

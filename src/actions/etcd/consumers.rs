@@ -1,4 +1,4 @@
-//! Control planes that use a cluster, in the records of its hosts, and the check that they have followed a new CA.
+//! The control planes that use a cluster, as recorded on its hosts, and the check that they have switched to a new CA.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,9 +8,9 @@ pub(in crate::actions) use formats::consumers::Consumers;
 use planner::pki::Certificate;
 use planner::pki::rotation::RotationError;
 
-use super::{HostObservation, Reach, RunConfig};
+use super::{ConnectFn, HostObservation, RunConfig};
+use crate::actions::control_plane::depends_on_other_ca;
 use crate::actions::host_state::Journal;
-use crate::actions::kubernetes::depends_on_other_ca;
 use crate::engine::record::Claim;
 
 impl Journal for Consumers {
@@ -19,9 +19,9 @@ impl Journal for Consumers {
     }
 }
 
-/// The way to the nodes of control planes.
+/// A function that connects to the nodes of a control plane. The wrapper implements `Debug`.
 #[derive(Clone, Copy)]
-pub(super) struct Connector<'a>(pub(super) Reach<'a>);
+pub(super) struct Connector<'a>(pub(super) ConnectFn<'a>);
 
 impl fmt::Debug for Connector<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -46,7 +46,7 @@ impl RecordedClients<'_> {
     pub(in crate::actions) async fn check(&self, ca: &Certificate) -> Result<(), RotationError> {
         let ours = || self.observations.values().filter(|it| it.is_ours());
         let known: BTreeMap<_, _> = ours().flat_map(|it| &it.known.0).collect();
-        // By name, because a control plane that was recovered without its state is recorded under two ids.
+        // Keyed by name, because a control plane that was recovered without its state is recorded under two IDs.
         let unknown = ours().flat_map(|it| &it.consumers).filter(|it| !known.contains_key(it));
         let mut has_answered: BTreeMap<&String, bool> = unknown.map(|it| (it, false)).collect();
         for consumer in known.into_values() {
@@ -62,7 +62,7 @@ impl RecordedClients<'_> {
                     }
                     Ok(false) => *has_answered = true,
                     Err(error) => {
-                        tracing::warn!(host = node, %error, "does not report its CA of etcd");
+                        tracing::warn!(host = node, %error, "cannot check which etcd CA the node uses");
                     }
                 }
             }

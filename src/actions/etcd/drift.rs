@@ -31,23 +31,23 @@ fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<String> {
     }
     let mut found = Vec::new();
     if let Some((runs, called)) = seen.mislabeled {
-        found.push(format!("{name}: {unit} runs {runs}, not {called}"));
+        found.push(format!("{name}: {unit} runs etcd {runs} instead of {called}"));
     } else if seen.is_newer {
-        // No apply takes it back.
+        // Not drift: an apply never downgrades etcd.
     } else if seen.is_unit_edited {
         found.push(format!("{name}: {unit} was edited"));
     } else if facts.running.is_some_and(|it| !it.is_current) {
-        found.push(format!("{name}: {unit} runs with earlier settings"));
-    } else if seen.is_unit_released {
-        found.push(format!("{name}: {unit} is as an earlier provider version wrote it"));
+        found.push(format!("{name}: {unit} runs with outdated settings"));
+    } else if seen.is_unit_legacy {
+        found.push(format!("{name}: {unit} was written by an earlier provider version"));
     }
     found.extend(seen.pin_drift.iter().map(|it| format!("{name}: {it}")));
     let misowned = facts.misowned.iter();
-    found.extend(misowned.map(|path| format!("{name}: {path} does not belong to the user etcd")));
+    found.extend(misowned.map(|path| format!("{name}: {path} is not owned by the user etcd")));
     found.extend((!seen.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
     found.extend(seen.renewal.drift().map(|it| format!("{name}: {it}")));
     if !matches!(facts.owner, Owner::Ours { is_current: true }) {
-        found.push(format!("{name}: its record is not up to date"));
+        found.push(format!("{name}: the provider's record on the host is outdated"));
     }
     found
 }

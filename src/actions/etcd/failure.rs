@@ -1,4 +1,4 @@
-//! The reasons why a member does not stay up: its last exit, and a disk that is not mounted.
+//! Diagnosis of a member that does not stay up: its last exit, and a disk that is not mounted.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use planner::health::{Activity, Service};
 use super::layout::HostLayout;
 use crate::actions::health::Services;
 
-/// A member without its data exits long before it is this old.
-const HAS_DATA: Duration = Duration::from_secs(10);
+/// A process of this age has found its data. A member without data exits much sooner.
+const MIN_AGE_WITH_DATA: Duration = Duration::from_secs(10);
 
 /// Returns the last exit of a member that systemd has had to restart within the last minute, or is about to restart.
 pub(super) async fn last_exit(host: &Host, layout: &HostLayout, unit: &Service) -> Option<Exit> {
@@ -33,7 +33,8 @@ pub(super) async fn runs_with_data(
 ) -> bool {
     let is_healthy = async {
         let answer = health(host.forward(&layout.metrics(desired)).await.ok()?).await?;
-        Some(answer.ailment().is_none())
+        Some(answer.problem().is_none())
     };
-    unit.activity == Activity::Running && (HAS_DATA <= unit.age || is_healthy.await == Some(true))
+    unit.activity == Activity::Running
+        && (MIN_AGE_WITH_DATA <= unit.age || is_healthy.await == Some(true))
 }

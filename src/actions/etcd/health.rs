@@ -1,4 +1,4 @@
-//! What members report of their health and of each other, for a read: no lock is needed.
+//! Health, membership and data damage as the members report them during a refresh. No host is locked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use super::observation::HostObservation;
 use super::run_config::RunConfig;
 use crate::engine::Fleet;
 
-/// As for its health: a member without a quorum gives up automatically after 7 s only.
+/// Timeout for the member list and the alarms. A member without a quorum would take 7 s to fail the request itself.
 const LIMIT: Duration = Duration::from_secs(3);
 /// A plan waits this long for the hashes of a large database. The apply compares them again in any case.
 const HASH_LIMIT: Duration = Duration::from_secs(5);
 
-/// What each member answers, by the keys of the fleet. None: its host or itself does not.
-pub async fn ask_health(
+/// Queries the health endpoint of each member. Returns the answers by fleet key, with `None` if the host or the member does not answer.
+pub async fn query_health(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
@@ -36,15 +36,15 @@ pub async fn ask_health(
     answers.map(|(key, answer)| (key, answer.ok().flatten())).collect()
 }
 
-/// Whether the quota is used up, so that writes are refused.
+/// Returns true if a member reports the NOSPACE alarm: the quota is exhausted, and etcd refuses writes.
 pub fn is_full(health: &BTreeMap<String, Option<Health>>) -> bool {
-    let ailments = health.values().flatten().filter_map(Health::ailment);
-    ailments.into_iter().any(|it| it.contains("NOSPACE"))
+    let problems = health.values().flatten().filter_map(Health::problem);
+    problems.into_iter().any(|it| it.contains("NOSPACE"))
 }
 
-/// Who is in the cluster, and what is wrong with whom, as a quorum knows it; nothing of how members do. The member that is asked for
-/// its health reports none of that: it is asked to those alone who have a certificate. None when no voter reports in time.
-pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
+/// Returns the member list and the alarms as a quorum knows them, without the status of each member. The health endpoint reports
+/// neither, so this needs a client certificate. Returns `None` if no voter answers in time.
+pub async fn query_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
     let credentials = credentials(fleet, access).await?;
     let asked = fleet.first(async |key, host| {
         let client = access.members[&key];
@@ -66,7 +66,7 @@ pub async fn ask_cluster(fleet: &Fleet, access: &Access) -> Option<Cluster> {
 }
 
 /// Finds the members with damaged data. Each comes with the refusal that an apply would give instead of rebuilding it, if any.
-pub async fn ask_damage(
+pub async fn find_damaged_members(
     fleet: &Fleet,
     access: &Access,
     layouts: &BTreeMap<String, HostLayout>,
@@ -93,7 +93,7 @@ pub async fn ask_damage(
     damaged.filter_map(judge).collect()
 }
 
-/// What no apply repairs automatically.
+/// Lists the health issues that an apply does not repair automatically.
 pub fn health_issues(
     run_config: &RunConfig,
     layouts: &BTreeMap<String, HostLayout>,
@@ -103,7 +103,7 @@ pub fn health_issues(
     let member_health = |(key, layout): (&String, &HostLayout)| {
         let health = health.get(key).and_then(Option::as_ref);
         let member_health = MemberHealth {
-            ailment: health.and_then(Health::ailment).map(str::to_owned),
+            problem: health.and_then(Health::problem).map(str::to_owned),
             version: observations.get(key).and_then(HostObservation::running).map(|it| it.version),
         };
         (layout.name.clone(), member_health)

@@ -1,4 +1,4 @@
-//! What a host remembers of its member next to its record: the journal that the planner reads.
+//! The journal that each host keeps about its member, next to its ownership record. The planner reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,32 +11,32 @@ use sha1::{Digest as _, Sha1};
 use super::layout::HostLayout;
 use crate::actions::host_state::Journal;
 
-/// Written before each change is asked for, for a lost answer must not hide what was done.
+/// The journal of one host. It is written before each change is requested, so that a lost reply cannot hide a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct HostState {
-    /// One for all hosts of one incarnation of the cluster.
+    /// The bootstrap token, shared by all hosts. A new cluster or a restore gets a new token.
     pub(super) token: Option<String>,
-    /// Whose data the member has, or will have.
+    /// The ID of the cluster whose data the member has, or will have.
     pub(super) cluster: Option<u64>,
     pub(super) member: Option<u64>,
-    /// A quorum was seen.
+    /// The cluster has had a quorum at least once.
     pub(super) is_formed: bool,
     pub(super) voters: BTreeSet<u64>,
-    /// By which address the others were asked to find it.
+    /// The address in the peer URL that the provider last registered, or tried to register, for this member.
     #[serde(rename = "told")]
     pub(super) reported: Option<IpAddr>,
     pub(super) started: Option<Started>,
-    /// Of the last restore that came to its end.
+    /// The generation of the last completed restore.
     #[serde(skip_serializing_if = "is_none")]
     pub(super) generation: u64,
-    /// The highest that was seen then.
+    /// The highest revision that a member reported when that restore completed.
     #[serde(skip_serializing_if = "is_none")]
     pub(super) revision: u64,
-    /// A restore that has not come to its end.
+    /// The restore in progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) restoring: Option<Restoring>,
-    /// What its data directories are on, where that is not the file system of the system.
+    /// The disk of each data directory that is not on the root file system, by path.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) disks: BTreeMap<String, Disk>,
 }
@@ -46,7 +46,7 @@ fn is_none(number: &u64) -> bool {
     *number == 0
 }
 
-/// What a restore brings to this host, and whether it has come.
+/// The parameters of a restore in progress, and whether its snapshot has been copied to this host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Restoring {
@@ -87,7 +87,7 @@ impl Restoring {
     }
 }
 
-/// What the process was started with.
+/// The settings with which the member's process was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Started {
@@ -103,7 +103,8 @@ impl HostState {
         self.token.clone().map(Token)
     }
 
-    /// Whose data is there, given that there is some. What no run has noted belongs to no run of ours.
+    /// Returns the cluster and member IDs of the data on the host. Data that the journal does not mention gets the IDs 0, which marks it
+    /// as foreign.
     pub(super) fn data(&self) -> Data {
         let [cluster, member] = [self.cluster, self.member].map(Option::unwrap_or_default);
         Data { cluster: ClusterId(cluster), member: MemberId(member) }
@@ -114,7 +115,7 @@ impl HostState {
         self.started = Some(Started { version, address, stamp });
     }
 
-    /// A disk on which data was, and which is not there now: what is in its place is nothing of the member.
+    /// Returns a disk that held a data directory and is no longer mounted. The files now at that path are not the member's data.
     pub(super) fn missing_disk(&self, now: &BTreeMap<String, Disk>) -> Option<Disk> {
         let is_missing = |(path, noted): &(&String, &Disk)| {
             noted.is_missing(now.get(*path).map_or("/", |it| it.mount.as_str()))
@@ -122,15 +123,15 @@ impl HostState {
         self.disks.iter().find(is_missing).map(|(_, noted)| noted.clone())
     }
 
-    /// The data is not there any more.
+    /// Clears the fields that describe the member's data, after the data has been moved away.
     pub(super) fn forget_data(&mut self) {
         (self.cluster, self.member, self.is_formed) = (None, None, false);
         (self.started, self.reported) = (None, None);
     }
 }
 
-/// The ids that the first start of a cluster gives: they follow from the token and the peer URLs
-/// (`computeMemberID` and `genID` in etcd's `membership`).
+/// Computes the cluster and member IDs that etcd derives from the token and the peer URLs at bootstrap (`computeMemberID` and `genID` in
+/// etcd's `membership` package).
 pub(super) fn first_ids(
     token: &str,
     seeds: &BTreeMap<Name, PeerUrl>,
@@ -155,7 +156,7 @@ mod tests {
 
     #[test]
     fn computes_ids_of_bootstrap() {
-        // As etcd 3.6.16 with `--name=default`, its default peer URL and its default token.
+        // The IDs are those of etcd 3.6.16 with `--name=default`, the default peer URL and the default token.
         let url = PeerUrl::listed("http://localhost:2380");
         let seeds = BTreeMap::from([("default".parse().unwrap(), url)]);
         let (cluster, members) = first_ids("etcd-cluster", &seeds);
@@ -183,7 +184,7 @@ mod tests {
         check(on("/var/lib/etcd/prod"), on("/var/lib/etcd"), true);
     }
 
-    /// As a version without `disks` has written it, which this one writes where there is none.
+    /// Provider versions without `disks` wrote this text. A journal without disks must still serialise to the same text.
     #[test]
     fn reads_state_without_disks() {
         let text = r#"{"token":"1","cluster":2,"member":3,"is_formed":true,"voters":[3],"told":null,"started":null}"#;

@@ -1,4 +1,4 @@
-//! The binary of a version, brought to hosts next to the others.
+//! Installation of an etcd release on hosts, alongside the versions that are already installed.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use planner::etcd::{Step, Version};
 use super::EtcdCluster;
 use super::run_config::RunConfig;
 use crate::actions::binaries::Binaries;
-use crate::actions::installed::installed;
+use crate::actions::installed_versions::installed;
 use crate::engine::most_severe;
 
 impl RunConfig {

@@ -1,6 +1,6 @@
-//! Where things are on a host, and the unit of its member.
+//! The paths of a cluster's files on a host, and the systemd unit of its member.
 
-use crate::actions::ca_rotation::{MARK, RING, read_text};
+use crate::actions::ca_rotation::{MARK, ROTATION_FILE, read_text};
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,81 +19,91 @@ use host::{File, Host, HostError, HostName};
 
 /// The user that members run as.
 pub(super) const USER: &str = "etcd";
-/// What a first start reads, and nothing later: it changes without a restart.
+/// The prefix of the bootstrap variables. etcd reads them only at its first start, so changing them needs no restart.
 const INITIAL: &str = "ETCD_INITIAL_CLUSTER";
-/// In `wal_dir`. etcd makes its log under another name and renames it, which takes a directory that is its own and no mount point
-/// (`Create` in server/storage/wal/wal.go).
+/// The subdirectory of `wal_dir` that holds the WAL. etcd creates the WAL directory under a temporary name and renames it, so it must
+/// own the parent directory, and the WAL directory cannot be a mount point (`Create` in server/storage/wal/wal.go).
 const LOG: &str = "wal";
-/// How the names of its files end.
+/// The extension of WAL files.
 const SEGMENT: &str = ".wal";
-/// etcd gives its clients 9 s, and then waits without a limit for a watch whose client has lost its power (`stopServers` in
-/// server/embed/etcd.go). It is not part of the stamp: systemd reads it from the unit, without a restart.
+/// etcd gives its clients 9 s to finish, then waits indefinitely for a watch whose client has lost power (`stopServers` in
+/// server/embed/etcd.go). The timeout is not part of the stamp, because systemd applies a new value without a restart.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Where the keys and certificates of a cluster are.
+/// Returns the directory that holds the keys and certificates of a cluster.
 pub(super) fn certificates(cluster: &str) -> String {
     format!("/etc/etcd-{cluster}")
 }
 
-/// Whether what has this name among them is of a cluster. The settings of backups lie among those of a cluster that is called
-/// `backup`.
+/// Returns true if the cluster owns the entry with this name in its certificate directory. A cluster named `backup` shares that
+/// directory with the settings of backups.
 pub(super) fn is_certificate(name: &str) -> bool {
-    ["ca", "ca.crt", "server.crt", "server.key", "peer.crt", "peer.key", "ca-newest", RING, MARK]
-        .contains(&name)
+    [
+        "ca",
+        "ca.crt",
+        "server.crt",
+        "server.key",
+        "peer.crt",
+        "peer.key",
+        "ca-newest",
+        ROTATION_FILE,
+        MARK,
+    ]
+    .contains(&name)
 }
 
-/// The directory of its CA.
+/// Returns the directory of the cluster's CA.
 pub(in crate::actions) fn ca(cluster: &str) -> String {
     format!("{}/ca", certificates(cluster))
 }
 
-/// What a client on a host of a cluster asks its member with, as paths of the host.
+/// The paths of the TLS files with which a client on a member's host connects to that member.
 pub(in crate::actions) struct ClientFiles {
-    /// The CAs to trust.
+    /// The bundle of trusted CAs.
     pub(in crate::actions) ca: String,
-    /// What the member itself shows.
+    /// The member's server certificate, which is also valid as a client certificate.
     pub(in crate::actions) certificate: String,
-    /// Its key.
+    /// The key of that certificate.
     pub(in crate::actions) key: String,
 }
 
-/// The certificate of the member serves for that too.
+/// Returns the TLS files for a client on a member's host.
 pub(in crate::actions) fn client_files(cluster: &str) -> ClientFiles {
     let file = |name: &str, end| format!("{}/{name}.{end}", certificates(cluster));
     let leaf = super::run_config::SERVER;
     ClientFiles { ca: file("ca", "crt"), certificate: file(leaf, "crt"), key: file(leaf, "key") }
 }
 
-/// A host of the cluster.
+/// The names, addresses and paths of one member on its host.
 #[derive(Clone, Debug)]
 pub struct HostLayout {
-    /// The key of its member.
+    /// The member's key in `members`.
     pub name: Name,
-    /// How errors call it.
+    /// The name of the host in error messages.
     pub host: HostName,
-    /// Where its member is to be.
+    /// The configured address of the member.
     pub placement: Placement,
-    /// What stands before each path in what binaries are given.
+    /// The prefix of every path that is passed to etcd. Only local hosts have one.
     pub root: String,
-    /// How the others reach the member.
+    /// The URL at which the other members reach this member.
     pub peer_url: PeerUrl,
     cluster: String,
     data_dir: DirPath,
     wal_dir: Option<DirPath>,
     log_name: &'static str,
-    /// The log is in `wal_dir` itself, where a restore by an earlier version has put it.
+    /// The WAL is directly in `wal_dir`, where a restore by an earlier provider version has put it.
     is_log_in_place: bool,
-    /// Stands for the CAs that the host has. Empty: the first one.
+    /// An identifier of the CAs on the host, which changes during a rotation. Empty before the first rotation.
     ca_mark: String,
     files: Files,
     pub(super) binaries: String,
 }
 
-/// What the log is called in `wal_dir`. Empty where it has always been `wal_dir` itself: the parent directory is the member's own
-/// on a local host, and inside `data_dir`.
+/// Returns the name of the WAL subdirectory in `wal_dir`, or an empty name if `wal_dir` itself holds the WAL. No subdirectory is needed
+/// on a local host or inside `data_dir`, where the member owns the parent directory.
 fn log_name(desired: &Desired, placement: Placement) -> &'static str {
-    let is_inside = |it: &DirPath| {
-        let below = it.as_str().strip_prefix(desired.data_dir.as_str());
+    let is_inside = |wal_dir: &DirPath| {
+        let below = wal_dir.as_str().strip_prefix(desired.data_dir.as_str());
         below.is_some_and(|it| it.starts_with('/'))
     };
     let is_own = placement.is_local || desired.wal_dir.as_ref().is_none_or(is_inside);
@@ -101,10 +111,10 @@ fn log_name(desired: &Desired, placement: Placement) -> &'static str {
 }
 
 impl HostLayout {
-    /// The host of the member `name`.
+    /// Creates the layout of the member `name`.
     ///
     /// # Errors
-    /// A path below `root` is none that a unit could hold.
+    /// A path is not valid in a unit file once `root` is prefixed.
     pub fn new(
         desired: &Desired,
         name: Name,
@@ -144,31 +154,31 @@ impl HostLayout {
         })
     }
 
-    /// On a host that keeps binaries in this directory.
+    /// Sets the directory in which the host keeps binaries.
     #[must_use]
     pub fn installed_in(self, binaries: &str) -> Self {
         Self { binaries: binaries.to_owned(), ..self }
     }
 
-    /// Where binaries are, by version.
+    /// Returns the directory of the etcd binaries, which has one subdirectory for each version.
     pub(super) fn programs(&self) -> String {
         format!("{}/etcd", self.binaries)
     }
 
-    /// With what its unit depends on that only the host knows.
+    /// Returns this layout with the values that must be read from the host: the location of the WAL and the identifier of the CAs.
     pub(super) async fn as_found(&self, host: &Host) -> Result<Self, HostError> {
         let directory = self.certificates();
         let (layout, ca_mark) =
-            tokio::try_join!(self.with_log(host), read_text(host, &directory, MARK))?;
+            tokio::try_join!(self.with_actual_wal(host), read_text(host, &directory, MARK))?;
         Ok(Self { ca_mark, ..layout })
     }
 
-    /// With the log where it is on the host: a member that is given another place starts without it, and panics once the leader
-    /// speaks to it.
+    /// Returns this layout with the actual location of the WAL on the host. A member that is given another location starts without its
+    /// WAL, and panics as soon as the leader contacts it.
     ///
     /// # Errors
-    /// The host does not report.
-    pub(super) async fn with_log(&self, host: &Host) -> Result<Self, HostError> {
+    /// The host does not answer, or cannot list `wal_dir`.
+    pub(super) async fn with_actual_wal(&self, host: &Host) -> Result<Self, HostError> {
         let (Some(path), false) = (self.wal_dir(), self.log_name.is_empty()) else {
             return Ok(self.clone());
         };
@@ -183,12 +193,12 @@ impl HostLayout {
         Ok(Self { is_log_in_place: names.any(|it| it.ends_with(SEGMENT)), ..self.clone() })
     }
 
-    /// Nothing is in `wal_dir` any more.
-    pub(super) fn forget_log(&mut self) {
+    /// Resets the WAL location to the default, after `wal_dir` has been cleared.
+    pub(super) fn reset_wal(&mut self) {
         self.is_log_in_place = false;
     }
 
-    /// `etcd-prod.service`
+    /// Returns the name of the member's unit, such as `etcd-prod.service`.
     pub(super) fn unit(&self) -> String {
         format!("etcd-{}.service", self.cluster)
     }
@@ -201,7 +211,7 @@ impl HostLayout {
         service::environment_path(&self.unit())
     }
 
-    /// Keys and certificates.
+    /// Returns the directory that holds the keys and certificates.
     pub(super) fn certificates(&self) -> String {
         certificates(&self.cluster)
     }
@@ -214,7 +224,7 @@ impl HostLayout {
         format!("{}/{leaf}.key", self.certificates())
     }
 
-    /// The directory of the CA.
+    /// Returns the directory of the CA.
     pub(super) fn ca(&self) -> String {
         ca(&self.cluster)
     }
@@ -223,18 +233,18 @@ impl HostLayout {
         self.data_dir.as_str()
     }
 
-    /// All directories with data.
+    /// Returns `data_dir`, followed by `wal_dir` if it is set.
     pub(super) fn data_dirs(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.data_dir).chain(&self.wal_dir).map(DirPath::as_str)
     }
 
-    /// What is there once a member was started.
+    /// Returns the directory that etcd creates in `data_dir` at its first start.
     pub(super) fn member_path(&self) -> String {
         format!("{}/member", self.data_dir)
     }
 
-    /// What marks the data of a restore: where it is in its place, and where it waits for that, next to a directory or in a
-    /// mount point.
+    /// Returns the three possible paths of the restore marker: in the data in use, in prepared data next to `data_dir`, and in prepared
+    /// data inside a `data_dir` that is a mount point.
     pub(super) fn marks(&self) -> [String; 3] {
         let data = self.data_dir.as_str();
         let name = data.rsplit('/').next().unwrap_or_default();
@@ -246,22 +256,22 @@ impl HostLayout {
         self.wal_dir.as_ref().map(DirPath::as_str)
     }
 
-    /// The directory of the log in that. Empty: it is the same.
+    /// Returns the name of the WAL subdirectory in `wal_dir`, or an empty name if `wal_dir` itself holds the WAL.
     pub(super) fn log_name(&self) -> &str {
         if self.is_log_in_place { "" } else { self.log_name }
     }
 
-    /// Where it reports its health, in plain HTTP.
+    /// Returns the address and port at which the member serves its health and metrics over plain HTTP.
     pub(super) fn metrics(&self, desired: &Desired) -> String {
         std::net::SocketAddr::new(self.metrics_address(), desired.ports.metrics).to_string()
     }
 
-    /// Where that port is.
+    /// Returns the IP address at which the agent reaches the metrics port.
     pub(super) fn metrics_address(&self) -> IpAddr {
         Metrics::Loopback.address(self.placement)
     }
 
-    /// What runs there, but for what a first start reads.
+    /// Returns the service definition of the member, without the bootstrap variables.
     pub(super) fn service(&self, desired: &Desired, version: Version) -> Service {
         let mut files = self.files.clone();
         if self.is_log_in_place {
@@ -278,7 +288,7 @@ impl HostLayout {
         if !self.ca_mark.is_empty() {
             it.environment.insert("HA_CA_ROTATION".to_owned(), self.ca_mark.clone());
         }
-        // A removed member ends on its own, with status 0.
+        // A member that is removed from the cluster exits with status 0, and must not be restarted.
         it.restart = Restart::OnFailure;
         it.open_files = Some(65_536);
         if !self.placement.is_local {
@@ -292,13 +302,13 @@ impl HostLayout {
         it
     }
 
-    /// Stands for what a process was started with.
+    /// Returns a digest of the settings that the member starts with. A different digest means that it needs a restart.
     pub(super) fn stamp(&self, desired: &Desired, version: Version) -> String {
         let digest: [u8; 32] = Sha256::digest(service::stamp_text(&self.service(desired, version)));
         hex(&digest[..16])
     }
 
-    /// The unit, after the file with its environment.
+    /// Renders the environment file and the unit file, in the order in which they must be written.
     pub(super) fn unit_files(
         &self,
         desired: &Desired,
@@ -323,7 +333,7 @@ impl HostLayout {
         ])
     }
 
-    /// What a unit contains, with its environment, if there is a file with one. None: no run of ours wrote it.
+    /// Parses a unit file and its optional environment file. Returns `None` if this provider did not write the unit.
     pub(super) fn read_unit(
         &self,
         desired: &Desired,
@@ -333,7 +343,7 @@ impl HostLayout {
         let (name, text) = (format!("etcd-{}", self.cluster), std::str::from_utf8(text).ok()?);
         let variables = String::from_utf8_lossy(environment.unwrap_or_default());
         let definition = service::parse(&name, text, &variables).ok()?;
-        let is_released =
+        let is_legacy =
             service::render(&definition) != text || definition.stop_timeout != STOP_TIMEOUT;
         let mut found = Service::clone(&definition);
         let initial = found.environment.extract_if(.., |key, _| key.starts_with(INITIAL)).collect();
@@ -346,19 +356,19 @@ impl HostLayout {
         let wanted = Service { stop_timeout: found.stop_timeout, ..self.service(desired, version) };
         let is_current = is_whole && found == wanted;
         let settings = Settings { version, address, is_current };
-        Some(UnitOnDisk { settings, is_released, initial: Initial(initial) })
+        Some(UnitOnDisk { settings, is_legacy, initial: Initial(initial) })
     }
 }
 
-/// A unit of ours, read back.
+/// The settings parsed from a member's unit file.
 pub(super) struct UnitOnDisk {
     pub(super) settings: Settings,
-    /// As an earlier provider wrote it: it starts the same, and lacks what units have got since.
-    pub(super) is_released: bool,
+    /// The unit has the format of an earlier provider version: it starts the same process, but lacks directives that were added later.
+    pub(super) is_legacy: bool,
     pub(super) initial: Initial,
 }
 
-/// The variables that only a first start reads.
+/// The bootstrap variables (`ETCD_INITIAL_CLUSTER*`), which etcd reads only at its first start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Initial(BTreeMap<String, String>);
 
@@ -373,7 +383,7 @@ impl Initial {
         Self(initial_cluster(&desired.name, token, members, is_new).into_iter().collect())
     }
 
-    /// The members that a first start would make a cluster of. None: it would look for others.
+    /// Returns the members with which a first start would bootstrap a new cluster, or `None` if it would join an existing cluster.
     pub(super) fn seeds(&self) -> Option<BTreeMap<Name, PeerUrl>> {
         if self.0.get("ETCD_INITIAL_CLUSTER_STATE")? != "new" {
             return None;
@@ -410,7 +420,7 @@ mod tests {
             assert_eq!(layout.wal_dir(), Some(wal_dir));
         };
         check("/log/prod", false, "/log/prod/wal");
-        // As they are since earlier versions, which must not restart.
+        // Members that earlier provider versions set up keep these paths, so that they do not restart.
         check("/log/prod", true, "/log/prod");
         check("/var/lib/etcd/prod/log", false, "/var/lib/etcd/prod/log");
     }
@@ -431,7 +441,7 @@ mod tests {
         assert!(read.settings.is_spec(desired.version));
     }
 
-    /// As a restore by an earlier version has left it: the member runs, and finds its log nowhere else.
+    /// A restore by an earlier provider version put the WAL directly into `wal_dir`, and the member must keep using it there.
     #[tokio::test]
     async fn keeps_log_in_place() {
         let spec = Spec::clone(&desired());
@@ -444,7 +454,7 @@ mod tests {
         let hosts = Hosts::new("anna".to_owned(), None);
         let host = hosts.connect(&target, WaitPolicy::Once).await.unwrap();
         let check = async |layout: &HostLayout, log_name: &str, expected: &str| {
-            let found = layout.with_log(&host).await.unwrap();
+            let found = layout.with_actual_wal(&host).await.unwrap();
             let service = found.service(&desired, desired.version);
             assert_eq!(found.log_name(), log_name);
             assert!(service.arguments.contains(&format!("--wal-dir={expected}")), "{service:?}");
@@ -454,7 +464,7 @@ mod tests {
         check(&layout, "wal", "/log/prod/wal").await;
         fake.edit("/log/prod/0.wal", b"log");
         let mut found = check(&layout, "", "/log/prod").await;
-        found.forget_log();
+        found.reset_wal();
         assert_eq!(found.log_name(), "wal");
         fake.wipe("/log/prod/0.wal");
         check(&found, "wal", "/log/prod/wal").await;

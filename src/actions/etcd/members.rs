@@ -1,4 +1,4 @@
-//! What the members report, each asked through its own host.
+//! Queries to the etcd members, each through the agent on its own host.
 #![expect(clippy::disallowed_methods, reason = "measures how long members have been connected")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,38 +13,39 @@ use tokio::time::{Instant, timeout};
 
 use super::{EtcdCluster, is_alive};
 use crate::actions::signing::ClientKey;
+use crate::engine::chain;
 
-/// etcd refuses changes of the membership until its voters have been connected for so long (`HealthInterval`), which
-/// they are not in the moment in which this is first seen.
-const SETTLES: Duration = Duration::from_millis(5500);
-/// A process that does not serve for so long hangs.
-const STUCK: Duration = Duration::from_secs(30);
-/// For an observation, in which a member without a quorum is one that does not serve.
+/// etcd refuses membership changes until its voters have been connected for 5 s (`HealthInterval`). The timer starts when the
+/// connections are first observed, and includes a margin.
+const SETTLE_TIME: Duration = Duration::from_millis(5500);
+/// A member whose unit is active but that has not served for this long counts as stuck.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+/// Timeout for each request of an observation. A member without a quorum exceeds it, and counts as not serving.
 const OBSERVATION_LIMIT: Duration = Duration::from_secs(3);
-/// Longer than any run.
+/// Lifetime of the provider's client certificate. It is longer than any run.
 const LIFETIME: Duration = Duration::from_hours(24);
 
-/// What one round of questions brought, and what was noticed in those before.
+/// The members' answers in the latest round of queries, and the timers that carry over from earlier rounds.
 #[derive(Debug, Default)]
 pub(super) struct Round {
-    /// By the keys of the fleet: those who answered.
+    /// The members that answered, by fleet key.
     answers: BTreeMap<String, Answer>,
     list: Option<Members>,
     alarms: Vec<AlarmMember>,
-    /// When its unit was first seen not to serve, since it last served or was started by us. The process does not matter:
-    /// one that dies and is started again and again serves as little as one that hangs.
+    /// The time at which each member was first seen not serving, since it last served or this run started it. A new process does not
+    /// reset the time: a member in a crash loop is as unavailable as one that hangs.
     since: BTreeMap<String, Instant>,
     stuck: BTreeSet<String>,
-    /// Members and processes that were connected since then.
+    /// A fingerprint of the member list and the serving processes, and the time at which it last changed.
     settled: Option<(String, Instant)>,
-    /// Members that the next observation does not give time to find a leader, with their processes.
+    /// Members, with their process IDs, for which the next observation does not wait for a leader election.
     leaderless: BTreeMap<String, u32>,
     /// The members that this run has started.
     started: BTreeSet<String>,
     hashes: Hashes,
 }
 
-/// A member that answers.
+/// The connection to a member that answered, and the state that the member reported.
 #[derive(Debug)]
 pub(super) struct Answer {
     api: Api,
@@ -70,7 +71,7 @@ impl EtcdCluster<'_> {
         (self.round.list, self.round.alarms) = (None, Vec::new());
         self.round.hashes = Hashes::Unknown;
         if !alive.is_empty() && self.credentials.is_none() {
-            self.credentials = self.sign_for_us().await?;
+            self.credentials = self.create_credentials().await?;
         }
         if let Some(credentials) = self.credentials.clone() {
             let (layouts, observations, port) =
@@ -79,7 +80,7 @@ impl EtcdCluster<'_> {
             let asked = self.fleet.some(&keys, async |key, host| {
                 // It listens where it was started, until it is restarted for another address.
                 let address =
-                    observations[&key].listens().unwrap_or(layouts[&key].placement.address);
+                    observations[&key].listen_address().unwrap_or(layouts[&key].placement.address);
                 let client = SocketAddr::new(address, port).to_string();
                 let asks = async {
                     let stream = host.forward(&client).await.ok()?;
@@ -99,14 +100,15 @@ impl EtcdCluster<'_> {
         Ok(())
     }
 
-    /// A key that never leaves this process, with a certificate of the cluster's CA. None while there is none.
-    async fn sign_for_us(&mut self) -> Result<Option<Credentials>, HostError> {
-        let signer = self.observations.iter().find(|(_, it)| it.signs());
+    /// Creates client credentials: a key that never leaves this process, and a certificate signed by the cluster's CA. Returns `None` if
+    /// no host has the CA yet.
+    async fn create_credentials(&mut self) -> Result<Option<Credentials>, HostError> {
+        let signer = self.observations.iter().find(|(_, it)| it.can_sign());
         let Some((key, observation)) = signer else { return Ok(None) };
         let (layout, ca) = (&self.layouts[key], observation.ca().unwrap_or_default());
         let failed = |reason: String| HostError::Failed {
             host: layout.host.clone(),
-            call: "make a certificate for the provider".to_owned(),
+            call: "issue an etcd client certificate for the provider".to_owned(),
             reason,
         };
         let own = ClientKey::new().map_err(failed)?;
@@ -118,7 +120,7 @@ impl EtcdCluster<'_> {
             .map_err(|it| failed(it.to_string()))
     }
 
-    /// A voter that serves, if possible another than this one.
+    /// Returns a connection to a serving voter and the name of its host. Prefers a voter other than `other_than`.
     pub(super) fn voter(&self, other_than: MemberId) -> Result<(Api, HostName), HostError> {
         let voters = || {
             let serving = self.round.answers.iter().filter(|(_, it)| it.serves);
@@ -128,17 +130,17 @@ impl EtcdCluster<'_> {
         self.api_on(found)
     }
 
-    /// The member that leads.
+    /// Returns a connection to the leader and the name of its host.
     pub(super) fn leader(&self) -> Result<(Api, HostName), HostError> {
         self.api_on(self.round.answers.iter().find(|(_, it)| it.status.is_leader))
     }
 
-    /// This very member.
+    /// Returns a connection to the member with this ID and the name of its host.
     pub(super) fn member(&self, id: MemberId) -> Result<(Api, HostName), HostError> {
         self.api_on(self.round.answers.iter().find(|(_, it)| it.id == id.0))
     }
 
-    /// What the member on the host of this key has reported of itself.
+    /// Returns the status that the member on this host reported in the latest round.
     pub(super) fn status_on(&self, key: &str) -> Result<Status, HostError> {
         let answer = self.round.answers.get(key);
         answer.map(|it| it.status).ok_or_else(|| self.no_member())
@@ -151,14 +153,14 @@ impl EtcdCluster<'_> {
 
     fn no_member(&self) -> HostError {
         let host = self.run_config.called.clone();
-        let source = "no member answers that could do it".into();
+        let source = "no etcd member that can handle the request is answering".into();
         HostError::Unreachable { host, source }
     }
 
-    /// Asks a voter for the members of this moment.
-    pub(super) async fn list_now(&self) -> Result<Members, HostError> {
+    /// Reads the current member list from a voter.
+    pub(super) async fn list_members(&self) -> Result<Members, HostError> {
         let (api, host) = self.voter(MemberId(0))?;
-        api.members().await.map_err(|it| explain(host, it))
+        api.members().await.map_err(request_error(host, "read the etcd member list"))
     }
 }
 
@@ -172,7 +174,10 @@ pub(super) async fn ask_through(
     ask(Api::open(stream, address.ip(), credentials).await.ok()?, 0, false).await
 }
 
-/// `was_leaderless`: it has waited for a leader before, in vain, and is not to do so again.
+/// Queries the status, member list and alarms of a member. Returns `None` if it does not answer.
+///
+/// If `was_leaderless` is true and the member still has no leader, the member list is not requested: that request has already timed out
+/// once.
 pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<Answer> {
     let reported = timeout(OBSERVATION_LIMIT, api.status()).await.ok()?.ok()?;
     let header = reported.header.unwrap_or_default();
@@ -239,36 +244,37 @@ impl Round {
             .filter(|it| !serves(it))
             .map(|key| (key.clone(), self.since.get(key).copied().unwrap_or(now)));
         self.since = waiting.collect();
-        let stuck = self.since.iter().filter(|(_, it)| STUCK <= it.elapsed());
+        let stuck = self.since.iter().filter(|(_, it)| STUCK_AFTER <= it.elapsed());
         self.stuck = stuck.map(|(key, _)| key.clone()).collect();
         let serving = self.answers.iter().filter(|(_, it)| it.serves);
         let serving: Vec<_> = serving.map(|(key, it)| (key, it.process)).collect();
         let members = self.list.iter().flat_map(|it| &it.members);
         let members: Vec<_> = members.map(|it| (it.id, it.is_learner, &it.peer_urls)).collect();
-        let picture = format!("{serving:?} {members:?}");
-        if self.settled.as_ref().is_none_or(|it| it.0 != picture) {
-            self.settled = Some((picture, now));
+        let fingerprint = format!("{serving:?} {members:?}");
+        if self.settled.as_ref().is_none_or(|it| it.0 != fingerprint) {
+            self.settled = Some((fingerprint, now));
         }
     }
 
-    /// Nothing was done that could bring a leader: who has waited for one in vain need not wait in the next observation too.
+    /// Makes the next observation skip the wait for a leader on members that have none. Call it after a step that cannot restore the
+    /// quorum.
     pub(super) fn expect_no_leader(&mut self) {
         let leaderless = self.answers.iter().filter(|(_, it)| !it.has_leader && !it.serves);
         self.leaderless = leaderless.map(|(key, it)| (key.clone(), it.process)).collect();
     }
 
-    /// The units of these hosts were started just now.
+    /// Records that the members on these hosts were just started, which restarts their timers for becoming ready.
     pub(super) fn started(&mut self, keys: &BTreeSet<String>) {
         self.since.retain(|key, _| !keys.contains(key));
         self.started.extend(keys.iter().cloned());
     }
 
-    /// Whether the member of this host has answered.
+    /// Returns true if the member on this host answered in the latest round.
     pub(super) fn has(&self, key: &str) -> bool {
         self.answers.contains_key(key)
     }
 
-    /// Judges a unit that is not stopped. A member that was in a restart loop before this run needs no time to become ready.
+    /// Classifies a unit that is not stopped. A member that was in a restart loop before this run counts as stuck at once.
     pub(super) fn unit(&self, key: &str, is_looping: bool) -> Unit {
         if self.answers.get(key).is_some_and(|it| it.serves) {
             return Unit::Running;
@@ -283,19 +289,19 @@ impl Round {
             let answer = self.answers.values().find(|it| it.id == member.id.0 && it.serves);
             member.status = answer.map(|it| it.status);
         }
-        cluster.is_settled = self.settled.as_ref().is_some_and(|it| SETTLES <= it.1.elapsed());
+        cluster.is_settled = self.settled.as_ref().is_some_and(|it| SETTLE_TIME <= it.1.elapsed());
         cluster.hashes = self.hashes;
         Some(cluster)
     }
 }
 
-/// What a quorum reports, without what each member reports of itself.
+/// Converts the member list and the alarms to the planner's [`Cluster`], without the status of each member.
 pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
-    let members = list.members.iter().map(|it| Member {
-        id: MemberId(it.id),
-        name: it.name.clone(),
-        peer_urls: it.peer_urls.iter().map(|it| PeerUrl::listed(it)).collect(),
-        is_learner: it.is_learner,
+    let members = list.members.iter().map(|member| Member {
+        id: MemberId(member.id),
+        name: member.name.clone(),
+        peer_urls: member.peer_urls.iter().map(|it| PeerUrl::listed(it)).collect(),
+        is_learner: member.is_learner,
         status: None,
     });
     let alarm = |it: &AlarmMember| match it.alarm() {
@@ -312,13 +318,28 @@ pub(super) fn cluster(list: &Members, alarms: &[AlarmMember]) -> Cluster {
     }
 }
 
-/// What a member reported, as the loop understands it: what may have happened is checked again.
-pub(super) fn explain(host: HostName, error: CallError) -> HostError {
-    if error.is_refusal() {
-        let reason = crate::engine::chain(&error);
-        return HostError::Failed { host, call: "ask its member".to_owned(), reason };
+/// Returns a function that converts the error of an etcd request. `call` names the request: "read the etcd member list".
+///
+/// A definite refusal becomes `Failed`. After any other error the request may have taken effect, so the error becomes `Interrupted`
+/// and the run observes the cluster again.
+pub(super) fn request_error(
+    host: HostName,
+    call: &'static str,
+) -> impl FnOnce(CallError) -> HostError {
+    move |error: CallError| {
+        // `call` already names the request, so only the cause is taken from the error.
+        let reason = match &error {
+            CallError::Status { status, .. } => status.message().to_owned(),
+            CallError::Late(_) => "etcd did not answer in time".to_owned(),
+            CallError::Open(_) => chain(&error),
+        };
+        let call = call.to_owned();
+        if error.is_refusal() {
+            HostError::Failed { host, call, reason }
+        } else {
+            HostError::Interrupted { host, call, source: reason.into() }
+        }
     }
-    HostError::Interrupted { host, call: "ask its member".to_owned(), source: Box::new(error) }
 }
 
 #[cfg(test)]
@@ -326,7 +347,21 @@ pub(super) fn explain(host: HostName, error: CallError) -> HostError {
 mod tests {
     use super::*;
 
-    /// systemd starts it again after each crash, and an observation now and then finds another process.
+    #[test]
+    fn reports_error_text_of_etcd() {
+        let check = |status: tonic::Status, is_transient: bool| {
+            let ending = format!(" defragment the database: {}", status.message());
+            let error = CallError::Status { call: "x", status: Box::new(status) };
+            let error = request_error("c".parse().unwrap(), "defragment the database")(error);
+            let text = chain(&error);
+            assert!(text.ends_with(&ending) && !text.contains("connection"), "{text}");
+            assert_eq!(error.is_transient(), is_transient, "{text}");
+        };
+        check(tonic::Status::unknown("no space left on device"), true);
+        check(tonic::Status::permission_denied("etcdserver: permission denied"), false);
+    }
+
+    /// systemd restarts the member after each crash, so observations see different process IDs.
     #[tokio::test(start_paused = true)]
     async fn detects_crash_loop() {
         let mut round = Round::default();
@@ -339,12 +374,12 @@ mod tests {
             tokio::time::advance(Duration::from_secs(5)).await;
         }
         assert_eq!(observe(&mut round, 14), Unit::Stuck);
-        // The planner restarts it, and sees whether that has helped.
+        // The planner restarts the member, which resets its timer.
         round.started(&BTreeSet::from(["a".to_owned()]));
         assert_eq!(observe(&mut round, 15), Unit::Starting);
-        tokio::time::advance(STUCK).await;
+        tokio::time::advance(STUCK_AFTER).await;
         assert_eq!(observe(&mut round, 16), Unit::Stuck);
-        // Once it is down it is not alive, and begins again.
+        // Stopping the member also resets its timer.
         round.conclude(&BTreeMap::new());
         assert_eq!(observe(&mut round, 17), Unit::Starting);
     }

@@ -1,7 +1,7 @@
-//! etcd clusters: what is seen of their hosts and members, and how each step of the planner is done.
+//! Observation of etcd clusters, and execution of the steps of the etcd planner.
 //!
-//! [`EtcdCluster`] is the world of one run. A host is checked by its agent alone (`observation`); what members report goes through
-//! the agents of their hosts (`members`). The journal that the planner reads is a record of its own (`host_state`).
+//! [`EtcdCluster`] implements [`World`] for one run. `observation` collects the facts of each host from its agent. `members` queries the
+//! etcd members through connections that the agents forward. `host_state` holds the journal that each host keeps for the planner.
 
 mod access;
 mod certificates;
@@ -12,22 +12,22 @@ mod failure;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a member knows since when it runs")]
 pub(crate) mod fake;
-mod fit;
 mod health;
 mod host_state;
 mod install;
 mod layout;
-mod leaving;
 mod members;
 mod observation;
 mod perform;
+mod preflight;
 mod raft_snapshot;
+mod removal;
 mod restore;
 mod routes;
 mod run_config;
-mod running;
 mod shared_ca;
 mod snapshot;
+mod start_stop;
 mod status;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test measures time")]
@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clients::etcd::Credentials;
 use host::HostError;
 use planner::Next;
-use planner::etcd::restore::half_done;
+use planner::etcd::restore::unfinished_generation;
 use planner::etcd::{
     ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave, next,
 };
@@ -50,32 +50,32 @@ use self::consumers::Connector;
 pub use self::consumers::Consumer;
 pub(super) use self::consumers::{Consumers, RecordedClients};
 pub use self::drift::drift;
-pub use self::fit::{network_needs, preflight};
-pub use self::health::{ask_cluster, ask_damage, ask_health, health_issues, is_full};
+pub use self::health::{find_damaged_members, health_issues, is_full, query_cluster, query_health};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{ca, client_files};
 use self::members::Round;
 pub use self::observation::HostObservation;
-pub use self::restore::{Reach, Restore, RestoreRequest, Source};
+pub use self::preflight::{network_needs, preflight};
+pub use self::restore::{ConnectFn, Restore, RestoreRequest, Source};
 pub use self::run_config::{RunConfig, profiles};
 pub use self::status::{MemberReport, Report, Reported, status};
-use crate::actions::{is_former, parted, seen};
+use crate::actions::{is_former, seen, split_answers};
 use crate::engine::{Fleet, World};
 
-/// What this resource is called in records.
+/// The resource kind in the records on hosts.
 pub const KIND: &str = "etcd_cluster";
 
-/// The world of one run.
+/// An etcd cluster during one run: its hosts, its configuration and the latest observations.
 #[derive(Debug)]
 pub struct EtcdCluster<'a> {
     fleet: &'a mut Fleet,
     run_config: RunConfig,
-    /// By the keys of the fleet.
+    /// The layout of each host, by fleet key.
     layouts: BTreeMap<String, HostLayout>,
-    /// The end of it is wanted.
-    leaves: bool,
+    /// True if this run destroys the cluster.
+    is_destroy: bool,
     observations: BTreeMap<String, HostObservation>,
-    /// Of hosts that answer, and count as unreachable.
+    /// Data disks that are not mounted, by fleet key. Their hosts are treated as unreachable.
     missing_disks: BTreeMap<String, Disk>,
     credentials: Option<Credentials>,
     round: Round,
@@ -84,18 +84,18 @@ pub struct EtcdCluster<'a> {
 }
 
 impl<'a> EtcdCluster<'a> {
-    /// Nothing is checked yet. `leaves`: no cluster at all is wanted.
+    /// Creates the cluster without contacting any host. If `is_destroy` is true, the run destroys the cluster.
     pub fn new(
         fleet: &'a mut Fleet,
         run_config: RunConfig,
         layouts: BTreeMap<String, HostLayout>,
-        leaves: bool,
+        is_destroy: bool,
     ) -> Self {
         Self {
             fleet,
             run_config,
             layouts,
-            leaves,
+            is_destroy,
             observations: BTreeMap::new(),
             missing_disks: BTreeMap::new(),
             credentials: None,
@@ -105,18 +105,19 @@ impl<'a> EtcdCluster<'a> {
         }
     }
 
-    /// Sets the way to the nodes of the control planes that use the cluster. A CA rotation checks them before it removes trust.
+    /// Sets the function that connects to the control planes that use the cluster. A CA rotation checks their nodes before it stops
+    /// trusting the previous CA.
     #[must_use]
-    pub fn with_clients(self, reach: Reach<'a>) -> Self {
+    pub fn with_clients(self, reach: ConnectFn<'a>) -> Self {
         Self { connector: Connector(reach), ..self }
     }
 
-    /// What was seen last of each host that answered, by the keys of the fleet.
+    /// Returns the latest observation of each host that answered, by fleet key.
     pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
         &self.observations
     }
 
-    /// The id that the cluster has, or gets: that of a creation that stopped partway is kept.
+    /// Returns the resource ID. A run that resumes an interrupted creation keeps the ID of that creation.
     pub fn id(&self) -> &str {
         &self.run_config.own.id
     }
@@ -168,7 +169,7 @@ impl<'a> EtcdCluster<'a> {
             }
         }
         let ours = || self.observations.values().filter(|it| it.facts.is_ours());
-        // A restore makes another cluster of it, which the state learns of when all is done.
+        // A restore changes the cluster ID, and the state has the previous ID until the restore is complete.
         let newest = ours().max_by_key(|it| it.generation());
         let restored = newest.filter(|it| self.run_config.generation < it.generation());
         let noted = restored.and_then(HostObservation::cluster);
@@ -192,7 +193,7 @@ impl<'a> EtcdCluster<'a> {
         }
     }
 
-    /// The key in the fleet of the wanted host of this name.
+    /// Converts the names of configured members to fleet keys.
     fn keys(names: &[Name]) -> BTreeSet<String> {
         names.iter().map(ToString::to_string).collect()
     }
@@ -205,12 +206,12 @@ impl World for EtcdCluster<'_> {
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
         self.observe_hosts().await;
-        if !self.leaves {
+        if !self.is_destroy {
             self.ask_members().await?;
             if self.observations.iter().any(|(key, it)| it.shows_damage() && !self.round.has(key)) {
                 self.round.compare_hashes().await;
             }
-            // The data of a member that started in between was not there yet, and must not be taken for lost.
+            // A member that started after its host was observed had no data yet. Observe again, so that its data does not count as lost.
             if self
                 .observations
                 .iter()
@@ -223,11 +224,11 @@ impl World for EtcdCluster<'_> {
     }
 
     fn next(&self, observed: &Observed) -> Next<Step, Refusal> {
-        if self.leaves {
+        if self.is_destroy {
             return leave(&self.run_config.desired, observed);
         }
         let progress: Vec<_> = self.observations.values().map(HostObservation::progress).collect();
-        if let Some(generation) = half_done(progress.iter()) {
+        if let Some(generation) = unfinished_generation(progress.iter()) {
             return Next::Refuse(Refusal::HalfRestored(generation));
         }
         next(&self.run_config.desired, observed)
@@ -241,7 +242,8 @@ impl World for EtcdCluster<'_> {
     }
 }
 
-/// Checks every host without a lock, for a read. What did not answer, and why, comes second.
+/// Observes all hosts without locking them, for a refresh. Returns the observations, and the reason for each host that could not be
+/// observed.
 pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
@@ -251,7 +253,7 @@ pub async fn observe_all(
         let layout = layouts[&key].as_found(&host).await?;
         Box::pin(observation::observe(&host, &layout, run_config)).await
     });
-    let (mut observations, mut unreachable) = parted(answers.await);
+    let (mut observations, mut unreachable) = split_answers(answers.await);
     let missing = take_missing_disks(&mut observations).into_iter().map(|(key, disk)| {
         let name = layouts[&key].name.clone();
         (key, Refusal::DiskMissing { name, disk }.to_string())
@@ -260,7 +262,7 @@ pub async fn observe_all(
     (observations, unreachable)
 }
 
-/// What is seen of a host without the disk of its member reports nothing of that.
+/// Removes the observations of hosts whose data disk is not mounted, because they say nothing about the member. Returns those disks.
 fn take_missing_disks(
     observations: &mut BTreeMap<String, HostObservation>,
 ) -> BTreeMap<String, Disk> {
@@ -268,7 +270,7 @@ fn take_missing_disks(
     missing.filter_map(|(key, it)| Some((key, it.missing_disk?))).collect()
 }
 
-/// Whether a process is there that may answer.
+/// Returns true if the member's unit is active, so that the member may answer requests.
 fn is_alive(observation: &HostObservation) -> bool {
     observation.facts.unit == Unit::Starting
 }

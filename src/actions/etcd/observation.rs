@@ -1,4 +1,4 @@
-//! One host in one observation: everything that is asked of its agent, and nothing of its member.
+//! Observation of one host through its agent. Queries to the etcd API are in `members`.
 #![expect(clippy::disallowed_methods, reason = "judges certificates by the clock")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,13 +25,13 @@ use super::run_config::{PEER, RunConfig, SERVER};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::health::service;
 use crate::actions::host_state::Journal as _;
-use crate::actions::installed::actual;
+use crate::actions::installed_versions::actual;
 use crate::actions::renewal::Change;
 use crate::actions::services::state;
 use crate::actions::signing::found_key;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
-/// A host that answered completely.
+/// The facts of a host that answered all requests.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct HostObservation {
@@ -39,37 +39,37 @@ pub struct HostObservation {
     pub(super) pki: Seen,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
-    /// How far the replacement of its CA is.
+    /// The progress of the CA rotation on this host.
     pub ca_rotation: Rotation,
     pub(super) initial: Initial,
     pub(super) architecture: Option<Architecture>,
-    /// Who lives off the cluster, by the record.
+    /// The IDs of the control planes that use the cluster, from the host's ownership record.
     pub(super) consumers: BTreeSet<String>,
-    /// Those of them whose hosts it remembers.
+    /// The control planes for which the host has also recorded how to reach their nodes.
     pub(super) known: Consumers,
-    /// Of the unit; 0: none.
+    /// The ID of the unit's main process, or 0 if there is none.
     pub(super) process: u32,
     /// The member has exited several times, the last time within a minute.
     pub(super) is_looping: bool,
-    /// Not as rendered, or gone.
+    /// The unit file is missing or differs from the configuration.
     pub(super) is_unit_edited: bool,
-    /// As an earlier provider rendered it.
-    pub(super) is_unit_released: bool,
-    /// It starts a later version than is specified.
+    /// The unit file matches the configuration, but has the format of an earlier provider version.
+    pub(super) is_unit_legacy: bool,
+    /// The unit starts a later etcd version than the configured one.
     pub(super) is_newer: bool,
-    /// What runs, and the other version that it was started as.
+    /// The version that is running and the version that it was started as, if they differ.
     pub(super) mislabeled: Option<(Version, Version)>,
     /// The installed binaries that contradict a pinned checksum.
     pub(super) pin_drift: Option<String>,
-    /// What its record states of an object of this kind and name.
+    /// The ID and completeness of the host's record for a resource of this kind and name, whoever owns it.
     pub(super) marker: Option<Marker>,
-    /// SHA-256 of what the data there, and what may take its place, are marked with.
+    /// SHA-256 digests of the restore marker files: that of the data in use, and that of the data prepared to replace it.
     marks: [Vec<u8>; 2],
-    /// The key that the host has proven to have.
+    /// The SSH host key that the host authenticated with.
     host_key: Option<String>,
-    /// What its data directories are on, where that is not the file system of the system.
+    /// The disk of each data directory that is not on the root file system, by path.
     pub(super) disks: BTreeMap<String, Disk>,
-    /// A disk with data of its member that is not mounted. Then nothing else that is seen counts.
+    /// A disk that held the member's data and is not mounted. If it is set, the other facts are not reliable.
     pub(super) missing_disk: Option<Disk>,
 }
 
@@ -84,12 +84,12 @@ impl SeenHost for HostObservation {
 }
 
 impl HostObservation {
-    /// Whether the host belongs to the cluster.
+    /// Returns true if the host belongs to the cluster.
     pub fn is_ours(&self) -> bool {
         self.facts.is_ours()
     }
 
-    /// The certificate of the CA in PEM, where there is one.
+    /// Returns the CA certificate in PEM, if the host has one.
     pub fn ca(&self) -> Option<String> {
         match &self.pki.ca.certificate {
             Found::Is(it) => self.ca_rotation.published().or_else(|| Some(it.pem())),
@@ -97,32 +97,37 @@ impl HostObservation {
         }
     }
 
-    /// The key that the host has proven to have, for pinning. None for a local one.
+    /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
     }
 
-    /// Whether the data of this member is there.
+    /// Returns true if the host has the data of this member.
     pub fn holds(&self, member: MemberId) -> bool {
         self.facts.data.is_some_and(|it| it.member == member)
     }
 
-    /// Whether it can sign.
-    pub(super) fn signs(&self) -> bool {
+    /// Returns true if the host holds the data of another member than this one.
+    pub fn holds_other(&self, member: MemberId) -> bool {
+        self.facts.data.is_some() && !self.holds(member)
+    }
+
+    /// Returns true if the host has the CA's certificate and key, so that it can sign certificates.
+    pub(super) fn can_sign(&self) -> bool {
         self.ca().is_some() && matches!(self.pki.ca.key, Found::Is(_))
     }
 
-    /// The cluster whose data is there.
+    /// Returns the etcd cluster ID from the host's journal, once the cluster has formed.
     pub fn cluster(&self) -> Option<u64> {
         self.host_state.cluster.filter(|_| self.host_state.is_formed)
     }
 
-    /// The member whose data is there, or should.
+    /// Returns the member ID from the host's journal. The member's data may be missing.
     pub fn member(&self) -> Option<MemberId> {
         self.host_state.member.map(MemberId)
     }
 
-    /// How far a restore is there.
+    /// Returns the progress of a restore on this host.
     pub(super) fn progress(&self) -> Progress {
         let restoring = self.host_state.restoring.as_ref();
         let begun = restoring.map(Restoring::begun);
@@ -134,45 +139,47 @@ impl HostObservation {
             has_file: restoring.is_some_and(|it| it.has_file),
             is_prepared,
             is_switched,
+            is_for_other_members: false,
         }
     }
 
-    /// The last restore that has put data in its place there, whether it has come to its end or not.
+    /// Returns the generation of the last restore that has replaced the data on this host, even if that restore is not complete.
     pub fn restored(&self) -> u64 {
         let Progress { generation, begun, is_switched, .. } = self.progress();
         let switched = begun.filter(|_| is_switched).map(|it| it.generation);
         switched.unwrap_or_default().max(generation)
     }
 
-    /// How often its data was replaced by a restore, by the numbers that users gave.
+    /// Returns the `restore.generation` of the last completed restore, or 0 if there was none.
     pub fn generation(&self) -> u64 {
         self.host_state.generation
     }
 
-    /// Whether the host is proven to hold no data of any member.
+    /// Returns true if the host has no member data, and belongs to this cluster or to no resource.
     pub fn is_blank(&self) -> bool {
         let is_open = matches!(self.facts.owner, Owner::Unowned) || self.facts.is_ours();
         is_open && self.facts.data.is_none()
     }
 
-    /// What runs.
+    /// Returns the settings of the running member, or `None` if it does not run.
     pub fn running(&self) -> Option<Settings> {
         self.facts.running
     }
 
-    /// What a start makes of the unit that is there, whichever provider has written it.
+    /// Returns the settings that the member gets at its next start. A unit in the format of an earlier provider version counts as
+    /// current.
     pub(super) fn on_disk(&self) -> Option<Settings> {
         let on_disk = self.facts.on_disk?;
-        Some(Settings { is_current: on_disk.is_current || self.is_unit_released, ..on_disk })
+        Some(Settings { is_current: on_disk.is_current || self.is_unit_legacy, ..on_disk })
     }
 
-    /// The address of its member, where the host does not have it any more.
+    /// Returns the member's address if the host no longer has that address.
     pub(super) fn lost_address(&self) -> Option<IpAddr> {
         self.facts.on_disk.filter(|_| self.facts.is_address_gone).map(|it| it.address)
     }
 
-    /// Where its member listens, as far as a run has noted it.
-    pub(super) fn listens(&self) -> Option<IpAddr> {
+    /// Returns the address on which the running member listens, according to the host's journal.
+    pub(super) fn listen_address(&self) -> Option<IpAddr> {
         let started = self.host_state.started.as_ref()?;
         (!self.facts.unit.is_down()).then_some(started.address)
     }
@@ -183,15 +190,15 @@ impl HostObservation {
     }
 }
 
-/// By which certificates are judged.
+/// Returns the current time, for checking the validity of certificates.
 pub(super) fn now() -> OffsetDateTime {
     SystemTime::now().into()
 }
 
-/// Checks one host.
+/// Observes one host.
 ///
 /// # Errors
-/// It did not answer, or not completely: it is unobserved then.
+/// The host did not answer, or its answer is incomplete. The host then counts as unreachable.
 pub(super) async fn observe(
     host: &Host,
     layout: &HostLayout,
@@ -212,26 +219,26 @@ pub(super) async fn observe(
         certificate(layout.certificate(SERVER)),
         certificate(layout.certificate(PEER)),
     )?;
-    let incomplete = |what: String| HostError::Failed {
+    let incomplete = |reason: String| HostError::Failed {
         host: layout.host.clone(),
-        call: "report all that was asked".to_owned(),
-        reason: what,
+        call: "inspect the host".to_owned(),
+        reason,
     };
     if let Some(error) = unknown_state(&facts) {
         return Err(incomplete(error));
     }
     let Some(host_state) = HostState::of(&records, &run_config.own.claim) else {
-        return Err(incomplete("its notes about the member cannot be read".to_owned()));
+        return Err(incomplete("the journal of its etcd member is unreadable".to_owned()));
     };
     let pki = pairs(&facts.keys, [ca, server, peer]);
     let has_copy = matches!((&copy, &pki.ca.certificate), (Found::Is(a), Found::Is(b)) if a == b);
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
     let environment = is_there.then_some(&environment.content[..]);
     let read = layout.read_unit(&run_config.desired, &unit.content, environment);
-    let (unit_settings, is_unit_released) = judge_unit(read.as_ref(), &facts);
-    // To write it again restarts nothing.
+    let (unit_settings, is_unit_legacy) = judge_unit(read.as_ref(), &facts);
+    // A unit in an earlier format is rewritten without a restart.
     let on_disk =
-        unit_settings.map(|it| Settings { is_current: it.is_current && !is_unit_released, ..it });
+        unit_settings.map(|it| Settings { is_current: it.is_current && !is_unit_legacy, ..it });
     let initial = read.map(|it| it.initial).unwrap_or_default();
     let disks = disks(&facts);
     let seen = facts.units.first();
@@ -277,7 +284,7 @@ pub(super) async fn observe(
     Ok(HostObservation {
         is_looping: service.keeps_exiting(&service),
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
-        is_unit_released,
+        is_unit_legacy,
         is_newer: on_disk.is_some_and(|it| run_config.desired.version < it.version),
         mislabeled: runs_version.zip(started).filter(|(runs, started)| runs != started),
         pin_drift,
@@ -289,7 +296,7 @@ pub(super) async fn observe(
         host_state,
         initial,
         consumers: recorded.record().map(|it| it.consumers.clone()).unwrap_or_default(),
-        // Of whom no host remembers anything has to be informed that he is stopped.
+        // If this record is unreadable, a restore cannot stop the control planes, and the user has to confirm that they are stopped.
         known: Consumers::of(&records, claim).unwrap_or_default(),
         architecture: Architecture::of_kernel(&facts.architecture),
         process: seen.map_or(0, |it| it.process),
@@ -324,15 +331,16 @@ fn request(layout: &HostLayout) -> FactsRequest {
     }
 }
 
-/// What the unit starts, by the binary that is there, and whether it lacks only what units have got since.
+/// Returns the settings that the unit starts, with the version that its binary reports. The flag is true if the unit differs from the
+/// configuration only by having the format of an earlier provider version.
 fn judge_unit(read: Option<&UnitOnDisk>, facts: &FactsReply) -> (Option<Settings>, bool) {
     let Some(read) = read else { return (None, false) };
     let installed = read.settings.version.to_string();
     let settings = read.settings.with_actual(actual(&facts.projects, &installed, "etcd"));
-    (Some(settings), read.is_released && settings.is_current)
+    (Some(settings), read.is_legacy && settings.is_current)
 }
 
-/// The keys come in the order of the certificates: of the CA, for clients, for members.
+/// Pairs each certificate with its key. Both lists are in the order CA, server, peer.
 fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificate>; 3]) -> Seen {
     let mut keys = keys.iter().map(found_key);
     let [ca, server, peer] =
@@ -341,7 +349,7 @@ fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificate>; 3]) -> 
     Seen { ca, leaves }
 }
 
-/// Why something that was asked for is not known.
+/// Returns the error of the first file or disk that the agent could not inspect.
 fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
     let file = facts.files.iter().find(|it| it.kind() == file::Kind::StateUnknown);
     let file = file.map(|it| format!("{}: {}", String::from_utf8_lossy(&it.path), it.error));
@@ -349,20 +357,21 @@ fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
     file.or_else(|| disk().map(|it| it.error.clone()))
 }
 
-/// Of the files of [`HostLayout::marks`], which come third to fifth.
+/// Returns the digests of the restore markers of the data in use and of the prepared data. The files of [`HostLayout::marks`] have the
+/// indices 2 to 4 in the reply.
 fn marks(facts: &messages::FactsReply) -> [Vec<u8>; 2] {
     let is_mount_point = facts.disks.first().is_some_and(|it| it.is_mount_point);
     let prepared = if is_mount_point { 4 } else { 3 };
     [2, prepared].map(|it| facts.files[it].digest.to_vec())
 }
 
-/// Every address of the loopback network is there, whatever it is called.
+/// Returns true if the host does not have this address. Loopback addresses always exist, even if no interface lists them.
 fn is_gone(address: IpAddr, own: &[messages::Address]) -> bool {
     let is_it = |it: &messages::Address| it.address.parse() == Ok(address);
     !own.is_empty() && !address.is_loopback() && !own.iter().any(is_it)
 }
 
-/// By the paths of the data.
+/// Returns the disk of each data directory that is not on the root file system, by path.
 fn disks(facts: &messages::FactsReply) -> BTreeMap<String, Disk> {
     let text = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
     let seen = facts.disks.iter().filter(|it| it.error.is_empty());
@@ -371,8 +380,8 @@ fn disks(facts: &messages::FactsReply) -> BTreeMap<String, Disk> {
     seen.filter_map(apart).collect()
 }
 
-/// What it was started with, as it was noted, and what it is by its own binary, where that is known. A process that no run has
-/// noted runs with no run's settings.
+/// Returns the settings of the running process: those in the journal, with the version that its binary reports, if known. A process that
+/// the journal does not mention counts as outdated.
 fn running(
     host_state: &HostState,
     layout: &HostLayout,

@@ -1,4 +1,4 @@
-//! How each step is done. What it must guarantee is in the documentation of the planner.
+//! Execution of the steps of the etcd planner. The planner's documentation lists the guarantees of each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,8 @@ use planner::etcd::{MemberId, Name, PeerUrl, Step, Token, Version};
 use super::EtcdCluster;
 use super::host_state::{HostState, first_ids};
 use super::layout::{HostLayout, Initial, USER};
-use super::leaving::Data;
-use super::members::explain;
+use super::members::request_error;
+use super::removal::Data;
 use crate::actions::host_state::Journal as _;
 use crate::actions::{former_key, write_record};
 use crate::engine::most_severe;
@@ -50,14 +50,14 @@ impl EtcdCluster<'_> {
             Step::AddLearner { host, peer_url } => self.add_learner(host, peer_url).await,
             Step::StartLearner { host } => self.start_learner(host).await,
             Step::Promote { member, .. } => {
-                self.note_voters(Some(*member), None).await?;
+                self.record_voters(Some(*member), None).await?;
                 let (api, host) = self.voter(*member)?;
-                api.promote(member.0).await.map_err(|it| explain(host, it))
+                api.promote(member.0).await.map_err(request_error(host, "promote the etcd learner"))
             }
             Step::DropLearner { member, .. } => self.remove(*member, true).await,
             Step::ResetLearner { host, member } => {
                 self.remove(*member, true).await?;
-                let left = self.list_now().await?;
+                let left = self.list_members().await?;
                 if left.members.iter().any(|it| it.id == member.0) {
                     return Ok(());
                 }
@@ -65,11 +65,11 @@ impl EtcdCluster<'_> {
             }
             Step::RemoveMember { member, .. } => {
                 self.remove(*member, false).await?;
-                self.note_voters(None, Some(*member)).await
+                self.record_voters(None, Some(*member)).await
             }
             Step::MoveLeader { member, .. } => {
                 let (api, host) = self.leader()?;
-                api.move_leader(member.0).await.map_err(|it| explain(host, it))
+                api.move_leader(member.0).await.map_err(request_error(host, "move the etcd leader"))
             }
             Step::MoveAside { host } => self.move_aside(&BTreeSet::from([host.to_string()])).await,
             Step::Decommission { host } => {
@@ -77,25 +77,28 @@ impl EtcdCluster<'_> {
             }
             Step::UpdatePeerUrl { host, member, peer_url } => {
                 let address = self.layouts[host.as_str()].placement.address;
-                self.note(&BTreeSet::from([host.to_string()]), |_, it| it.reported = Some(address))
-                    .await?;
+                let keys = BTreeSet::from([host.to_string()]);
+                self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
                 let (api, host) = self.voter(MemberId(0))?;
-                api.update(member.0, peer_url.as_str()).await.map_err(|it| explain(host, it))
+                let updated = api.update(member.0, peer_url.as_str()).await;
+                updated.map_err(request_error(host, "update the peer URL of an etcd member"))
             }
             Step::Snapshot { from, .. } => self.snapshot(from).await,
-            Step::ForceRaftSnapshot { hosts, .. } => self.cut_logs(&Self::keys(hosts)).await,
+            Step::ForceRaftSnapshot { hosts, .. } => {
+                self.force_raft_snapshots(&Self::keys(hosts)).await
+            }
             Step::Disarm { member } => {
                 let (api, host) = self.voter(MemberId(0))?;
                 let done = api.disarm(member.0, AlarmType::Corrupt).await;
-                done.map_err(|it| explain(host, it))
+                done.map_err(request_error(host, "clear etcd's CORRUPT alarm"))
             }
             Step::Compact { revision } => {
                 let (api, host) = self.voter(MemberId(0))?;
-                api.compact(*revision).await.map_err(|it| explain(host, it))
+                api.compact(*revision).await.map_err(request_error(host, "compact etcd's history"))
             }
             Step::Defragment { member, .. } => {
                 let (api, host) = self.member(*member)?;
-                api.defragment().await.map_err(|it| explain(host, it))
+                api.defragment().await.map_err(request_error(host, "defragment the etcd database"))
             }
             Step::AcceptWrites => self.accept_writes().await,
             Step::Record { hosts } => self.record(&Self::keys(hosts)).await,
@@ -103,16 +106,16 @@ impl EtcdCluster<'_> {
                 let data = if *is_purged { Data::Deleted } else { Data::Aside };
                 let former = hosts.iter().map(former_key);
                 let keys = hosts.iter().map(ToString::to_string).chain(former);
-                // What is there and not ours is kept.
+                // Hosts that belong to another resource are left unchanged.
                 let is_ours =
-                    |it: &String| self.observations.get(it).is_some_and(|it| it.facts.is_ours());
+                    |key: &String| self.observations.get(key).is_some_and(|it| it.facts.is_ours());
                 let keys = keys.filter(is_ours).collect();
                 self.clean(&keys, data).await
             }
         }
     }
 
-    /// Clears the alarm of a full database, wherever it was raised.
+    /// Clears the NOSPACE alarm of every member that has raised it.
     async fn accept_writes(&self) -> Result<(), HostError> {
         let (api, host) = self.voter(MemberId(0))?;
         let disarmed = async {
@@ -122,10 +125,10 @@ impl EtcdCluster<'_> {
             }
             Ok::<_, CallError>(())
         };
-        disarmed.await.map_err(|it| explain(host, it))
+        disarmed.await.map_err(request_error(host, "clear etcd's NOSPACE alarm"))
     }
 
-    /// The wanted hosts of these names; the former one where there is no other.
+    /// Returns the fleet key for each name: that of the configured host, or that of the former host if the name is no longer configured.
     fn present_keys(&self, names: &[Name]) -> BTreeSet<String> {
         let key = |it: &Name| {
             if self.layouts.contains_key(it.as_str()) { it.to_string() } else { former_key(it) }
@@ -133,8 +136,8 @@ impl EtcdCluster<'_> {
         names.iter().map(key).collect()
     }
 
-    /// Changes the notes of these hosts.
-    pub(super) async fn note(
+    /// Applies `edit` to the journal of each of these hosts, and writes the journal back.
+    pub(super) async fn edit_journals(
         &mut self,
         keys: &BTreeSet<String>,
         edit: impl Fn(&HostLayout, &mut HostState) + Sync,
@@ -157,24 +160,24 @@ impl EtcdCluster<'_> {
         Ok(())
     }
 
-    /// Before a vote is given, and after one was taken.
-    async fn note_voters(
+    /// Records the IDs of the voters on all hosts. Call it before a promotion and after a removal.
+    async fn record_voters(
         &mut self,
-        comes: Option<MemberId>,
-        goes: Option<MemberId>,
+        promoted: Option<MemberId>,
+        removed: Option<MemberId>,
     ) -> Result<(), HostError> {
         let members = self.round.cluster().into_iter().flat_map(|it| it.members);
         let voters = members.filter(|it| !it.is_learner).map(|it| it.id);
-        let voters = voters.chain(comes).filter(|it| Some(*it) != goes).map(|it| it.0);
+        let voters = voters.chain(promoted).filter(|it| Some(*it) != removed).map(|it| it.0);
         let voters: BTreeSet<u64> = voters.collect();
         let ours = self.observations.iter().filter(|(_, it)| it.facts.is_ours());
         let keys = ours.map(|(key, _)| key.clone()).collect();
         let host_state = || self.observations.values().map(|it| &it.host_state);
         let generation = host_state().map(|it| it.generation).max().unwrap_or_default();
         let revision = host_state().map(|it| it.revision).max().unwrap_or_default();
-        self.note(&keys, |_, it| {
+        self.edit_journals(&keys, |_, it| {
             it.voters.clone_from(&voters);
-            // The host that came later remembers it too, when no other host is left.
+            // Copy these to hosts that joined after the last restore, so that they survive the loss of all older hosts.
             (it.generation, it.revision) = (generation, revision);
         })
         .await
@@ -184,10 +187,10 @@ impl EtcdCluster<'_> {
         let known = self.observations.values().find_map(|it| it.host_state.token.clone());
         let token = known.map_or_else(crate::actions::random_id, Ok);
         let token = token.map_err(|reason| {
-            let (host, call) = (self.run_config.called.clone(), "claim".to_owned());
-            HostError::Failed { host, call, reason }
+            let call = "generate a cluster token".to_owned();
+            HostError::Failed { host: self.run_config.called.clone(), call, reason }
         })?;
-        self.note(keys, |_, it| it.token = Some(token.clone())).await?;
+        self.edit_journals(keys, |_, it| it.token = Some(token.clone())).await?;
         let (claim, record) = (&self.run_config.own.claim, self.run_config.own.record(false));
         let done = self.fleet.some(keys, async |_, host| write_record(&host, claim, &record).await);
         most_severe(done.await).map(drop)
@@ -203,7 +206,8 @@ impl EtcdCluster<'_> {
         desired.members.iter().map(|(name, at)| (name.clone(), desired.peer_url(*at))).collect()
     }
 
-    /// Those of the list, by their names; a member without one is that of `new_member`.
+    /// Returns the peer URLs of the listed members by name. The entry with the peer URL of `new_member`, which has no name yet, gets the
+    /// name of `new_member`.
     fn listed(list: &Members, new_member: Option<&HostLayout>) -> BTreeMap<Name, PeerUrl> {
         let entry = |it: &clients::etcd::Member| {
             let url = PeerUrl::listed(it.peer_urls.first()?);
@@ -227,9 +231,9 @@ impl EtcdCluster<'_> {
     ) -> Result<(), HostError> {
         let initial = match self.round.cluster() {
             Some(_) => {
-                let list = self.list_now().await?;
+                let list = self.list_members().await?;
                 let members = Self::listed(&list, None);
-                self.note(keys, |_, it| it.is_formed = true).await?;
+                self.edit_journals(keys, |_, it| it.is_formed = true).await?;
                 Initial::new(&self.run_config.desired, &self.token(), &members, false)
             }
             None => Initial::new(&self.run_config.desired, &self.token(), &self.seeds(), true),
@@ -237,7 +241,7 @@ impl EtcdCluster<'_> {
         self.write_units(keys, version, Some(initial)).await
     }
 
-    /// Folders and units. Without `initial` what a first start reads is kept.
+    /// Creates the data directories and writes the unit files. Without `initial`, the existing bootstrap variables are kept.
     pub(super) async fn write_units(
         &mut self,
         keys: &BTreeSet<String>,
@@ -254,7 +258,7 @@ impl EtcdCluster<'_> {
             let retained = observations.get(&key).map(|it| it.initial.clone()).unwrap_or_default();
             let initial = match &initial {
                 Some(initial) => initial.clone(),
-                // An administrator has removed the file. With data there nothing reads it.
+                // An administrator has removed the unit. A member that has data ignores the bootstrap variables.
                 None if retained == Initial::default() && existing => {
                     Initial::new(desired, &token, &BTreeMap::new(), false)
                 }
@@ -275,7 +279,7 @@ impl EtcdCluster<'_> {
         most_severe(done.await).map(drop)
     }
 
-    /// Starts it with what is on disk.
+    /// Starts or restarts the members with the unit files that are on their hosts.
     async fn run(&mut self, keys: &BTreeSet<String>, action: Action) -> Result<(), HostError> {
         self.start(keys, action, None).await
     }
@@ -285,23 +289,23 @@ impl EtcdCluster<'_> {
         let (token, name) = (self.token(), &self.run_config.desired.name);
         let (cluster, members) = first_ids(&format!("{name}-{}", token.0), &self.seeds());
         let voters: BTreeSet<u64> = members.values().map(|it| it.0).collect();
-        self.note(keys, |layout, it| {
-            it.cluster = Some(cluster.0);
-            it.member = members.get(&layout.name).map(|it| it.0);
-            it.voters.clone_from(&voters);
-            it.reported = Some(layout.placement.address);
+        self.edit_journals(keys, |layout, journal| {
+            journal.cluster = Some(cluster.0);
+            journal.member = members.get(&layout.name).map(|it| it.0);
+            journal.voters.clone_from(&voters);
+            journal.reported = Some(layout.placement.address);
         })
         .await?;
         self.run(keys, Action::Start).await
     }
 
     async fn record_formed(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        let list = self.list_now().await?;
+        let list = self.list_members().await?;
         let members = Self::listed(&list, None);
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
         let voters: BTreeSet<u64> =
             list.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
-        self.note(keys, |_, it| {
+        self.edit_journals(keys, |_, it| {
             it.is_formed = true;
             it.cluster = Some(list.cluster);
             it.voters.clone_from(&voters);
@@ -319,16 +323,17 @@ impl EtcdCluster<'_> {
     async fn add_learner(&mut self, name: &Name, peer_url: &PeerUrl) -> Result<(), HostError> {
         self.check_routes_of(name).await?;
         let address = self.layouts[name.as_str()].placement.address;
-        self.note(&BTreeSet::from([name.to_string()]), |_, it| it.reported = Some(address)).await?;
+        let keys = BTreeSet::from([name.to_string()]);
+        self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
         let (api, host) = self.voter(MemberId(0))?;
-        api.add_learner(peer_url.as_str()).await.map_err(|it| explain(host, it))
+        api.add_learner(peer_url.as_str()).await.map_err(request_error(host, "add an etcd learner"))
     }
 
     async fn start_learner(&mut self, name: &Name) -> Result<(), HostError> {
-        let list = self.list_now().await?;
+        let list = self.list_members().await?;
         let layout = self.layouts[name.as_str()].clone();
-        let own = |it: &&clients::etcd::Member| {
-            it.is_learner && it.peer_urls.iter().any(|it| it == layout.peer_url.as_str())
+        let own = |member: &&clients::etcd::Member| {
+            member.is_learner && member.peer_urls.iter().any(|it| it == layout.peer_url.as_str())
         };
         let observation = self.observations.get(name.as_str());
         let on_disk = observation.and_then(|it| it.facts.on_disk);
@@ -336,17 +341,18 @@ impl EtcdCluster<'_> {
         let (Some(learner), Some(on_disk), true) =
             (list.members.iter().find(own), on_disk, is_empty)
         else {
-            let (host, call) = (layout.host.clone(), "start its learner".to_owned());
-            let reason = "it is in no list of members any more, or has data".to_owned();
+            let (host, call) = (layout.host.clone(), "start the etcd learner".to_owned());
+            let reason =
+                "it is no longer in the member list, or the host already has etcd data".to_owned();
             return Err(HostError::Failed { host, call, reason });
         };
         let keys = BTreeSet::from([name.to_string()]);
         let (cluster, member) = (list.cluster, learner.id);
-        self.note(&keys, |_, it| {
+        self.edit_journals(&keys, |_, it| {
             (it.cluster, it.member) = (Some(cluster), Some(member));
         })
         .await?;
-        self.clear_log(&keys, learner.id).await?;
+        self.clear_wal_dir(&keys, learner.id).await?;
         let members = Self::listed(&list, Some(&layout));
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
         self.write_units(&keys, on_disk.version, Some(initial)).await?;
@@ -354,17 +360,17 @@ impl EtcdCluster<'_> {
     }
 
     async fn remove(&mut self, member: MemberId, is_learner: bool) -> Result<(), HostError> {
-        let list = self.list_now().await?;
+        let list = self.list_members().await?;
         let found = list.members.iter().find(|it| it.id == member.0);
         if found.is_none_or(|it| it.is_learner != is_learner) {
             return Ok(());
         }
         let (api, host) = self.voter(member)?;
-        api.remove(member.0).await.map_err(|it| explain(host, it))
+        api.remove(member.0).await.map_err(request_error(host, "remove an etcd member"))
     }
 
     async fn record(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        self.note_voters(None, None).await?;
+        self.record_voters(None, None).await?;
         let (observations, run_config) = (&self.observations, &self.run_config);
         let done = self.fleet.some(keys, async |key, host| {
             let mut record = run_config.own.record(true);

@@ -1,4 +1,4 @@
-//! Whether the hosts of members reach each other, proven before a member depends on it.
+//! Connectivity checks between the hosts of members, made before a member is added or a cluster is bootstrapped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -16,31 +16,31 @@ use super::run_config::{PEER, SERVER};
 use crate::actions::is_former;
 use crate::engine::{Fleet, most_severe};
 
-/// What a host is to reach.
+/// A peer address that a host must be able to reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PeerRoute {
-    /// Whose member is there, or will be.
+    /// The name of the member that listens at the address, or will listen there.
     pub(super) to: String,
     pub(super) at: SocketAddr,
-    /// A member serves there. Otherwise that its machine has an answer is proof enough: no process listens there yet.
+    /// A member already listens at the address. If not, a refused connection also proves that the host is reachable.
     pub(super) is_served: bool,
 }
 
 /// Long enough for a few lost packets.
 const DIAL_LIMIT: Duration = Duration::from_secs(10);
 
-const PEERS: &str =
-    "Members speak to each other on that port: open it between their hosts, in both directions";
-const CLIENTS: &str = "Nothing between the hosts may answer for a member, or end its TLS";
+const PEER_PORT_ADVICE: &str =
+    "etcd members communicate on this port. Open it between their hosts, in both directions";
+const TLS_ADVICE: &str = "Make sure that no proxy or firewall between the hosts answers in place of a member or terminates its TLS";
 
-const SOURCES: &str = "etcd takes no member that comes from an address which its certificate lacks: add these addresses to \
-    `certificates.extra_sans`, or let the hosts use the address of the member on the way to the others";
+const SOURCE_ADVICE: &str = "etcd rejects a peer whose source address is not in its certificate. Add these addresses to \
+    `certificates.extra_sans`, or make each host use its member's address as the source address";
 
-/// By the keys of the hosts that are to reach something.
+/// The peer addresses that each host must reach, by fleet key.
 pub(super) type Routes = BTreeMap<String, Vec<PeerRoute>>;
 
 impl EtcdCluster<'_> {
-    /// Of a new member and all members, in both directions.
+    /// Checks the connections between a new member and all existing members, in both directions.
     pub(super) async fn check_routes_of(&mut self, new_member: &Name) -> Result<(), HostError> {
         let there = self.members();
         let there = there.map(|(it, at)| PeerRoute { to: it.label(), at, is_served: true });
@@ -50,11 +50,11 @@ impl EtcdCluster<'_> {
         let others = self.layouts.keys().filter(|it| self.round.has(it));
         let mut routes: Routes = others.map(|it| (it.clone(), vec![back.clone()])).collect();
         routes.insert(new_member.to_string(), there.collect());
-        self.prove(&routes).await?;
+        self.check_routes(&routes).await?;
         self.dial_from(new_member).await
     }
 
-    /// Those that the last observation has reported, and where the others reach them.
+    /// Returns the members from the latest observation, with their peer addresses.
     fn members(&self) -> impl Iterator<Item = (Member, SocketAddr)> + use<> {
         let address = |it: &PeerUrl| it.as_str().strip_prefix("https://")?.parse().ok();
         let members = self.round.cluster().into_iter().flat_map(|it| it.members);
@@ -64,8 +64,8 @@ impl EtcdCluster<'_> {
         })
     }
 
-    /// On the host of a new member every member proves itself, and takes its certificate: a port that is open may be that of
-    /// something between them. The certificates of members have the same names for clients as for each other.
+    /// Completes a TLS handshake from the new member's host with every healthy member, because an open port may belong to a proxy or
+    /// firewall in between. The client port is used: server and peer certificates contain the same names.
     async fn dial_from(&mut self, new_member: &Name) -> Result<(), HostError> {
         let port = self.run_config.desired.ports.client;
         let there = self.members().filter(|(it, _)| it.is_healthy());
@@ -78,12 +78,12 @@ impl EtcdCluster<'_> {
         let met = self.fleet.one(new_member.as_str(), ask).await?.unwrap_or_default();
         let unmet = met.into_iter().zip(labels).filter(|(it, _)| it.outcome() != Outcome::Open);
         let unmet = unmet.map(|(Dialled { target, error, .. }, to)| {
-            format!("{new_member} reaches {target}, where {to} should answer: {error}")
+            format!("{new_member} cannot open a TLS connection to {to} at {target}: {error}")
         });
-        refuse(&self.run_config.called, &unmet.collect::<Vec<_>>(), CLIENTS)
+        refuse(&self.run_config.called, &unmet.collect::<Vec<_>>(), TLS_ADVICE)
     }
 
-    /// Of all first members to each other.
+    /// Checks the connections between all members of a new cluster.
     pub(super) async fn check_first_routes(&mut self) -> Result<(), HostError> {
         let port = self.run_config.desired.ports.peer;
         let wanted = || self.layouts.iter().filter(|(key, _)| !is_former(key));
@@ -97,27 +97,29 @@ impl EtcdCluster<'_> {
             (key.clone(), routes.collect())
         };
         let routes: Routes = wanted().map(from).collect();
-        self.prove(&routes).await
+        self.check_routes(&routes).await
     }
 
-    async fn prove(&mut self, routes: &Routes) -> Result<(), HostError> {
+    async fn check_routes(&mut self, routes: &Routes) -> Result<(), HostError> {
         let called = &self.run_config.called;
         let leaves = desired(&self.run_config, &self.layouts, &self.observations);
         let leaves = leaves.map_err(|reason| failed(called, reason))?;
         let leaf = |key: &String| leaves.hosts().get(key)?.leaves.get(PEER).cloned();
         let leaves = routes.keys().filter_map(|key| Some((key.clone(), leaf(key)?)));
-        prove(self.fleet, called, routes, &leaves.collect()).await
+        check_routes(self.fleet, called, routes, &leaves.collect()).await
     }
 }
 
-/// Whether peers accept a member that shows this certificate and comes from there (`checkCertSAN` in
-/// client/pkg/transport/listener_tls.go). Names are resolved by them, and may lead to any address.
+/// Returns true if peers accept a connection from `source` with this certificate (`checkCertSAN` in
+/// client/pkg/transport/listener_tls.go). The peers resolve DNS names themselves, so a certificate with any DNS name is assumed to
+/// match.
 fn is_accepted(leaf: &Profile, source: IpAddr) -> bool {
     leaf.addresses().contains(&source.to_canonical()) || !leaf.dns_names().is_empty()
 }
 
-/// `leaves`: the certificates that hosts show each other, by their keys.
-async fn prove(
+/// Dials all routes, and fails if one is blocked or if its source address is missing from the host's peer certificate. `leaves` holds
+/// the peer certificate profiles by fleet key.
+async fn check_routes(
     fleet: &mut Fleet,
     called: &HostName,
     routes: &Routes,
@@ -140,20 +142,20 @@ async fn prove(
             }
             match found.outcome() {
                 Outcome::NoAnswer => {
-                    blocked.push(format!("{key} does not reach {to} at {at} ({})", found.error));
+                    blocked.push(format!("{key} cannot reach {to} at {at} ({})", found.error));
                 }
                 Outcome::Refused if *is_served => {
                     blocked.push(format!(
-                        "{key} reaches the machine of {to}, and nothing listens at {at}"
+                        "{key} reaches the host of {to}, but nothing listens at {at}"
                     ));
                 }
-                // A meeting has a question of its own.
+                // `dial_from` checks the TLS handshake.
                 Outcome::Open | Outcome::Refused | Outcome::Unproven => {}
             }
         }
     }
-    refuse(called, &blocked, PEERS)?;
-    refuse(called, &unnamed, SOURCES)
+    refuse(called, &blocked, PEER_PORT_ADVICE)?;
+    refuse(called, &unnamed, SOURCE_ADVICE)
 }
 
 fn refuse(called: &HostName, blocked: &[String], advice: &str) -> Result<(), HostError> {
@@ -164,7 +166,11 @@ fn refuse(called: &HostName, blocked: &[String], advice: &str) -> Result<(), Hos
 }
 
 fn failed(called: &HostName, reason: String) -> HostError {
-    HostError::Failed { host: called.clone(), call: "connect the members".to_owned(), reason }
+    HostError::Failed {
+        host: called.clone(),
+        call: "connect the etcd members to each other".to_owned(),
+        reason,
+    }
 }
 
 #[cfg(test)]
@@ -195,7 +201,7 @@ mod tests {
         ] {
             assert_eq!(is_accepted(&plain, source.parse().unwrap()), is_fine, "{source}");
         }
-        // Its name may lead there.
+        // The DNS name may resolve to the source address.
         assert!(is_accepted(&leaf(&["10.0.0.11", "a.example.test"]), [10, 1, 0, 11].into()));
     }
 
@@ -224,12 +230,12 @@ mod tests {
             ("b".to_owned(), route("a", "192.0.2.1:2380")),
         ]);
         let called = "etcd-prod".parse().unwrap();
-        prove(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap();
+        check_routes(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap();
         fakes[1].wall_off("192.0.2.1:2380");
-        let error = prove(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap_err();
+        let error = check_routes(&mut fleet, &called, &routes, &BTreeMap::new()).await.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "etcd-prod: cannot connect the members: b does not reach a at 192.0.2.1:2380 (timed out). Members speak to each other on that port: open it between their hosts, in both directions"
+            "etcd-prod: cannot connect the etcd members to each other: b cannot reach a at 192.0.2.1:2380 (timed out). etcd members communicate on this port. Open it between their hosts, in both directions"
         );
         assert!(!error.is_transient());
     }

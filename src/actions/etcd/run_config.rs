@@ -1,4 +1,4 @@
-//! What the actions know beyond the planner.
+//! The configuration of one run on an etcd cluster, and the certificate profiles that follow from it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,32 +17,32 @@ use crate::actions::programs::Programs;
 use crate::actions::record_name;
 use crate::actions::renewal::Renewal;
 
-/// The spec, and what stands around it.
+/// The planner's desired state, with the other settings and the prior state that a run needs.
 #[derive(Clone, Debug)]
 pub struct RunConfig {
-    /// How errors call the cluster as a whole.
+    /// The name of the whole cluster in error messages.
     pub called: HostName,
-    /// What the planner achieves.
+    /// The desired state for the planner.
     pub desired: Desired,
-    /// How certificates are made.
+    /// The settings for the CA and the certificates.
     pub certificates: CertificateSpec,
-    /// Whose hosts they are.
+    /// The identity of the resource that owns the hosts.
     pub own: OwnedResource,
-    /// The cluster that the state knows.
+    /// The etcd cluster ID in the Terraform state.
     pub known: Option<ClusterId>,
-    /// The last restore that the state knows of.
+    /// The generation of the last restore in the Terraform state.
     pub generation: u64,
-    /// The user states that control planes which cannot be reached have the new CA.
+    /// The user confirms that unreachable control planes trust the new CA.
     pub clients_trust_new_ca: bool,
-    /// What ran on each member when it was last seen, by its key.
+    /// The settings that each member was last seen running with, by fleet key.
     pub last: BTreeMap<String, Settings>,
-    /// Where the binary comes from.
+    /// The source of the etcd binaries.
     pub programs: Arc<Programs>,
-    /// Who has the agents.
+    /// The pool of host connections, which also provides the agent binaries.
     pub hosts: Arc<Hosts>,
 }
 
-/// The names of the leaves, as in paths and for people.
+/// The names of a member's two certificates, used in file names and in messages.
 pub(super) const SERVER: &str = "server";
 pub(super) const PEER: &str = "peer";
 
@@ -56,7 +56,7 @@ impl RunConfig {
         }
     }
 
-    /// What renews the certificates of a host, and those of API servers that ask for it.
+    /// Returns the service that renews the certificates of this host, and signs renewal requests from API servers.
     pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
         let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
         let settings = lifetime.map(|lifetime| renewal::Settings {
@@ -72,11 +72,11 @@ impl RunConfig {
         Renewal { of, root: &layout.root, binaries: &layout.binaries, settings }
     }
 
-    /// What a host is to have of certificates. `runs`: where its member listens until it is restarted, if that is not where
-    /// it is to be: until then it is reached there.
+    /// Returns the profiles of a member's certificates, by name. `runs` is the address on which the member listens now. If it differs
+    /// from the configured address, the certificates include both, because the member is reached at `runs` until it restarts.
     ///
     /// # Errors
-    /// A name or a time that no certificate can have.
+    /// A name or a lifetime is not valid in a certificate.
     pub fn leaves(
         &self,
         layout: &HostLayout,
@@ -107,11 +107,11 @@ fn leaves(
     let mut names = vec![placement.address.to_string()];
     names.extend(runs.filter(|it| *it != placement.address).map(|it| it.to_string()));
     if placement.is_local {
-        // Members are also judged by the address that they come from.
+        // Peers also check a connection's source address against the certificate.
         names.push("127.0.0.1".to_owned());
     }
     names.extend(certificates.extra_sans.iter().cloned());
-    // A server shows its certificate as a client of itself, behind its JSON gateway.
+    // etcd's JSON gateway connects to its own member, with the server certificate as its client certificate.
     let usages = [Usage::Server, Usage::Client];
     let leaf = |common_name: &str| {
         Profile::new((common_name, None), &names, usages, certificates.validity)

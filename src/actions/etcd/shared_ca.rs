@@ -1,19 +1,19 @@
-//! The check that a new CA of etcd is not the CA of a control plane that uses the cluster.
+//! The check that a new etcd CA is not also the CA of a control plane that uses the cluster.
 
 use std::collections::BTreeMap;
 
-use planner::kubernetes::{SharedCa, is_new_ca, shares_ca};
+use planner::control_plane::{SharedCa, is_new_ca, shares_ca};
 use planner::pki::rotation::MAIN;
 
-use super::{EtcdCluster, HostObservation, Reach};
-use crate::actions::kubernetes::ca_files;
+use super::{ConnectFn, EtcdCluster, HostObservation};
+use crate::actions::control_plane::ca_files;
 use crate::engine::{Fleet, chain};
 
 impl EtcdCluster<'_> {
     /// Returns a refusal if `ca.certificate` is new to the cluster and signs for one of its control planes. Changes nothing.
     ///
     /// A control plane that does not answer is not checked, so that it blocks no rotation. Its own plan warns later.
-    pub async fn find_shared_ca(&mut self, reach: Reach<'_>) -> Option<SharedCa> {
+    pub async fn find_shared_ca(&mut self, reach: ConnectFn<'_>) -> Option<SharedCa> {
         let wanted = self.run_config.certificates.cas.get(MAIN)?.own.as_ref()?.certificate.clone();
         self.observe_hosts().await;
         let ours = || self.observations.values().filter(|it| it.is_ours());
@@ -44,7 +44,9 @@ async fn read_cas(fleet: &Fleet, control_plane: &str) -> String {
     for (host, answer) in answers.await {
         match answer {
             Ok(pem) => all += &pem,
-            Err(error) => tracing::warn!(host, error = %chain(&error), "its CA cannot be read"),
+            Err(error) => {
+                tracing::warn!(host, error = %chain(&error), "cannot read the control plane's CAs");
+            }
         }
     }
     all

@@ -1,4 +1,4 @@
-//! All data of a member, kept on its host before something is done that cannot be undone.
+//! Snapshots of a member's data, saved on its host before an irreversible step.
 
 use std::net::SocketAddr;
 
@@ -9,21 +9,22 @@ use planner::etcd::{Name, snapshots};
 use super::EtcdCluster;
 use super::run_config::SERVER;
 
-/// So many of the newest stay.
-const KEEP: u32 = 2;
+/// The number of snapshots to keep. Older ones are deleted.
+const KEPT_SNAPSHOTS: u32 = 2;
 
 impl EtcdCluster<'_> {
     pub(super) async fn snapshot(&mut self, from: &Name) -> Result<(), HostError> {
         let status = self.status_on(from.as_str())?;
-        // The revision is at least this one.
+        // The snapshot has this revision or a later one.
         let (cluster, revision) = (&self.run_config.desired.name, status.revision);
         let name = format!("{cluster}-{}-revision-{revision}", status.version);
         let directory = snapshots(cluster);
-        self.save_on(from.as_str(), (&directory, &name), (revision, KEEP)).await
+        self.save_snapshot_on(from.as_str(), (&directory, &name), (revision, KEPT_SNAPSHOTS)).await
     }
 
-    /// Keeps all data of the member on a host in a file, with this revision at least, and so many of the newest.
-    pub(super) async fn save_on(
+    /// Saves a snapshot of the member on its own host. The snapshot must have at least `revision`. Only the newest `keep` snapshots stay
+    /// in `directory`.
+    pub(super) async fn save_snapshot_on(
         &mut self,
         key: &str,
         (directory, name): (&str, &str),
@@ -33,7 +34,7 @@ impl EtcdCluster<'_> {
             (&self.layouts, &self.observations, &self.run_config.desired);
         let saved = self.fleet.one(key, async |key, host| {
             let layout = &layouts[&key];
-            let address = observations[&key].listens().unwrap_or(layout.placement.address);
+            let address = observations[&key].listen_address().unwrap_or(layout.placement.address);
             let request = SaveSnapshotRequest {
                 member: SocketAddr::new(address, desired.ports.client).to_string(),
                 ca: layout.certificate("ca").into(),
@@ -49,7 +50,7 @@ impl EtcdCluster<'_> {
         });
         if let Some(saved) = saved.await? {
             let path = String::from_utf8_lossy(&saved.path);
-            tracing::info!(host = key, %path, size = saved.size, revision = saved.revision, "a verified snapshot is kept");
+            tracing::info!(host = key, %path, size = saved.size, revision = saved.revision, "saved and verified a snapshot");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! How a cluster is at this moment. Nothing is changed, locked or waited for.
+//! The current status of a cluster. Reading it changes nothing, takes no lock and does not wait for recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,47 +16,47 @@ use super::members::{Answer, ask};
 use super::run_config::{PEER, SERVER};
 use crate::engine::{Fleet, chain};
 
-/// Longer than any observation.
+/// Lifetime of the client certificate. It is longer than any status query.
 const LIFETIME: Duration = Duration::from_mins(10);
 
-/// How a cluster is.
+/// The status of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Every member votes and serves, one leads, and there is no alarm.
+    /// All members are serving voters, the cluster has a leader, and no alarm is active.
     pub is_healthy: bool,
     /// A member has answered a linearizable read.
     pub has_quorum: bool,
-    /// Its name.
+    /// The name of the leader.
     pub leader: Option<String>,
-    /// The newest that a member knows.
+    /// The highest revision that a member reports.
     pub revision: Option<u64>,
-    /// "b: NOSPACE".
+    /// Active alarms, such as "b: NOSPACE".
     pub alarms: Vec<String>,
-    /// By name, those that were asked for.
+    /// The status of each configured member, by name.
     pub members: BTreeMap<String, MemberReport>,
 }
 
-/// How a member is.
+/// The status of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberReport {
-    /// As itself or the others report.
+    /// The member ID, from the member list or from the member itself.
     pub id: Option<MemberId>,
-    /// Without a vote.
+    /// True if the member is a learner, which has no vote.
     pub is_learner: Option<bool>,
-    /// What it printed of itself. None: it has not answered.
+    /// The member's own report, or `None` if it did not answer.
     pub reported: Option<Reported>,
-    /// When the first certificate on its host expires.
+    /// The earliest expiry of the member's server and peer certificates.
     pub expires: Option<OffsetDateTime>,
-    /// Why it, or something of it, is not known.
+    /// The reason why the status is missing or incomplete.
     pub trouble: Option<String>,
 }
 
-/// What a member reports of itself.
+/// The status that a member reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reported {
-    /// What it runs.
+    /// The etcd version that the member runs.
     pub version: String,
-    /// In bytes.
+    /// The size of the database in bytes.
     pub db_size: u64,
     id: u64,
     revision: u64,
@@ -67,7 +67,7 @@ pub struct Reported {
     list: Option<Vec<Listed>>,
 }
 
-/// A member in the list of another.
+/// An entry of the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Listed {
     id: u64,
@@ -75,7 +75,7 @@ struct Listed {
     is_learner: bool,
 }
 
-/// What one host brought.
+/// The results collected from one host.
 #[derive(Debug, Default)]
 struct Seen {
     reported: Option<Reported>,
@@ -83,31 +83,34 @@ struct Seen {
     trouble: Option<String>,
 }
 
-/// Asks all members at the same time, each through its own host, until `by` at the latest.
+/// Queries all members concurrently, each through its own host. Returns by the deadline `by`.
 pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
     let issued = timeout_at(by, issue(fleet, access, "provider", LIFETIME)).await;
     let credentials = match issued {
         Ok(Ok(it)) => {
             Credentials::new(&access.ca, &it.certificate, &it.key).map_err(|it| chain(&it))
         }
-        Ok(Err(_)) => Err("no host signs a certificate to ask it with".to_owned()),
-        Err(_) => Err("no host has signed a certificate in time".to_owned()),
+        Ok(Err(_)) => {
+            Err("no host could sign the client certificate that is needed to query the member"
+                .to_owned())
+        }
+        Err(_) => Err("no host signed a client certificate in time".to_owned()),
     };
     let credentials = &credentials;
     let answers = fleet.observe(async |key, host| {
-        // What was learnt of the host until then stays.
+        // Results collected before an error or a timeout are kept.
         let mut seen = Seen::default();
         let observation =
             timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
         seen.trouble = match observation {
             Ok(Ok(())) => None,
             Ok(Err(why)) => Some(why),
-            Err(_) => Some("it has not answered in time".to_owned()),
+            Err(_) => Some("the member did not answer in time".to_owned()),
         };
         Ok(seen)
     });
     let late = |key: &String| {
-        let trouble = Some("its host has not answered in time".to_owned());
+        let trouble = Some("the host did not answer in time".to_owned());
         (key.clone(), Seen { trouble, ..Seen::default() })
     };
     let seen = match timeout_at(by, answers).await {
@@ -133,16 +136,16 @@ async fn observe(
 ) -> Result<(), String> {
     seen.expires = expires(host, access).await;
     let credentials = credentials.as_ref().map_err(Clone::clone)?;
-    let at = access.members.get(key).ok_or("it has no address")?;
+    let at = access.members.get(key).ok_or("the address of the member is unknown")?;
     let stream = host.forward(&at.to_string()).await.map_err(|it| chain(&it))?;
     let api = Api::open(stream, at.ip(), credentials).await.map_err(|it| chain(&it))?;
-    // Which process answers does not matter here.
-    let answer = ask(api, 0, false).await.ok_or("its member does not report its status")?;
+    // The process ID is not used here.
+    let answer = ask(api, 0, false).await.ok_or("the member did not report its status")?;
     seen.reported = Some(reported(&answer));
-    if answer.serves { Ok(()) } else { Err("its member sees no quorum".to_owned()) }
+    if answer.serves { Ok(()) } else { Err("the member cannot reach a quorum".to_owned()) }
 }
 
-/// None where a certificate is missing or cannot be read: what is wrong with it is reported as drift.
+/// Returns the earliest expiry of the member's certificates, or `None` if one is missing or unreadable. A refresh reports that as drift.
 async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     let directory = certificates(access.name.as_str());
     let mut first = None;
@@ -166,13 +169,13 @@ fn reported(answer: &Answer) -> Reported {
         AlarmType::Corrupt => Some((it.member_id, "CORRUPT")),
         AlarmType::None => None,
     };
-    let listed = |it: &Members| {
+    let listed = |list: &Members| {
         let one = |it: &clients::etcd::Member| Listed {
             id: it.id,
             name: it.name.clone(),
             is_learner: it.is_learner,
         };
-        it.members.iter().map(one).collect()
+        list.members.iter().map(one).collect()
     };
     Reported {
         version: answer.status.version.to_string(),
@@ -194,7 +197,8 @@ fn conclude(seen: BTreeMap<String, Seen>) -> Report {
     let has_quorum = list.is_some();
     let list = list.unwrap_or_default();
     let name = |id: u64| {
-        let here = seen.iter().find(|(_, it)| it.reported.as_ref().is_some_and(|it| it.id == id));
+        let here =
+            seen.iter().find(|(_, host)| host.reported.as_ref().is_some_and(|it| it.id == id));
         let listed = || list.iter().find(|it| it.id == id).map(|it| &it.name);
         here.map(|(key, _)| key).or_else(listed).filter(|it| !it.is_empty()).cloned()
     };
@@ -207,18 +211,18 @@ fn conclude(seen: BTreeMap<String, Seen>) -> Report {
     let votes =
         |it: &Listed| !it.is_learner && reported().any(|other| other.id == it.id && other.serves);
     let is_healthy = has_quorum && leader.is_some() && alarms.is_empty() && list.iter().all(votes)
-        // One that answers and is in no list was removed.
+        // A member that answers but is not in the member list was removed.
         && reported().all(|it| list.iter().any(|other| other.id == it.id))
         && seen.values().all(|it| it.reported.is_some());
     let revision = reported().map(|it| it.revision).max();
-    let member = |(key, it): (String, Seen)| {
-        let listed = list.iter().find(|other| match &it.reported {
+    let member = |(key, host): (String, Seen)| {
+        let listed = list.iter().find(|other| match &host.reported {
             Some(reported) => reported.id == other.id,
             None => other.name == key,
         });
-        let own = it.reported.as_ref().map(|it| (it.id, it.is_learner));
+        let own = host.reported.as_ref().map(|it| (it.id, it.is_learner));
         let (id, is_learner) = listed.map(|it| (it.id, it.is_learner)).or(own).unzip();
-        let Seen { reported, expires, trouble } = it;
+        let Seen { reported, expires, trouble } = host;
         (key, MemberReport { id: id.map(MemberId), is_learner, reported, expires, trouble })
     };
     let (has_quorum, leader, alarms) = (has_quorum, leader.clone(), alarms);
@@ -246,7 +250,7 @@ mod tests {
         Seen { reported: Some(Reported { is_leader: id == 2, ..reported }), ..Seen::default() }
     }
 
-    /// Of a, b and c after `change`: health, quorum, leader, revision, alarms.
+    /// Applies `change` to a healthy cluster of a, b and c, and compares health, quorum, leader, revision and alarms with `expected`.
     fn check(change: impl Fn(&mut BTreeMap<String, Seen>), expected: &str) -> Report {
         let mut seen: BTreeMap<_, _> =
             [("a", 1), ("b", 2), ("c", 3)].map(|(key, id)| (key.to_owned(), voter(id))).into();
@@ -270,34 +274,35 @@ mod tests {
     #[test]
     fn merges_member_statuses() {
         check(|_| (), "healthy, quorum, b leads, 43");
-        // One is unreachable: the others know who it is.
+        // One member is unreachable. Its ID comes from the member list.
         let report = check(|it| it.get_mut("c").unwrap().reported = None, "quorum, b leads, 42");
         assert_eq!(report.members["c"].id, Some(MemberId(3)));
         assert_eq!(report.members["c"].is_learner, Some(false));
-        // Two are: the third knows no more than itself.
-        let alone = |it: &mut BTreeMap<String, Seen>| {
-            (it.get_mut("b").unwrap().reported, it.get_mut("c").unwrap().reported) = (None, None);
-            reported(it, "a", |it| (it.serves, it.list) = (false, None));
+        // Two members are unreachable. The third reports only its own status.
+        let alone = |seen: &mut BTreeMap<String, Seen>| {
+            (seen.get_mut("b").unwrap().reported, seen.get_mut("c").unwrap().reported) =
+                (None, None);
+            reported(seen, "a", |it| (it.serves, it.list) = (false, None));
         };
         let report = check(alone, "41");
         assert_eq!((report.members["a"].id, report.members["b"].id), (Some(MemberId(1)), None));
         check(BTreeMap::clear, "");
-        let full = |it: &mut BTreeMap<String, Seen>| {
-            reported(it, "a", |it| it.alarms = vec![(3, "NOSPACE")]);
-            reported(it, "b", |it| it.alarms = vec![(3, "NOSPACE"), (9, "CORRUPT")]);
+        let full = |seen: &mut BTreeMap<String, Seen>| {
+            reported(seen, "a", |it| it.alarms = vec![(3, "NOSPACE")]);
+            reported(seen, "b", |it| it.alarms = vec![(3, "NOSPACE"), (9, "CORRUPT")]);
         };
         check(full, "quorum, b leads, 43, c: NOSPACE, 9: CORRUPT");
         // A learner serves, and has no vote.
-        let learner = |it: &mut BTreeMap<String, Seen>| {
+        let learner = |seen: &mut BTreeMap<String, Seen>| {
             for key in ["a", "b"] {
-                reported(it, key, |it| it.list.as_mut().unwrap()[2].is_learner = true);
+                reported(seen, key, |it| it.list.as_mut().unwrap()[2].is_learner = true);
             }
-            reported(it, "c", |it| (it.is_learner, it.list) = (true, None));
+            reported(seen, "c", |it| (it.is_learner, it.list) = (true, None));
         };
         let report = check(learner, "quorum, b leads, 43");
         assert_eq!(report.members["c"].is_learner, Some(true));
-        // One that answers was removed; one in the list is no member's.
-        check(|it| reported(it, "c", |it| it.id = 4), "quorum, b leads, 43");
+        // A member that answers is not in the member list. Then a listed member is not configured.
+        check(|seen| reported(seen, "c", |it| it.id = 4), "quorum, b leads, 43");
         check(|it| drop(it.remove("c")), "quorum, b leads, 42");
     }
 }

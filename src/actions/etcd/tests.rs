@@ -1,4 +1,4 @@
-//! What an observation costs, and what a host is asked for.
+//! Tests of the number of round trips in an observation, and of the preflight requirements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use serde_json::Map;
 use testkit::hosts::FakeHost;
 use tokio::time::Instant;
 
-use super::fit::needs;
+use super::preflight::needs;
 use super::*;
 use crate::actions::OwnedResource;
 use crate::actions::programs::{By, ChecksumFiles, Downloads, Programs};
@@ -81,7 +81,7 @@ fn run_config() -> RunConfig {
     }
 }
 
-/// A plan over a slow network is as slow as its round trips, however many questions each carries.
+/// On a slow network, the duration of a plan depends on the number of round trips, not on the requests in each.
 #[tokio::test(start_paused = true)]
 async fn reads_in_three_round_trips() {
     const TRIP: Duration = Duration::from_secs(1);
@@ -112,7 +112,7 @@ async fn reads_in_three_round_trips() {
     let began = Instant::now();
     let ((observations, unreachable), health) = tokio::join!(
         observe_all(&fleet, &layouts, &run_config),
-        ask_health(&fleet, &layouts, &run_config)
+        query_health(&fleet, &layouts, &run_config)
     );
     assert_eq!((observations.len(), unreachable.len(), health.len()), (3, 0, 3));
     let trips = began.elapsed().as_secs_f64() / TRIP.as_secs_f64();
@@ -136,6 +136,6 @@ fn requires_route_to_data_of_new_member() {
         ["/home", "/tmp"].iter().all(|it| hidden.iter().any(|other| other == it))
     };
     assert!(found.iter().all(|it| it.user == "etcd" && is_confined(&it.hidden)), "{found:?}");
-    // Locally a service is the user that runs Terraform, and what runs already has got there.
+    // A local service runs as the user of Terraform, and an existing member already has access to its directories.
     assert!(passages(true, true).is_empty() && passages(false, false).is_empty());
 }

@@ -1,7 +1,7 @@
-//! Simulated etcd and Kubernetes on the same hosts in memory.
+//! Simulated etcd and Kubernetes on the same in-memory hosts.
 //!
-//! An API server is ready only while it and a serving member trust each other's certificates. Its objects are in snapshots, and
-//! return with a restore.
+//! An API server is ready only while it and a serving etcd member trust each other's certificates. Snapshots contain the Kubernetes
+//! objects, and a restore brings them back.
 
 mod server;
 
@@ -17,8 +17,8 @@ use tokio::io::DuplexStream;
 use tokio::time::Instant;
 
 use self::server::{Server, is_trusted};
+use super::control_plane::fake as kubernetes;
 use super::etcd::fake as etcd;
-use super::kubernetes::fake as kubernetes;
 use super::machines::{self, Hosts, SimulatedPrograms};
 
 pub(crate) type Machines = machines::Machines<Stack>;
@@ -28,16 +28,16 @@ pub(crate) type Machines = machines::Machines<Stack>;
 pub(crate) struct Stack {
     etcd: etcd::Programs,
     pub(crate) kubernetes: kubernetes::Programs,
-    /// By their hosts.
+    /// The running etcd members, by host address.
     members: BTreeMap<String, Arc<Server>>,
     api_servers: BTreeMap<String, Arc<Server>>,
     /// API servers that have started since a test last cleared this list.
     pub(crate) started: Vec<Arc<Server>>,
-    /// The id of the etcd cluster that has the objects of `kubernetes`.
+    /// The ID of the etcd cluster that stores the objects of `kubernetes`.
     cluster: Option<u64>,
     /// The host that was just asked for a snapshot, and the path of its settings.
     requested_snapshot: Option<(String, String)>,
-    /// The time of the last snapshot. Each one is at least a second later, as its name has the time.
+    /// The Unix time of the last snapshot. Snapshots are at least a second apart, because their names contain the time.
     last_snapshot: i64,
     /// The time of the last update, and the number of updates since the last change.
     updated: Option<(Instant, usize)>,
@@ -82,7 +82,7 @@ impl SimulatedPrograms for Stack {
         self.etcd.picture() + &self.kubernetes.picture()
     }
 
-    /// Returns only the violations of etcd. Those of Kubernetes assume that etcd always answers.
+    /// Returns only the violations of etcd. The Kubernetes invariants assume that etcd always answers.
     fn violations(&mut self) -> &mut Vec<String> {
         self.etcd.violations()
     }
@@ -106,13 +106,13 @@ impl SimulatedPrograms for Stack {
 }
 
 impl Stack {
-    /// Replaces the objects when another cluster begins to serve: by those of its snapshot, or by none.
+    /// Replaces the Kubernetes objects when a different etcd cluster starts serving: with the objects of its snapshot, or with none.
     fn follow_data(&mut self, hosts: &Hosts) {
         let served = hosts.iter().find_map(|(at, it)| Some((self.etcd.served_cluster(at)?, it)));
         let Some((cluster, host)) = served.filter(|it| Some(it.0) != self.cluster) else { return };
         self.cluster = Some(cluster);
         let objects = match host.file("/var/lib/etcd/prod/member/snapshot") {
-            // The snapshot of a surviving member has no objects in it, and stands for the current ones.
+            // The snapshot of a surviving member contains no objects, which means that the current objects are kept.
             Some(snapshot) => {
                 serde_json::from_slice(&snapshot).unwrap_or(self.kubernetes.objects())
             }
@@ -172,7 +172,10 @@ impl Stack {
         });
         let certificate = server.current(&hosts[at], "tls-cert-file");
         let conditions = [
-            (is_trusted(&certificate, ca.as_bytes()), "its certificate is not of `ca_certificate`"),
+            (
+                is_trusted(&certificate, ca.as_bytes()),
+                "its certificate is not signed by `ca_certificate`",
+            ),
             (peers_agree, "the members of etcd do not trust each other"),
             (self.reaches_etcd(hosts, at), "it cannot use etcd"),
             (self.kubernetes.can_decrypt(at), "it cannot decrypt all Secrets"),

@@ -44,12 +44,12 @@ impl Server {
         &self.flags[name]
     }
 
-    /// Returns the file that a flag names, as it was at the start.
+    /// Returns the contents that the file named by a flag had when the server started.
     pub(super) fn loaded(&self, flag: &str) -> &[u8] {
         self.files.get(flag).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the file that a flag names, as it is now. Servers read their own certificates again for each connection.
+    /// Returns the current contents of the file named by a flag. Servers read their own certificates again for each connection.
     pub(super) fn current(&self, host: &FakeHost, flag: &str) -> Vec<u8> {
         host.file(self.flag(flag)).unwrap_or_default()
     }
@@ -72,7 +72,7 @@ impl Server {
 /// Returns whether a CA of a bundle has signed a certificate.
 pub(super) fn is_trusted(certificate: &[u8], bundle: &[u8]) -> bool {
     thread_local! {
-        /// Every call to a host asks for the same few pairs.
+        /// A cache of results, because every call to a host verifies the same few certificates.
         static KNOWN: RefCell<BTreeMap<Vec<u8>, bool>> = RefCell::default();
     }
     let verify = || {

@@ -20,9 +20,9 @@ use tokio::time::{Instant, timeout_at};
 
 pub(super) use self::network::{Links, reach};
 pub use self::repair::Repairs;
-pub(super) use self::services::{Checked, Services, insist, service};
+pub(super) use self::services::{Checked, Services, retry_until, service};
 use super::ownership::called;
-use super::{backup, balancer, etcd, is_former, kubernetes, pool};
+use super::{backup, control_plane, etcd, is_former, load_balancer, node_pool};
 use crate::engine::record::Record;
 use crate::engine::{Fleet, chain};
 
@@ -32,7 +32,7 @@ pub enum Layer {
     /// An etcd cluster.
     Etcd(etcd::Access),
     /// A control plane.
-    ControlPlane(kubernetes::Access),
+    ControlPlane(control_plane::Access),
     /// A load balancer, by its name.
     LoadBalancer(ClusterName),
     /// A backup, by the name from [`backup::RunConfig::called`].
@@ -47,10 +47,10 @@ impl Layer {
         // The futures are large, and only one of them is needed.
         match self {
             Self::Etcd(access) => Box::pin(etcd::check(fleet, access, by)).await,
-            Self::ControlPlane(access) => Box::pin(kubernetes::check(fleet, access, by)).await,
-            Self::LoadBalancer(name) => Box::pin(balancer::check(fleet, name, by)).await,
+            Self::ControlPlane(access) => Box::pin(control_plane::check(fleet, access, by)).await,
+            Self::LoadBalancer(name) => Box::pin(load_balancer::check(fleet, name, by)).await,
             Self::Backup(title) => Box::pin(backup::check(fleet, title, by)).await,
-            Self::NodePool(name) => Box::pin(pool::check(fleet, name, by)).await,
+            Self::NodePool(name) => Box::pin(node_pool::check(fleet, name, by)).await,
         }
     }
 
@@ -58,10 +58,10 @@ impl Layer {
     pub fn units(&self) -> Vec<String> {
         match self {
             Self::Etcd(access) => etcd::units(&access.name).into(),
-            Self::ControlPlane(access) => kubernetes::units(&access.name).into(),
-            Self::LoadBalancer(name) => balancer::units(name),
+            Self::ControlPlane(access) => control_plane::units(&access.name).into(),
+            Self::LoadBalancer(name) => load_balancer::units(name),
             Self::Backup(title) => vec![backup::unit(title)],
-            Self::NodePool(_) => pool::UNITS.map(str::to_owned).into(),
+            Self::NodePool(_) => node_pool::UNITS.map(str::to_owned).into(),
         }
     }
 }
@@ -111,10 +111,13 @@ async fn applied<T: DeserializeOwned>(host: &Host, record: &str) -> Result<Optio
     Ok(record.and_then(|it| serde_json::from_value(it.applied.into()).ok()))
 }
 
-/// Marks all hosts as unchecked: their processes were judged, but no server could be asked.
+/// Marks all hosts as unchecked, for a check that could inspect the processes but had no client certificate to query the servers.
 pub(super) fn without_credentials(mut health: Health) -> Health {
     for checked in health.hosts.values_mut().filter(|it| it.is_ok()) {
-        *checked = Err("no host signs a client certificate with the CA in the state".to_owned());
+        *checked = Err(
+            "no host could sign a client certificate with the CA that is in the Terraform state"
+                .to_owned(),
+        );
     }
     Health { tolerated_failures: 0, ..health }
 }

@@ -9,7 +9,7 @@ use host::messages::{CheckNetworkRequest, Dialled};
 use host::{Host, HostError};
 use planner::health::Fault;
 
-/// The kernel sends the first packet of a connection twice within this time, and a third time at its end.
+/// Connection timeout. The kernel sends the first SYN at once and retransmits it twice within this time.
 const LIMIT: Duration = Duration::from_millis(3500);
 
 /// The results of connecting from one host to members of etcd, by the name of the member.
@@ -40,8 +40,8 @@ impl Links {
         Some(cut_off("any etcd member", first))
     }
 
-    /// Lists a fault for each member that did not accept the connection although `should_answer` expects it to. That function
-    /// gets the name of the member, and whether its host refused the connection.
+    /// Lists a fault for each member that did not accept the connection although it should have. `should_answer` receives the name of
+    /// the member, and a flag that is true if its host refused the connection.
     pub(in crate::actions) fn faults(
         &self,
         should_answer: impl Fn(&str, bool) -> bool,
@@ -80,7 +80,7 @@ pub(in crate::actions) async fn reach(
     Ok(failed.map(|it| cut_off(dependency, it)))
 }
 
-/// A failed TLS handshake still proves that packets get through.
+/// Returns true if the TCP connection was accepted. A failed TLS handshake still proves that packets get through.
 fn is_open(dialled: &Dialled) -> bool {
     matches!(dialled.outcome(), Outcome::Open | Outcome::Unproven)
 }

@@ -23,7 +23,7 @@ pub struct Repairs<'a> {
 }
 
 impl<'a> Repairs<'a> {
-    /// Contacts no host yet.
+    /// Creates the repairs without contacting any host.
     pub fn new(fleet: &'a mut Fleet, claim: &'a Claim, layer: &Layer) -> Self {
         Self { fleet, claim, units: layer.units() }
     }
@@ -38,7 +38,7 @@ impl World for Repairs<'_> {
         let (claim, units) = (self.claim, &self.units);
         let answers = self.fleet.each(async |key, host| {
             let records = host.records(&[&record_name(claim)]).await?;
-            // On any other host, a unit such as kubelet.service may be somebody else's.
+            // On a host that this resource does not own, a unit such as kubelet.service may belong to something else.
             if is_former(&key) || Recorded::of(&records, claim).record().is_none() {
                 return Ok(Vec::new());
             }

@@ -8,14 +8,14 @@ use host::{Facts, Host, HostError};
 use planner::health::{Activity, Fault, Problem, Service, Verdict};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::actions::pool::RUNTIME;
+use crate::actions::node_pool::RUNTIME;
 
-/// The pause between two looks at a unit, and between two attempts of a probe.
+/// The interval between two polls of a unit, and between two attempts of a probe.
 const PAUSE: Duration = Duration::from_millis(250);
 /// A failing probe is repeated for this long. That covers an election in etcd and two health checks of a proxy.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// A probe waits this long for an answer, so that a busy host is not taken for a broken one. A process that may still be
-/// starting is also probed for this long.
+/// A probe waits this long for an answer, so that a busy host is not mistaken for a broken one. A process that may still be starting is
+/// also probed for this long.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Enough lines for the stack traces of a Go program. The agent sends 64 KiB at most.
 const LOG_LINES: u32 = 1000;
@@ -34,7 +34,7 @@ pub(in crate::actions) struct Checked<T> {
     pub(in crate::actions) problems: Vec<Problem>,
 }
 
-/// Converts the words of the service manager.
+/// Converts the systemd properties of a unit to the planner's [`Service`].
 pub(in crate::actions) fn service(unit: &messages::Unit) -> Service {
     let activity = match unit.active.as_str() {
         // Since version 254, systemd passes through `failed-before-auto-restart` and `auto-restart-queued` too.
@@ -150,7 +150,7 @@ fn state(facts: &Facts, unit: &str) -> Service {
 }
 
 /// Repeats `observe` for a few seconds until its result is good, and returns the last result.
-pub(in crate::actions) async fn insist<T, F, A>(observe: F, is_good: impl Fn(&T) -> bool) -> T
+pub(in crate::actions) async fn retry_until<T, F, A>(observe: F, is_good: impl Fn(&T) -> bool) -> T
 where
     F: Fn() -> A,
     A: Future<Output = T>,

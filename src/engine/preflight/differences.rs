@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use host::messages::{CheckNetworkReply, InterfaceAddress};
-use planner::balancer::Network;
+use planner::load_balancer::Network;
 use planner::name::List;
 
 use super::network::NetworkNeeds;
@@ -15,7 +15,7 @@ use super::network::NetworkNeeds;
 pub enum Difference {
     /// A DNS name resolves differently on different hosts.
     #[error(
-        "{name} leads {}: give all hosts the same name servers, and the same entry in /etc/hosts if there is one",
+        "{name} resolves {}: give all hosts the same name servers, and the same entry in /etc/hosts if there is one",
         Groups(found)
     )]
     Name {
@@ -26,11 +26,11 @@ pub enum Difference {
     },
     /// Hosts in the same subnet have different MTUs.
     #[error(
-        "the MTU is {}: larger packets get lost between them, so set the same on all, such as `ip link set dev {interface} mtu {least}` on {host}, and in its network configuration",
+        "the MTU is {}: large packets are dropped between these hosts, so set the same MTU on all of them, for example with `ip link set dev {interface} mtu {least}` on {host}, and persist it in that host's network configuration",
         Groups(found)
     )]
     Mtu {
-        /// The keys of the hosts, grouped by MTU in bytes.
+        /// The names of the hosts, grouped by MTU in bytes.
         found: BTreeMap<u32, Vec<String>>,
         /// The smallest MTU.
         least: u32,
@@ -68,12 +68,12 @@ fn name(name: &str, seen: &BTreeMap<String, CheckNetworkReply>) -> Option<Differ
     for (host, reply) in seen {
         let Some(resolved) = reply.names.iter().find(|it| it.name == name) else { continue };
         // Ignore a name that resolves to the host itself: a node may use its own API server.
-        let is_own = |it: &String| {
-            it.parse().is_ok_and(|it: IpAddr| it.is_loopback())
-                || reply.addresses.iter().any(|own| own.address == *it)
+        let is_own = |address: &String| {
+            address.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+                || reply.addresses.iter().any(|own| own.address == *address)
         };
         let to = match &resolved.addresses[..] {
-            [] => "nowhere".to_owned(),
+            [] => "to no address".to_owned(),
             all if all.iter().all(is_own) => continue,
             all => format!("to {}", List(all)),
         };
@@ -176,7 +176,7 @@ mod tests {
     fn compares_resolved_names() {
         let a = "a 10.0.0.1/24 eth0 1500 10.0.0.100";
         check(&[a, "b 10.0.0.2/24 eth0 1500 10.0.0.100"], &[], &[]);
-        let differs = "api.example.test leads nowhere on b, and to 10.0.0.100 on a, c: give all hosts the same name servers, and the same entry in /etc/hosts if there is one";
+        let differs = "api.example.test resolves to 10.0.0.100 on a, c, and to no address on b: give all hosts the same name servers, and the same entry in /etc/hosts if there is one";
         let (b, c) = ("b 10.0.0.2/24 eth0 1500 -", "c 10.0.0.3/24 eth0 1500 10.0.0.100");
         check(&[a, b, c], &[], &[differs]);
         // The DNS record does not exist yet.
@@ -189,11 +189,11 @@ mod tests {
     #[test]
     fn compares_mtu_in_network() {
         let (a, b) = ("a 10.0.0.1/24 eth0 9000 -", "b 10.0.0.2/24 eth1 1500 -");
-        let differs = "the MTU is 1500 on b, and 9000 on a: larger packets get lost between them, so set the same on all, such as `ip link set dev eth0 mtu 1500` on a, and in its network configuration";
+        let differs = "the MTU is 1500 on b, and 9000 on a: large packets are dropped between these hosts, so set the same MTU on all of them, for example with `ip link set dev eth0 mtu 1500` on a, and persist it in that host's network configuration";
         check(&[a, b], &[], &[differs]);
         // Host b is behind a router, and the MTU of c is unknown.
         check(&[a, "b 10.0.1.2/24 eth0 1500 -", "c 10.0.0.3/24 eth0 0 -"], &[], &[]);
-        let differs = "the MTU is 1400 on a, and 1401 on b: larger packets get lost between them, so set the same on all, such as `ip link set dev vip0 mtu 1400` on b, and in its network configuration";
+        let differs = "the MTU is 1400 on a, and 1401 on b: large packets are dropped between these hosts, so set the same MTU on all of them, for example with `ip link set dev vip0 mtu 1400` on b, and persist it in that host's network configuration";
         check(&[a, b], &[("a", "vip0"), ("b", "vip0")], &[differs]);
     }
 }

@@ -12,7 +12,7 @@ use crate::engine::{Fleet, Stopped};
 
 /// Maximum clock skew, in nanoseconds. With more, certificates issued on one host could be invalid on another. Chrony and timesyncd stay
 /// within milliseconds.
-const MOST_SKEW: i128 = 5_000_000_000;
+const MAX_SKEW: i128 = 5_000_000_000;
 
 /// The requirements that one host must meet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,13 +44,13 @@ pub struct Access {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PreflightError {
     /// No binaries exist for the host's CPU architecture.
-    #[error("its processor is {0}, and there are binaries for x86_64 and aarch64 alone")]
+    #[error("its architecture is {0}, but only x86_64 and aarch64 are supported")]
     Architecture(String),
     /// The agent needs root privileges and does not have them.
-    #[error("the agent does not run as root: log in as root, or let the user use sudo")]
+    #[error("the agent does not run as root: log in as root, or allow the SSH user to use sudo")]
     NotRoot,
     /// A file system is too full.
-    #[error("{path} has {available} bytes free, and {needed} are needed")]
+    #[error("{path} has {available} bytes free, but {needed} are needed")]
     Space {
         /// A path on the file system.
         path: String,
@@ -61,14 +61,14 @@ pub enum PreflightError {
     },
     /// A required path is on a read-only file system.
     #[error(
-        "{path} is on a read-only file system: choose another directory, for binaries by `install_directory` of the provider block"
+        "{path} is on a read-only file system: choose another directory; for binaries, set `install_directory` in the provider block"
     )]
     ReadOnly {
         /// The path that must be writable.
         path: String,
     },
     /// The free space of a file system could not be determined.
-    #[error("the space at {path} is not known: {reason}")]
+    #[error("cannot determine the free space at {path}: {reason}")]
     UnknownSpace {
         /// A path on the file system.
         path: String,
@@ -100,7 +100,7 @@ pub enum PreflightError {
         directory: String,
     },
     /// A service's access to its directory could not be checked.
-    #[error("whether {user} can reach {path} is not known: {reason}")]
+    #[error("cannot determine whether {user} can access {path}: {reason}")]
     UnknownAccess {
         /// The user that the service runs as.
         user: String,
@@ -110,7 +110,7 @@ pub enum PreflightError {
         reason: String,
     },
     /// Another process already listens on a required port.
-    #[error("something listens on port {port} of {address} already")]
+    #[error("port {port} of {address} is already in use")]
     Port {
         /// The address that the other process listens on.
         address: String,
@@ -119,7 +119,7 @@ pub enum PreflightError {
     },
     /// The host's clock differs too much from the clock of the machine that runs the provider.
     #[error(
-        "its clock is {} the one of this machine, and at most 5 s are tolerated: run `timedatectl set-ntp true` where the time is wrong",
+        "its clock is {} the machine that runs Terraform, and the limit is 5 s: run `timedatectl set-ntp true` on the machine whose time is wrong",
         Skew(*ahead)
     )]
     Clock {
@@ -128,12 +128,12 @@ pub enum PreflightError {
     },
     /// The host has the same machine ID as another host, whose key is given.
     #[error(
-        "it is the same machine as {0}, by its machine-id: if it was cloned, run `{renew}` there, and reboot it",
+        "it has the same machine-id as {0}: if it was cloned, run `{renew}` there, and reboot it",
         renew = RENEW_IDENTITY
     )]
     SameMachine(String),
     /// The host has no machine ID, so it cannot be distinguished from other hosts.
-    #[error("it has no machine-id: run systemd-machine-id-setup there")]
+    #[error("it has no machine-id: run `systemd-machine-id-setup` there")]
     NoMachine,
 }
 
@@ -201,7 +201,7 @@ fn unsuitable(hosts: &BTreeMap<String, (Facts, Needs)>) -> Vec<(String, Prefligh
         } else if let Some(other) = machines.insert(facts.machine_id.clone(), key.clone()) {
             report(PreflightError::SameMachine(other));
         }
-        if MOST_SKEW < facts.ahead.abs() {
+        if MAX_SKEW < facts.ahead.abs() {
             report(PreflightError::Clock { ahead: facts.ahead });
         }
         if needs.root && facts.user != 0 {
@@ -220,7 +220,7 @@ fn space(facts: &Facts, (path, needed): &(String, u64)) -> Option<PreflightError
     let Some(disk) = facts.disks.iter().find(|it| it.path == path) else {
         return Some(PreflightError::UnknownSpace {
             path,
-            reason: "it was not asked for".to_owned(),
+            reason: "the host did not report it".to_owned(),
         });
     };
     if !disk.error.is_empty() {
@@ -299,20 +299,20 @@ mod tests {
         let none = Needs::default();
         let fine = host("m1");
         check(&fine, 4_999_000_000, &none, &[]);
-        let same = "b: it is the same machine as a, by its machine-id: if it was cloned, run `rm -f /etc/machine-id /var/lib/dbus/machine-id /etc/ssh/ssh_host_* && systemd-machine-id-setup && ssh-keygen -A` there, and reboot it";
+        let same = "b: it has the same machine-id as a: if it was cloned, run `rm -f /etc/machine-id /var/lib/dbus/machine-id /etc/ssh/ssh_host_* && systemd-machine-id-setup && ssh-keygen -A` there, and reboot it";
         check(&host("m0"), 0, &none, &[same]);
         check(
             &host(""),
             0,
             &none,
-            &["b: it has no machine-id: run systemd-machine-id-setup there"],
+            &["b: it has no machine-id: run `systemd-machine-id-setup` there"],
         );
         check(
             &fine,
             -7_260_000_000,
             &none,
             &[
-                "b: its clock is 7.2 s behind the one of this machine, and at most 5 s are tolerated: run `timedatectl set-ntp true` where the time is wrong",
+                "b: its clock is 7.2 s behind the machine that runs Terraform, and the limit is 5 s: run `timedatectl set-ntp true` on the machine whose time is wrong",
             ],
         );
         let user = FactsReply { user: 1000, architecture: "riscv64".to_owned(), ..fine.clone() };
@@ -321,8 +321,8 @@ mod tests {
             0,
             &Needs { root: true, ..none.clone() },
             &[
-                "b: its processor is riscv64, and there are binaries for x86_64 and aarch64 alone",
-                "b: the agent does not run as root: log in as root, or let the user use sudo",
+                "b: its architecture is riscv64, but only x86_64 and aarch64 are supported",
+                "b: the agent does not run as root: log in as root, or allow the SSH user to use sudo",
             ],
         );
         let space = |path: &str, needed| Needs {
@@ -330,16 +330,16 @@ mod tests {
             ..Needs::default()
         };
         check(&fine, 0, &space("/", 100), &[]);
-        check(&fine, 0, &space("/", 101), &["b: / has 100 bytes free, and 101 are needed"]);
+        check(&fine, 0, &space("/", 101), &["b: / has 100 bytes free, but 101 are needed"]);
         check(
             &fine,
             0,
             &space("/x", 1),
-            &["b: the space at /x is not known: it was not asked for"],
+            &["b: cannot determine the free space at /x: the host did not report it"],
         );
         let mut fixed = fine.clone();
         fixed.disks[0].is_read_only = true;
-        let text = "b: / is on a read-only file system: choose another directory, for binaries by `install_directory` of the \
+        let text = "b: / is on a read-only file system: choose another directory; for binaries, set `install_directory` in the \
                     provider block";
         check(&fixed, 0, &space("/", 1), &[text]);
         let blocked = |directory: &str, mode, hidden| FactsReply {
@@ -379,10 +379,10 @@ mod tests {
         };
         check(&fine, 0, &port("10.0.0.2", 2379), &[]);
         check(&fine, 0, &port("10.0.0.1", 53), &[]);
-        let taken = "b: something listens on port 2379 of 10.0.0.1 already";
+        let taken = "b: port 2379 of 10.0.0.1 is already in use";
         check(&fine, 0, &port("10.0.0.1", 2379), &[taken]);
         check(&fine, 0, &port("", 2379), &[taken]);
-        let taken = "b: something listens on port 22 of :: already";
+        let taken = "b: port 22 of :: is already in use";
         check(&fine, 0, &port("10.0.0.2", 22), &[taken]);
     }
 }

@@ -11,9 +11,9 @@ use super::routes::{BlockedRoutes, Firewall, closed};
 use crate::engine::{Answers, Fleet, chain};
 
 /// Timeout of a probe, in milliseconds. The kernel retransmits a SYN after 1 s and after 3 s, so two lost packets are tolerated.
-const LIMIT: u32 = 4000;
+const PROBE_TIMEOUT_MS: u32 = 4000;
 /// Maximum number of targets that an agent accepts in one request.
-const AT_ONCE: usize = 64;
+const MAX_TARGETS_PER_REQUEST: usize = 64;
 
 const FIREWALLD: &str = "firewalld.service";
 const UFW: &str = "/etc/ufw/ufw.conf";
@@ -69,7 +69,7 @@ impl Fleet {
             let request = CheckNetworkRequest {
                 ports,
                 names,
-                limit: LIMIT,
+                limit: PROBE_TIMEOUT_MS,
                 ..CheckNetworkRequest::default()
             };
             host.check_network(request).await
@@ -89,10 +89,13 @@ impl Fleet {
         let keys = routes.keys().cloned().collect();
         let dial = async |key: String, host: Locked| {
             let mut dialled = Vec::new();
-            for some in routes[&key].chunks(AT_ONCE) {
+            for some in routes[&key].chunks(MAX_TARGETS_PER_REQUEST) {
                 let targets = some.iter().map(|it| it.at.to_string()).collect();
-                let request =
-                    CheckNetworkRequest { targets, limit: LIMIT, ..CheckNetworkRequest::default() };
+                let request = CheckNetworkRequest {
+                    targets,
+                    limit: PROBE_TIMEOUT_MS,
+                    ..CheckNetworkRequest::default()
+                };
                 dialled.extend(host.check_network(request).await?.0.dialled);
             }
             Ok::<_, HostError>(dialled)
@@ -122,7 +125,7 @@ fn answered<T>(answers: Answers<T>) -> BTreeMap<String, T> {
     let one = |(key, answer): (String, Result<T, HostError>)| match answer {
         Ok(answer) => Some((key, answer)),
         Err(error) => {
-            tracing::warn!(host = key, error = %chain(&error), "the network of the host is not checked");
+            tracing::warn!(host = key, error = %chain(&error), "could not run the network check on the host");
             None
         }
     };

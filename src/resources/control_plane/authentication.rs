@@ -1,6 +1,6 @@
-//! How people log in: the JWT part of Kubernetes' `AuthenticationConfiguration`, with its names in snake case.
+//! The `authentication` attribute: the JWT part of Kubernetes' `AuthenticationConfiguration`, with its names in snake case.
 
-use planner::kubernetes::{ADMINISTRATORS, ClaimRule, Issuer, Jwt, Mapping, Rule};
+use planner::control_plane::{ADMINISTRATORS, ClaimRule, Issuer, Jwt, Mapping, Rule};
 use planner::pki::Certificate;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
@@ -9,18 +9,18 @@ use tfplugin::schema::Check;
 use tfplugin::value::{Datum, Value};
 use time::OffsetDateTime;
 
-use super::spec::WHAT;
-use crate::actions::kubernetes::{IssuerMismatch, RunConfig, issuer_mismatches};
+use crate::actions::control_plane::{IssuerMismatch, RunConfig, issuer_mismatches};
 use crate::engine::Fleet;
-use crate::resources::checks::document_size;
-use crate::resources::provider::Unresolved;
-use crate::resources::{pem, refused};
+use crate::provider::Unresolved;
+use crate::shared::checks::document_size;
+use crate::shared::explain::refused;
+use crate::shared::pem;
 
 model! {
-    /// How people log in with accounts that they have elsewhere.
+    /// Authentication of users through external identity providers.
     pub(crate) struct AuthenticationModel {
-        /// OpenID Connect (OIDC) issuers whose tokens API servers accept, in the terms of Kubernetes'
-        /// `AuthenticationConfiguration`. A token never gives a user or group name that begins with `system:`, nor the user name of a
+        /// OpenID Connect (OIDC) issuers whose tokens the API servers accept, with the fields of Kubernetes'
+        /// `AuthenticationConfiguration`. A token never yields a user or group name that begins with `system:`, or the user name of a
         /// component such as `kube-apiserver-kubelet-client`.
         jwt: Value<Vec<JwtModel>> = optional().check(length(0, 64)),
         /// Refuses tokens that claim the group `ha:cluster-admins`, which has all rights. Certificates are not affected. Default: `false`.
@@ -29,43 +29,43 @@ model! {
 }
 
 model! {
-    /// An issuer, and what its tokens mean.
+    /// An OIDC issuer, and the mapping of its tokens to users.
     pub(crate) struct JwtModel {
-        /// Who issues the tokens.
+        /// The identity provider that issues the tokens.
         issuer: Value<IssuerModel> = required(),
-        /// Who the bearer of a token is.
+        /// Mapping of a token's claims to a Kubernetes user.
         claim_mappings: Value<ClaimMappingsModel> = required(),
-        /// What has to be true of the claims of a token.
+        /// Rules that the claims of a token must satisfy.
         claim_validation_rules: Value<Vec<ClaimRuleModel>> = optional(),
-        /// What has to be true of the user that was found.
+        /// Rules that the mapped user must satisfy.
         user_validation_rules: Value<Vec<UserRuleModel>> = optional(),
     }
 }
 
 model! {
-    /// Who issues tokens.
+    /// An identity provider that issues tokens.
     pub(crate) struct IssuerModel {
-        /// URL of the issuer, as its tokens have it in `iss`. The nodes have to reach it.
-        url: Value<String> = required().check(text("a URL that begins with `https://`, without user, query and fragment", is_issuer)),
-        /// Where the issuer describes itself. Default: `/.well-known/openid-configuration` below `url`.
-        discovery_url: Value<String> = optional().check(text("a URL that begins with `https://`, without user, query and fragment", is_issuer)),
-        /// Client IDs that tokens are for. A token needs one of them.
+        /// URL of the issuer, exactly as in the `iss` claim of its tokens. The nodes must be able to reach it.
+        url: Value<String> = required().check(text("a URL that begins with `https://`, without a user, query or fragment", is_issuer)),
+        /// URL of the issuer's discovery document. Default: `/.well-known/openid-configuration` below `url`.
+        discovery_url: Value<String> = optional().check(text("a URL that begins with `https://`, without a user, query or fragment", is_issuer)),
+        /// Accepted audiences (client IDs). A token must name at least one of them.
         audiences: Value<Vec<String>> = required().check(non_empty_texts()),
-        /// Certificates of the CAs that sign for the issuer, in PEM. Default: the CAs that the nodes trust.
+        /// CA certificates that verify the issuer's TLS certificate, in PEM. Default: the CAs that the nodes trust.
         certificate_authority: Value<String> = optional().check(text("certificates in PEM and nothing else", |it| Certificate::parse_all(pem::readable(it).as_bytes()).is_ok())).check(document_size()),
     }
 }
 
 model! {
-    /// Who the bearer of a token is.
+    /// Mapping of a token's claims to a Kubernetes user.
     pub(crate) struct ClaimMappingsModel {
         /// Name of the user.
         username: Value<MappingModel> = required(),
         /// Groups of the user. Default: none.
         groups: Value<MappingModel> = optional(),
-        /// What distinguishes the user from others who had the same name. Default: nothing.
+        /// Unique ID of the user, which distinguishes users who had the same name. Default: none.
         uid: Value<UidModel> = optional(),
-        /// More that authorization webhooks and the audit log learn of the user.
+        /// Additional user attributes for authorization webhooks and the audit log.
         extra: Value<Vec<ExtraModel>> = optional(),
     }
 }
@@ -75,10 +75,10 @@ model! {
     pub(crate) struct MappingModel {
         /// Name of the claim, such as `email`.
         claim: Value<String> = optional().check(not_empty()),
-        /// What is put before the value of the claim, such as `oidc:`; `""` for nothing. Needed with `claim`.
-        prefix: Value<String> = optional().check(text("a prefix that does not begin with `system:`, which Kubernetes keeps for itself", |it| !it.starts_with("system:"))),
-        /// Expression in CEL that gives the value, in place of `claim` and `prefix`.
-        expression: Value<String> = optional().check(text("an expression that gives no name that begins with `system:`, which Kubernetes keeps for itself", is_harmless)),
+        /// Prefix for the value of the claim, such as `oidc:`, or `""` for no prefix. Required with `claim`.
+        prefix: Value<String> = optional().check(text("a prefix that does not begin with `system:`, which Kubernetes reserves", |it| !it.starts_with("system:"))),
+        /// CEL expression that computes the value, instead of `claim` and `prefix`.
+        expression: Value<String> = optional().check(text("an expression that yields no name beginning with `system:`, which Kubernetes reserves", is_harmless)),
     }
 }
 
@@ -87,41 +87,41 @@ model! {
     pub(crate) struct UidModel {
         /// Name of the claim, such as `sub`.
         claim: Value<String> = optional().check(not_empty()),
-        /// Expression in CEL that gives the value, in place of `claim`.
+        /// CEL expression that computes the value, instead of `claim`.
         expression: Value<String> = optional().check(not_empty()),
     }
 }
 
 model! {
-    /// Something more about a user.
+    /// An additional user attribute.
     pub(crate) struct ExtraModel {
-        /// Its key, in lower case, with a domain of yours: `example.test/team`.
+        /// Key of the attribute, in lower case and prefixed with a domain that you own, such as `example.test/team`.
         key: Value<String> = required().check(not_empty()),
-        /// Expression in CEL that gives the value, such as `claims.team`.
+        /// CEL expression that computes the value, such as `claims.team`.
         value_expression: Value<String> = required().check(not_empty()),
     }
 }
 
 model! {
-    /// What has to be true of the claims of a token: a claim with its value, or an expression.
+    /// A rule for the claims of a token: either a claim with its required value, or an expression.
     pub(crate) struct ClaimRuleModel {
         /// Name of a claim.
         claim: Value<String> = optional().check(not_empty()),
         /// Value that `claim` must have.
         required_value: Value<String> = optional(),
-        /// Expression in CEL that must be true, such as `claims.email_verified == true`.
+        /// CEL expression that must be true, such as `claims.email_verified == true`.
         expression: Value<String> = optional().check(not_empty()),
-        /// What API servers log when `expression` is not true.
+        /// Message that the API servers log when `expression` is not true.
         message: Value<String> = optional(),
     }
 }
 
 model! {
-    /// What has to be true of a user.
+    /// A rule for the mapped user.
     pub(crate) struct UserRuleModel {
-        /// Expression in CEL that must be true, such as `!user.username.startsWith('root')`.
+        /// CEL expression that must be true, such as `!user.username.startsWith('root')`.
         expression: Value<String> = required().check(not_empty()),
-        /// What API servers log when it is not true.
+        /// Message that the API servers log when `expression` is not true.
         message: Value<String> = optional(),
     }
 }
@@ -130,7 +130,8 @@ fn is_issuer(text: &str) -> bool {
     text.parse::<Issuer>().is_ok()
 }
 
-/// What is plainly meant to give such a name. Whatever else gives one, the API server refuses the token.
+/// Returns false for an expression that is empty or obviously yields a `system:` name. In less obvious cases the API server rejects the
+/// token.
 fn is_harmless(expression: &str) -> bool {
     let start = expression.trim_start();
     let is_reserved = start.starts_with("'system:") || start.starts_with("\"system:");
@@ -138,27 +139,28 @@ fn is_harmless(expression: &str) -> bool {
 }
 
 fn non_empty_texts() -> Check {
-    Check::new("one or more texts, none of them empty", |it| {
+    Check::new("one or more non-empty strings", |value| {
         let is_set = |it: &Datum| it.as_str() != Some("");
-        it.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_set))
+        value.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_set))
     })
 }
 
-/// What is written of issuers, all of which is known.
+/// Converts the configured issuers, and adds their errors to `errors`. All values must be known.
 pub(super) fn issuers(model: &Value<AuthenticationModel>, errors: &mut Diagnostics) -> Vec<Jwt> {
     let written = model.known().and_then(|it| it.jwt.known());
     let refuses_admin_group = model.known().is_some_and(|it| it.refuse_admin_group.or_default());
     let mut found: Vec<Jwt> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
         let at = issuer_path(index);
-        // Otherwise something is reported already.
+        // The error of an invalid issuer has already been reported.
         let Some(jwt) = issuer(it, refuses_admin_group, &at, errors) else { continue };
         if found.iter().any(|other| other.issuer == jwt.issuer) {
             let why = format!(
-                "{} is the issuer of an earlier element too: put what both have into one element.",
+                "The issuer {} appears more than once in `authentication.jwt`. Merge the entries into one.",
                 jwt.issuer
             );
-            errors.push(refused(WHAT, Some(at.attribute("issuer").attribute("url")), why));
+            let at = at.attribute("issuer").attribute("url");
+            errors.push(refused("Duplicate OIDC issuer", Some(at), why));
         }
         found.push(jwt);
     }
@@ -223,16 +225,16 @@ fn mapping(model: &MappingModel, at: Path, errors: &mut Diagnostics) -> Option<M
         }
         (None, None, Some(expression)) => return Some(Mapping::Expression(expression.clone())),
         (Some(_), None, None) => {
-            "It has no `prefix`: write one that distinguishes its names from others, such as `oidc:`, or `\"\"` for none."
+            "The mapping has a `claim` but no `prefix`. Set a prefix that distinguishes this issuer's names from others, such as `oidc:`, or `\"\"` for no prefix."
         }
         (None, _, None) => {
-            "It has no `claim`: name one, such as `email`, or write an `expression`."
+            "The mapping has no `claim`. Set `claim`, for example to `email`, or set `expression`."
         }
         (_, _, Some(_)) => {
-            "It has an `expression`: remove `claim` and `prefix`, or the expression."
+            "The mapping combines `expression` with `claim` or `prefix`. Remove either `expression`, or `claim` and `prefix`."
         }
     };
-    errors.push(refused(WHAT, Some(at), why));
+    errors.push(refused("Invalid claim mapping", Some(at), why));
     None
 }
 
@@ -241,8 +243,8 @@ fn uid(model: &UidModel, at: Path, errors: &mut Diagnostics) -> Option<Mapping> 
         (Some(claim), None) => Some(Mapping::Claim { claim: claim.clone(), prefix: None }),
         (None, Some(expression)) => Some(Mapping::Expression(expression.clone())),
         _ => {
-            let why = "It needs either `claim` or `expression`: set one of them.";
-            errors.push(refused(WHAT, Some(at), why));
+            let why = "`uid` needs either `claim` or `expression`. Set exactly one of them.";
+            errors.push(refused("Invalid claim mapping", Some(at), why));
             None
         }
     }
@@ -258,14 +260,14 @@ fn claim_rule(model: &ClaimRuleModel, at: Path, errors: &mut Diagnostics) -> Opt
             Some(ClaimRule::Expression(rule(expression, message)))
         }
         _ => {
-            let why = "A rule has either `claim` and `required_value`, or `expression` and `message`: make two rules of it.";
-            errors.push(refused(WHAT, Some(at), why));
+            let why = "A rule must have either `claim` and `required_value`, or `expression` and `message`. To use both, write two rules.";
+            errors.push(refused("Invalid claim validation rule", Some(at), why));
             None
         }
     }
 }
 
-/// Warns of each issuer whose tokens can claim the group of administrators, if the plan creates or changes `authentication`.
+/// Warns about each issuer whose tokens can claim the administrators' group, if the plan creates or changes `authentication`.
 pub(super) fn admin_group_warnings(
     prior: Option<&Value<AuthenticationModel>>,
     planned: &Value<AuthenticationModel>,
@@ -291,15 +293,15 @@ pub(super) fn admin_group_warnings(
     issuers.into_iter().flatten().enumerate().filter_map(warning).collect()
 }
 
-/// Refuses the issuer at this place of the list, if there is one: its CAs have expired since then.
+/// Refuses an issuer whose CA certificates have all expired. `expired` is its index and the time of the last expiry.
 pub(super) fn check_expiry(expired: Option<(usize, OffsetDateTime)>) -> Result<(), Unresolved> {
     let Some((index, since)) = expired else { return Ok(()) };
     let at = issuer_path(index).attribute("issuer").attribute("certificate_authority");
     let why = format!(
-        "Its certificates have expired, the last one on {}: no API server would trust the issuer. Nothing was changed. Set it to the present CA of the issuer.",
+        "All certificates in `certificate_authority` have expired, the last one on {}, so no API server would trust the issuer. Nothing was changed. Set `certificate_authority` to the issuer's current CA.",
         since.date()
     );
-    Err(Unresolved::Invalid(refused(WHAT, Some(at), why)))
+    Err(Unresolved::Invalid(refused("The CA of an OIDC issuer has expired", Some(at), why)))
 }
 
 /// Returns a warning for each issuer whose discovery document names another issuer.

@@ -1,7 +1,7 @@
 //! Checks of the YAML documents in a configuration: the audit policy, admission plugin configurations and webhook
 //! kubeconfigs. A stored state is not checked, so that it can always be refreshed and destroyed.
 
-use planner::kubernetes::{check_audit_policy, check_kubeconfig, check_plugin_configuration};
+use planner::control_plane::{check_audit_policy, check_kubeconfig, check_plugin_configuration};
 use planner::yaml;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;

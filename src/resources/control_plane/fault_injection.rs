@@ -1,7 +1,7 @@
-//! The operations of a control plane [with faults](Scenario): never are two API servers away by our own hand, no version is
-//! two minors from another, and no keys are made in addition to those that wrote what is in etcd.
+//! Control plane operations under [injected faults](Scenario). The provider must never stop two API servers at once, let versions differ
+//! by two minor releases, or generate new keys when etcd already has data.
 
-mod cas;
+mod ca_rotation;
 mod foreign;
 mod issuers;
 mod network;
@@ -20,27 +20,27 @@ use testkit::hosts::{Failure, FakeHost};
 use tfplugin::api::erase_resource;
 
 use super::ControlPlane;
-use crate::actions::kubernetes::fake::{ETCD, Machines, Programs, make_etcd};
-use crate::resources::fake_engine::{self, Fixture, Terraform, scenarios};
-use crate::resources::host_resource::OnHosts;
+use crate::actions::control_plane::fake::{ETCD, Machines, Programs, make_etcd};
+use crate::shared::host_resource::OnHosts;
+use crate::tests::fake_engine::{self, Fixture, Terraform, scenarios};
 
-/// How the provider reaches the nodes.
+/// The addresses at which the provider reaches the nodes.
 const HOSTS: [&str; 5] = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5"];
 
-/// Versions of Kubernetes that can be had.
+/// The Kubernetes versions that are available for download.
 const VERSIONS: [&str; 3] = ["1.34.4", "1.34.5", "1.35.4"];
 
-/// The CA of etcd, and the one that it gets when it is made again.
+/// The first etcd CA, and the CA after etcd is recreated.
 static CAS: LazyLock<[String; 2]> = LazyLock::new(|| {
     let host = FakeHost::new(ETCD);
     [(); 2].map(|()| make_etcd(&host))
 });
 
-/// Of [`RECIPIENT`].
+/// The private key of [`RECIPIENT`].
 const IDENTITY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
-/// The keys of a control plane of which nothing else is left.
+/// The recovery bundle of a control plane whose nodes are all lost.
 static BUNDLE: LazyLock<String> = LazyLock::new(|| {
     let host = FakeHost::new("gone");
     let mut files = Vec::new();
@@ -70,8 +70,8 @@ static FIXTURE: Fixture<Programs> = Fixture {
     id: "prod@192.0.2.1",
     plain: without_secrets,
     outside_hosts: |it| it.programs().processes(),
-    // At the end no node is to serve.
-    may_end_so: |it| it.contains(" stops while "),
+    // A destroy stops all API servers, so this violation is expected at the end.
+    is_allowed_at_destroy: |it| it.contains(" stops while "),
 };
 
 pub(super) fn new_engine() -> Terraform {
@@ -85,7 +85,7 @@ pub(super) fn new_engine() -> Terraform {
     Terraform::new(erase_resource(OnHosts(ControlPlane)), provider)
 }
 
-/// The key of Secrets is another one in each run: 32 bytes in base64.
+/// Removes encryption keys (32 bytes in base64) from a line, because they differ in each run.
 fn without_secrets(line: &str) -> String {
     let is_sign = |it: char| it.is_ascii_alphanumeric() || it == '+' || it == '/';
     let mut plain = String::new();
@@ -97,7 +97,7 @@ fn without_secrets(line: &str) -> String {
     plain
 }
 
-/// A spec for nodes as in "a1 b2 c3": the key and its host.
+/// Returns a configuration. `nodes` has the form "a1 b2 c3": each node's name, followed by the number of its host.
 fn spec(nodes: &str, more: &Json) -> Json {
     let node = |it: &str| {
         let (key, host) = it.split_at(1);
@@ -115,7 +115,7 @@ fn spec(nodes: &str, more: &Json) -> Json {
     spec
 }
 
-/// The etcd cluster after so many restores, with a CA of its own each time.
+/// Returns the `etcd` attribute after `generation` restores. Each generation has its own CA.
 fn etcd(generation: usize) -> Json {
     json!({
         "id": "7", "name": "store", "ca_certificate": CAS[generation],
@@ -132,12 +132,12 @@ fn scenario(before: &[Json], last: Json) -> Scenario {
     Scenario::new(&FIXTURE, before, last)
 }
 
-/// Of three nodes, something of which changes.
+/// Returns a scenario that applies the attributes in `more` to three existing nodes.
 fn change(more: &Json) -> Scenario {
     scenario(&[plain("a1 b2 c3")], spec("a1 b2 c3", more))
 }
 
-/// Of three nodes that are as specified, until something happens to them.
+/// Returns a scenario in which `event` happens to three nodes, and the unchanged configuration is applied again.
 fn event(event: fn(&Machines)) -> Scenario {
     Scenario { event, ..change(&json!({})) }
 }
@@ -172,7 +172,7 @@ scenarios! {
             scenario(&[plain("a1 b2")], spec("a1 b2", &json!({"rotations": {"encryption_key": 2}})));
     }
     repairs_nodes {
-        // No client trusts any API server any more, and no API server is trusted by etcd.
+        // The certificates of every API server and scheduler have expired, so no client trusts any API server.
         renews_expired_certificates = {
             let expire = |it: &Machines| {
                 for address in HOSTS.iter().take(3) {
@@ -197,7 +197,7 @@ scenarios! {
             event(|it| it.host(HOSTS[0]).crash("kube-apiserver-prod.service"));
         repairs_edited_files =
             event(|it| it.host(HOSTS[1]).edit("/etc/kubernetes-prod/audit-policy.yaml", b"# mine"));
-        // etcd was restored with another CA: no process continues with what it knew before.
+        // etcd was restored with another CA, so every component must restart.
         restarts_for_other_etcd = {
             let event = |it: &Machines| drop(make_etcd(it.host(ETCD)));
             Scenario { event, ..change(&json!({"etcd": etcd(1)})) }
@@ -229,7 +229,7 @@ scenarios! {
             let more = json!({"recovery_recipients": [RECIPIENT]});
             scenario(&[spec("a1 b2", &more)], spec("a1 b2 c3", &more))
         };
-        // One was built again from its image, another has lost its keys alone, and on the third a part of them is left.
+        // Two nodes have lost all their files, and the third has lost one key.
         recreates_nodes_without_keys = {
             let event = |it: &Machines| {
                 for address in HOSTS.iter().take(3) {
@@ -258,13 +258,13 @@ scenarios! {
     }
 }
 
-/// A spec for three nodes whose keys can be brought back.
+/// Returns a configuration of three nodes with a recovery recipient and this `recover_from`.
 fn with_bundle(recover_from: &Json) -> Json {
     let more = json!({"recovery_recipients": [RECIPIENT], "recover_from": recover_from});
     spec("a1 b2 c3", &more)
 }
 
-/// What is left of the first time stays where it was put.
+/// The second recovery must not overwrite the files that the first one moved aside.
 #[tokio::test(start_paused = true)]
 async fn recovers_lost_keys_twice() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -276,7 +276,7 @@ async fn recovers_lost_keys_twice() {
             machines.host(address).wipe("/etc/kubernetes-prod/pki/sa.key");
         }
         engine.apply(&machines, Some(&spec)).await.unwrap();
-        assert!(engine.is_content(&machines, Some(&spec)).await);
+        assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
         let on_disk = |it: &String| it.contains("/etc/kubernetes-prod.aside-");
         let rests: BTreeSet<_> =
             machines.host(HOSTS[0]).contents().into_iter().filter(on_disk).collect();
@@ -285,7 +285,7 @@ async fn recovers_lost_keys_twice() {
     }
 }
 
-/// An apply that stopped on its way, and no user has edited anything.
+/// Files that an interrupted apply wrote must not be reported as manual edits.
 #[tokio::test(start_paused = true)]
 async fn ignores_own_interrupted_writes() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -297,12 +297,15 @@ async fn ignores_own_interrupted_writes() {
     let change = other.changes().iter().position(is_it).unwrap();
     machines.fails_after(change, Failure::Refused("no space left on device".to_owned()));
     engine.apply(&machines, Some(&last)).await.unwrap_err();
-    assert!(!engine.is_content(&machines, Some(&last)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&last)).await);
     let state = engine.stored.unwrap().state;
     let drift = state.entries().into_iter().flatten().find(|it| it.0 == "drift");
     let drift = format!("{drift:?}");
-    // The leader, on the first host, would have come last.
-    assert!(drift.contains("b: kube-apiserver-prod.service was given settings that"), "{drift}");
+    // The leader is on the first host and would have been restarted last.
+    assert!(
+        drift.contains("b: kube-apiserver-prod.service has settings from an unfinished apply"),
+        "{drift}"
+    );
     assert!(!drift.contains("was edited"), "{drift}");
 }
 
@@ -311,9 +314,9 @@ async fn restores_deleted_binding() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
     let spec = plain("a1");
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
     machines.delete_binding();
-    assert!(!engine.is_content(&machines, Some(&spec)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&spec)).await);
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
 }

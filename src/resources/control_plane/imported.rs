@@ -1,4 +1,4 @@
-//! A control plane whose state was lost: what its hosts remember.
+//! Completion of an imported state with values from the hosts.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, complete};
 use crate::actions::ca_rotation::Rotation;
-use crate::actions::kubernetes::HostObservation;
+use crate::actions::control_plane::HostObservation;
 
-/// What only the hosts know, where an import could not determine it.
+/// Copies the CA certificates and the signing request from the hosts into the state, because an import cannot determine them.
 pub(super) fn learn(
     state: &mut ControlPlaneModel,
     observations: &BTreeMap<String, HostObservation>,
@@ -34,7 +34,7 @@ mod tests {
 
     use super::*;
     use crate::resources::control_plane::{ControlPlane, spec, tests};
-    use crate::resources::planned::imported;
+    use crate::tests::plans::imported;
 
     #[test]
     fn defaults_attributes_of_old_record() {
@@ -45,7 +45,7 @@ mod tests {
         });
         let state = imported::<ControlPlane>("prod@192.0.2.1", &applied).unwrap();
         assert_eq!((&state.port, &state.ca_certificate), (&6443.into(), &Value::Null));
-        // An import leaves nothing unknown; the first read after it looks for the bundle.
+        // An import leaves nothing unknown. The first refresh afterwards reads the bundle.
         assert_eq!(state.recovery_bundle, Value::Null);
         assert_eq!(state.etcd.known().unwrap().generation, 3.into());
         assert_eq!(state.api_servers.known().unwrap()["a"], "192.0.2.1:6443".into());

@@ -1,11 +1,11 @@
-//! One run over the hosts of a control plane, and what is kept of it.
+//! The `HostResource` implementation of the control plane: plan, run and state updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::kubernetes::{Facts, Node, Observed, Refusal, Settings, Warning, warnings};
+use planner::control_plane::{Facts, Node, Observed, Refusal, Settings, Warning, warnings};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -19,43 +19,45 @@ use super::{
     shared_ca, spec, webhooks,
 };
 use crate::actions::ca_rotation::converge_with_rotation;
-use crate::actions::health::Layer;
-use crate::actions::kubernetes::{
+use crate::actions::control_plane::{
     ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
+use crate::actions::health::Layer;
 use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped};
-use crate::resources::cas::Known;
-use crate::resources::certificates::certificate_spec;
-use crate::resources::fleet::{HostSet, Ready, as_one};
-use crate::resources::health::Refreshed;
-use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, is_edited, join,
-    known, lacks_hosts, left_behind, too_short, unknown, with_recorded,
+use crate::provider::{Client, Unresolved};
+use crate::shared::ca_settings::Known;
+use crate::shared::certificates::certificate_spec;
+use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
+use crate::shared::health::Refreshed;
+use crate::shared::host_resource::{
+    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
+    differs_only_in_transport, is_edited, join, known, stopped_by_unreachable_hosts,
+    uncleaned_host_warnings, unknown, with_recorded,
 };
-use crate::resources::hosts::{HostConfig, check_connections};
-use crate::resources::network::check_network;
-use crate::resources::programs::{forgeable, programs};
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::recorded::applied;
-use crate::resources::{control_plane_access, etcd_access};
+use crate::shared::hosts::{HostConfig, check_connections};
+use crate::shared::network::check_network;
+use crate::shared::programs::{programs, warn_of_unverified_download};
+use crate::shared::recorded_config::applied;
+use crate::shared::{control_plane_access, etcd_access};
 
-/// The end of a run.
-type RunResult = End<ControlPlane>;
+/// The result of a run.
+type RunResult = ResultOf<ControlPlane>;
 
 impl HostResource for ControlPlane {
     const NAME: &'static str = "ha_control_plane";
     const KIND: &'static str = KIND;
-    const WHAT: &'static str = "control plane";
-    const REMAINS: &'static str = "the units `kube-apiserver-<name>`, `kube-controller-manager-<name>` and `kube-scheduler-<name>`, /etc/kubernetes-<name> and the records of the control plane in /var/lib/ha-agent/records on each host, and what lies below `etcd_prefix` in etcd";
-    const LOSS: Option<&'static str> = Some("the API would be gone for all who use it");
-    const LEAVING: Kind = Kind::MoveAside;
+    const DISPLAY_NAME: &'static str = "control plane";
+    const CREATE_LEFTOVERS: &'static str = "the units `kube-apiserver-<name>`, `kube-controller-manager-<name>` and `kube-scheduler-<name>`, /etc/kubernetes-<name> and the records of the control plane in /var/lib/ha-agent/records on each host, and the keys below `etcd_prefix` in etcd";
+    const DESTROY_CONSEQUENCE: Option<&'static str> =
+        Some("all clients would lose the Kubernetes API");
+    const REMOVAL_KIND: Kind = Kind::MoveAside;
     type Model = ControlPlaneModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
     /// The hosts of the etcd cluster.
-    type More = Fleet;
+    type Extra = Fleet;
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -76,7 +78,7 @@ impl HostResource for ControlPlane {
     }
 
     fn with_recorded(from: &ControlPlaneModel, mut of: ControlPlaneModel) -> ControlPlaneModel {
-        // A change of how the hosts of etcd are reached is only recorded. A change of its members has to be applied first.
+        // New connection settings for the etcd hosts are only recorded. A change of the etcd members must be applied first.
         if let (Value::Known(now), Value::Known(etcd)) = (&from.etcd, &mut of.etcd)
             && now.endpoints == etcd.endpoints
         {
@@ -85,7 +87,7 @@ impl HostResource for ControlPlane {
         with_recorded(from, of)
     }
 
-    fn complete(model: &mut ControlPlaneModel) {
+    fn fill_computed(model: &mut ControlPlaneModel) {
         complete(model);
     }
 
@@ -125,16 +127,21 @@ impl HostResource for ControlPlane {
         found.extend(prior.map(|it| check_change(it, planned)).unwrap_or_default());
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
-        found.extend(too_short::<Self>(prior, &planned.timeouts));
+        found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         let version = prior.map(|it| &it.version);
-        found.extend(forgeable(client, Project::Kubernetes, version, &planned.version));
+        found.extend(warn_of_unverified_download(
+            client,
+            Project::Kubernetes,
+            version,
+            &planned.version,
+        ));
         found.extend(options::check(planned));
         found.extend(shared_ca::check(prior, planned, is_lost));
         let login = prior.map(|it| &it.authentication);
         found.extend(authentication::admin_group_warnings(login, &planned.authentication));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
+                change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
                 let early = step_plan::early(prior, planned).map(Refusal::Version);
                 found.extend(early.iter().map(spec::explain));
                 return found;
@@ -153,7 +160,7 @@ impl HostResource for ControlPlane {
         let refusal = step_plan.refusal.iter();
         found.extend(refusal.map(|it| spec::explain_early(it, is_protected)));
         if is_edited(prior, planned) {
-            found.extend(as_one(
+            found.extend(combined_warning(
                 "Reduced fault tolerance of the control plane",
                 warnings(&desired, &step_plan.observed),
             ));
@@ -161,12 +168,14 @@ impl HostResource for ControlPlane {
         }
         change.private.approved = step_plan.approved;
         cas.approve(&mut change.private.approved);
-        change.steps = step_plan.steps.iter().map(ToString::to_string).chain(cas.steps()).collect();
+        change.steps =
+            step_plan::describe(prior, planned, &desired, &step_plan.observed, &step_plan.steps);
+        change.steps.extend(cas.steps());
         change.steps.extend(step_plan::retired_cas(prior, planned));
         found
     }
 
-    fn layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {
+    fn health_layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {
         let (access, _) =
             control_plane_access::open(&state.access, &Path::root("access"), client).ok()?;
         (!access.ca.is_empty()).then_some(Layer::ControlPlane(access))
@@ -174,20 +183,20 @@ impl HostResource for ControlPlane {
 
     async fn observe(
         fleet: &Fleet,
-        ready: Work<Self>,
+        inputs: InputsOf<Self>,
         state: &mut ControlPlaneModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        refresh(fleet, ready, state, private).await
+        refresh(fleet, inputs, state, private).await
     }
 
-    fn ready(
+    fn resolve(
         client: &Client,
         wanted: &ControlPlaneModel,
         prior: Option<&ControlPlaneModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<Ready<RunConfig, HostLayout, Fleet>, Unresolved> {
+    ) -> Result<RunInputs<RunConfig, HostLayout, Fleet>, Unresolved> {
         let desired = known::<Self, _>(spec::desired(wanted))?;
         let is_new = prior.is_none() && wanted.id.known().is_none();
         let is_stored = prior.is_none() && !is_new;
@@ -210,7 +219,7 @@ impl HostResource for ControlPlane {
                 Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
-        // With other settings, no member that was seen before runs the spec.
+        // If a node's settings change, its last observed settings are no longer current.
         let before = prior.and_then(spec::desired).and_then(Result::ok);
         let is_same = |key: &str| {
             let is_alike = |key| before.as_ref().is_some_and(|it| is_alike(it, &desired, &key));
@@ -246,18 +255,19 @@ impl HostResource for ControlPlane {
         };
         for (key, layout) in &layouts {
             run_config.check_certificates(layout.placement).map_err(|err| {
-                let error = Diagnostic::error(format!("{key} cannot have certificates"), &err);
+                let error =
+                    Diagnostic::error(format!("Invalid certificate settings for node {key}"), &err);
                 Unresolved::Invalid(error.at(Path::root("certificates")))
             })?;
         }
-        // What was valid when it was applied stands in the way of no repair.
+        // Check the expiry only if `authentication` changes, so that a CA which has expired since does not block a repair.
         if is_new || prior.is_some_and(|it| it.authentication != wanted.authentication) {
             authentication::check_expiry(run_config.expired_issuer())?;
         }
-        Ok(Ready { run_config, layouts, targets, locations, more: etcd })
+        Ok(RunInputs { run_config, layouts, targets, locations, extra: etcd })
     }
 
-    fn own(run_config: &RunConfig) -> &OwnedResource {
+    fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
     }
 
@@ -269,27 +279,27 @@ impl HostResource for ControlPlane {
         private.approved.clone()
     }
 
-    async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, more: mut etcd, leaves, awaited, run, .. } = job;
-        let (leaves, desired) = (leaves.is_some(), run_config.desired.clone());
+    async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
+        let Job { run_config, layouts, extra: mut etcd, destroyed, awaited, run, .. } = job;
+        let (destroyed, desired) = (destroyed.is_some(), run_config.desired.clone());
         let mut network = None;
-        if !leaves {
+        if !destroyed {
             let offered = async |key: String, _| Ok(needs(&layouts[&key]));
             fleet.preflight(awaited, offered).await?;
             let needs = network_needs(&run_config);
             let of = (&run_config.own, &layouts);
             network = check_network(fleet, &needs, of, awaited).await?;
         }
-        let mut world = World::new(fleet, &mut etcd, run_config, layouts, leaves);
+        let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed);
         let mut converged = converge_with_rotation(&mut world, run).await;
-        if converged.stopped.is_none() && !leaves {
+        if converged.stopped.is_none() && !destroyed {
             converged.stopped = world.remove_retired_cas(run).await;
         }
-        let reported = converged.observed.iter().filter(|_| !leaves);
+        let reported = converged.observed.iter().filter(|_| !destroyed);
         let reported = reported.flat_map(|it| warnings(&desired, it));
-        // The plan has reported the others.
+        // The plan has already shown the warnings that follow from the configuration.
         let reported = reported.filter(|it| !it.is_planned());
-        let reported = as_one("The control plane needs attention", reported);
+        let reported = combined_warning("Some control plane hosts are unreachable", reported);
         let warnings = network.into_iter().chain(reported).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
@@ -324,7 +334,7 @@ impl HostResource for ControlPlane {
         let begun = private.begun.parts::<NodeModel>();
         let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
         private.host_key_pins.retain(hosts);
-        // A host that a node had is of interest until the run has come to its end.
+        // Keep the entry of a node's former host until a run has completed.
         let is_over = run_result.stopped.is_none();
         let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
         private.bare.retain(|it| all().any(|(key, _)| key == it));
@@ -333,7 +343,7 @@ impl HostResource for ControlPlane {
         private
     }
 
-    fn joined(
+    fn update_hosts(
         state: &mut ControlPlaneModel,
         planned: &ControlPlaneModel,
         observed: Option<&Observed>,
@@ -354,27 +364,33 @@ impl HostResource for ControlPlane {
         }
     }
 
-    fn lacks_hosts(run_result: &RunResult, before: &ControlPlaneModel) -> bool {
+    fn stopped_by_unreachable_hosts(run_result: &RunResult, before: &ControlPlaneModel) -> bool {
         let is_want =
             |it: &Refusal| matches!(it, Refusal::StateUnknown(_) | Refusal::Unreachable(_));
-        lacks_hosts::<Self, _>(run_result, before, is_want, HostObservation::is_blank)
+        stopped_by_unreachable_hosts::<Self, _>(
+            run_result,
+            before,
+            is_want,
+            HostObservation::is_blank,
+        )
     }
 
-    fn found_on(stopped: &Stopped) -> Option<&str> {
+    fn existing_host(stopped: &Stopped) -> Option<&str> {
         let Refusal::Foreign { name, .. } = stopped.refusal()? else { return None };
         Some(name.as_str())
     }
 
-    fn left(state: &ControlPlaneModel, observed: Option<&Observed>) -> Diagnostics {
+    fn destroy_warnings(state: &ControlPlaneModel, observed: Option<&Observed>) -> Diagnostics {
         let nodes = observed.into_iter().flat_map(|it| &it.nodes);
         let lost = nodes.filter(|it| it.1.seen().is_none());
         let mut reported: Diagnostics =
-            left_behind::<Self>(lost.map(|it| Warning::LeftBehind(it.0.clone()))).collect();
+            uncleaned_host_warnings::<Self>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
+                .collect();
         if state.on_destroy.known().is_none_or(|it| it != "purge") {
             let (name, id) = (state.name.or_default(), state.id.or_default());
             let prefix = state.etcd_prefix.or_default();
             let detail = format!(
-                "On each host they are next to /etc/kubernetes-{name}, with `.aside-{id}`. The objects are in etcd below {prefix}; without these keys Secrets among them cannot be read."
+                "On each host, /etc/kubernetes-{name} was renamed with the suffix `.aside-{id}`. The Kubernetes objects remain in etcd below {prefix}. The Secrets among them cannot be read without these keys."
             );
             reported.push(Diagnostic::warning("The keys of the control plane were kept", detail));
         }

@@ -1,10 +1,10 @@
-//! What is written about a control plane.
+//! The schema of `ha_control_plane`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use planner::kubernetes::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
+use planner::control_plane::{AuditPolicy, CaKind, Domain, Endpoint, Issuer, Prefix, Version};
 use planner::name::{ClusterName, Name};
 use planner::pki::rotation::MAIN;
 use tfplugin::diagnostics::Diagnostic;
@@ -16,186 +16,187 @@ use super::authentication::AuthenticationModel;
 use super::rotations::{KmsModel, RotationsModel};
 use super::serving::ServingCertificateModel;
 use super::webhooks::{AdmissionModel, AuditWebhookModel, AuthorizationModel};
-use crate::resources::cas::{self, CaModel, Cas, generation};
-use crate::resources::certificates::CertificatesModel;
-use crate::resources::checks::{between_of, document_size};
-use crate::resources::control_plane_access::{
-    ControlPlaneAccessHostModel, ControlPlaneAccessModel,
-};
-use crate::resources::etcd_access::EtcdAccessModel;
-use crate::resources::host::HostModel;
-use crate::resources::hosts::written_address;
+use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
+use crate::shared::certificates::CertificatesModel;
+use crate::shared::checks::{between_of, document_size};
+use crate::shared::control_plane_access::{ControlPlaneAccessHostModel, ControlPlaneAccessModel};
+use crate::shared::etcd_access::EtcdAccessModel;
+use crate::shared::host::HostModel;
+use crate::shared::hosts::written_address;
 
 const EVERYTHING: &str = "all three components";
 const API_SERVER: &str = "API server";
-const APPENDED: &str = "a range of the other family can be appended, for which components restart; any other change is refused";
+const APPENDED: &str = "appending a range of the other address family restarts components; any other change is refused";
 
 model! {
-    /// A Kubernetes control plane on hosts that exist already: API server, controller manager and scheduler on each node, with an
-    /// external etcd cluster. It is created, scaled, reconfigured and upgraded one node at a time, and an API server serves during
-    /// each step. A control plane of one node pauses while it restarts.
+    /// A Kubernetes control plane on existing hosts: an API server, a controller manager and a scheduler on each node, with an external
+    /// etcd cluster. It is created, scaled, reconfigured and upgraded one node at a time, so an API server is available during each
+    /// step. A control plane with a single node is unavailable while that node restarts.
     ///
-    /// The keys of CAs, service accounts and Secrets are only on the nodes, the same on all of them. They are lost with the last
-    /// node, and without them no snapshot of etcd can be read. With `recovery_recipients` there is a bundle that restores them: keep
-    /// a copy of it, and the private key that opens it, away from the nodes and the state.
+    /// The keys for the CAs, service accounts and Secrets exist only on the nodes, and are the same on all of them. They are lost with
+    /// the last node, and without them no etcd snapshot can be read. Set `recovery_recipients` to get a bundle that restores the keys.
+    /// Keep a copy of the bundle, and the private key that decrypts it, separately from the nodes and the state.
     ///
-    /// Controller manager and scheduler talk to the API server of their own node. Webhooks and aggregated APIs in
-    /// pods are reached once these hosts are in an `ha_node_pool`.
+    /// The controller manager and the scheduler connect to the API server of their own node. The API servers can reach webhooks and
+    /// aggregated APIs in pods once these hosts are also in an `ha_node_pool`.
     ///
-    /// A create that stops partway is not recorded; what was done is noted on the hosts, and an apply continues from there.
+    /// An interrupted create is not saved in the state. Its progress is recorded on the hosts, and the next apply resumes it.
     pub(crate) struct ControlPlaneModel {
-        /// Assigned at create, and kept on the hosts.
+        /// ID of the control plane. It is assigned at creation and stored on the hosts.
         id: Value<String> = computed(),
-        /// Part of the units `kube-apiserver-<name>`, `kube-controller-manager-<name>` and `kube-scheduler-<name>` and of
-        /// paths: lower-case letters, digits and `-`.
-        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, none at the ends", |it| it.parse::<ClusterName>().is_ok())),
-        /// Version of Kubernetes, from 1.34 on. One minor at a time, and never lower.
+        /// Name of the control plane: lower-case letters, digits and `-`. It is used in paths and in the units `kube-apiserver-<name>`,
+        /// `kube-controller-manager-<name>` and `kube-scheduler-<name>`.
+        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
+        /// Kubernetes version, 1.34 or later. Upgrade by one minor version at a time. Downgrades are refused.
         version: Value<String> = required().restarts(EVERYTHING).check(text("a version such as `1.34.4`", |it| it.parse::<Version>().is_ok())),
-        /// Where clients find the control plane: `host:port`, a literal. Its host is a name in the certificates of the API
-        /// servers; it need not resolve while this resource is applied.
+        /// Address at which clients reach the control plane, as a literal `host:port`. The host is added to the certificates of the API
+        /// servers. It does not need to resolve while this resource is applied.
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
         /// The etcd cluster: `access` of an `ha_etcd_cluster`. A cluster with another `id` and another CA is accepted only if it
         /// was restored from a snapshot.
-        etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server when endpoints change, and everything when the generation does"),
-        /// Prefix of all keys in etcd. A create is refused if there are objects below it for which no host has the encryption keys.
+        etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server if the endpoints change, and all components if the generation changes"),
+        /// Prefix of all keys in etcd. A create is refused if etcd has objects below the prefix and no host has their encryption keys.
         etcd_prefix: Value<String> = optional().default("/registry").refuses_change().check(text("a path of letters, digits, `-`, `_`, `.` and `/`, such as `/registry`", |it| it.parse::<Prefix>().is_ok())),
-        /// Nodes by a stable name. May be added, removed and replaced in place.
+        /// Nodes, each under a stable name. Nodes can be added, removed and replaced in place.
         nodes: Value<BTreeMap<String, NodeModel>> = required().changes("nodes join and leave in place, one at a time"),
         /// Port of the API servers, bound to the address of each node.
         port: Value<u16> = optional().default(6443).refuses_change(),
-        /// Addresses of services: one range, or one of each family. They overlap neither `pod_cidrs` nor the nodes.
+        /// Address ranges for services: one range, or one IPv4 and one IPv6 range. They must not overlap `pod_cidrs` or node addresses.
         service_cidrs: Value<Vec<String>> = optional().default(texts(&["10.96.0.0/12"])).changes(APPENDED),
-        /// Addresses of pods: one range, or one of each family.
+        /// Address ranges for pods: one range, or one IPv4 and one IPv6 range.
         pod_cidrs: Value<Vec<String>> = optional().default(texts(&["10.244.0.0/16"])).changes(APPENDED),
-        /// Domain of services.
+        /// DNS domain of services.
         cluster_domain: Value<String> = optional().default("cluster.local").refuses_change().check(text("labels of lower-case letters, digits and `-`, such as `cluster.local`", |it| it.parse::<Domain>().is_ok())),
-        /// Issuer of the tokens of service accounts. Default: `https://kubernetes.default.svc.<cluster_domain>`.
+        /// Issuer of service account tokens. Default: `https://kubernetes.default.svc.<cluster_domain>`.
         service_account_issuer: Value<String> = optional().refuses_change().check(text("a URL that begins with `https://`, without spaces and quotes", |it| it.parse::<Issuer>().is_ok())),
-        /// More for the API servers.
+        /// Additional arguments and environment variables for the API servers.
         api_server: Value<ComponentModel> = optional().default(Datum::Map(BTreeMap::new())).restarts(API_SERVER),
-        /// More for the controller managers.
+        /// Additional arguments and environment variables for the controller managers.
         controller_manager: Value<ComponentModel> = optional().default(Datum::Map(BTreeMap::new())).restarts("controller manager"),
-        /// More for the schedulers.
+        /// Additional arguments and environment variables for the schedulers.
         scheduler: Value<ComponentModel> = optional().default(Datum::Map(BTreeMap::new())).restarts("scheduler"),
         /// Feature gates of all components, by name.
         feature_gates: Value<BTreeMap<String, bool>> = optional().default(Datum::Map(BTreeMap::new())).restarts(EVERYTHING),
-        /// Admission plugins in addition to those that are on.
+        /// Admission plugins to enable in addition to the default ones.
         enable_admission_plugins: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).restarts(API_SERVER),
-        /// Admission plugins that are switched off.
+        /// Admission plugins to disable.
         disable_admission_plugins: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).restarts(API_SERVER),
-        /// Whether requests are logged, to `/var/log/kubernetes-<name>/audit.log` of the node that has served them.
+        /// Enables the audit log. Each node logs the requests that it serves to `/var/log/kubernetes-<name>/audit.log`.
         audit_log: Value<bool> = optional().default(true).restarts(API_SERVER),
-        /// What is logged, and how much is kept.
+        /// Audit policy, log retention and audit webhook.
         audit: Value<AuditModel> = optional().default(Datum::Map(BTreeMap::new())).restarts(API_SERVER),
-        /// How Secrets are encrypted in etcd: `secretbox` with a key that the nodes keep, `kms` by the plugin in `kms`, or `none`.
-        encryption_at_rest: Value<String> = optional().default("secretbox").changes("between `secretbox` and `kms` all Secrets are encrypted again; from or to `none` it is refused").check(one_of(&["secretbox", "none", "kms"])),
-        /// A plugin of KMS v2 that you run on each node. It decrypts Secrets, and encrypts them with `encryption_at_rest = "kms"`.
+        /// Encryption of Secrets in etcd: `secretbox` uses a key on the nodes, `kms` uses the plugin in `kms`, and `none` disables it.
+        encryption_at_rest: Value<String> = optional().default("secretbox").changes("switching between `secretbox` and `kms` re-encrypts all Secrets; switching from or to `none` is refused").check(one_of(&["secretbox", "none", "kms"])),
+        /// A KMS v2 plugin that you run on each node. It decrypts Secrets, and also encrypts them if `encryption_at_rest = "kms"`.
         kms: Value<KmsModel> = optional().restarts(API_SERVER),
-        /// Raise a number to replace that key. The plan lists the phases; an apply that was interrupted continues with them.
+        /// Generations of the keys and CAs. Raise a number to rotate that key. The plan lists the phases, and the next apply resumes an
+        /// interrupted rotation.
         rotations: Value<RotationsModel> = optional().changes("API servers restart for each phase, one at a time; a lower number is refused"),
-        /// Whether tokens stay valid that were signed before `rotations.service_account_key` was raised. `false` ends that
-        /// permanently. Default: `true`.
+        /// Keeps tokens valid that were signed before `rotations.service_account_key` was raised. `false` invalidates them permanently.
+        /// Default: `true`.
         trust_previous_service_account_key: Value<bool> = optional().changes("API servers restart when previous keys are removed"),
-        /// Paths of the API that need no credentials. Empty closes them; the check of a load balancer then fails.
+        /// API paths that need no credentials. An empty set disables anonymous access, which makes load balancer health checks fail.
         anonymous_paths: Value<BTreeSet<String>> = optional().default(paths(&["/livez", "/readyz", "/healthz"])).restarts(API_SERVER),
-        /// How people log in with accounts that they have elsewhere. Certificates and service accounts work without it.
-        authentication: Value<AuthenticationModel> = optional().changes("API servers read it again within a minute; they restart for the first issuer and after the last one if `anonymous_paths` is empty"),
-        /// Who decides what a user may do, in addition to Node and RBAC, which come first.
+        /// Authentication of users through external identity providers. Certificates and service accounts work without it.
+        authentication: Value<AuthenticationModel> = optional().changes("API servers reload it within a minute; if `anonymous_paths` is empty, adding the first issuer or removing the last one restarts them"),
+        /// Additional authorizers, which are consulted after Node and RBAC.
         authorization: Value<AuthorizationModel> = optional().restarts(API_SERVER),
         /// Settings of admission plugins.
         admission: Value<AdmissionModel> = optional().restarts(API_SERVER),
-        /// Where controller managers (port 10257) and schedulers (10259) serve metrics: `loopback`, or `node` for the address of each
-        /// node. Clients need a token or a certificate that may read `/metrics`. Default: `loopback`.
+        /// Address on which the controller managers (port 10257) and schedulers (port 10259) serve metrics: `loopback`, or `node` for
+        /// each node's address. Clients need a token or a certificate that may read `/metrics`. Default: `loopback`.
         metrics: Value<String> = optional().restarts("controller manager and scheduler").check(one_of(&["loopback", "node"])),
-        /// Lowest version of TLS that components accept: `1.2` or `1.3`.
+        /// Minimum TLS version that the components accept: `1.2` or `1.3`.
         tls_min_version: Value<String> = optional().default("1.2").restarts(EVERYTHING).check(one_of(&["1.2", "1.3"])),
-        /// Cipher suites for TLS 1.2, as Go names them. Default: those with authenticated encryption.
+        /// Cipher suites for TLS 1.2, by their Go names. Default: the suites with authenticated encryption.
         tls_cipher_suites: Value<Vec<String>> = optional().restarts(EVERYTHING),
-        /// How long an API server that shuts down still accepts connections after it has reported that it is not ready: at least
+        /// Time for which a stopping API server still accepts connections after it has reported that it is not ready. Set it to at least
         /// twice the time that the load balancer needs to notice.
         shutdown_delay: Value<Duration> = optional().default("5s").same_when(same_duration).restarts(API_SERVER),
-        /// How certificates are made. They are renewed when a third of their time is left, and read again without a restart.
+        /// Certificate settings. Certificates are renewed when a third of their lifetime is left, and are reloaded without a restart.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
-        /// A CA of your own, or one that the CA of your company signs. Default: the hosts make one.
-        ca: Value<CaModel> = optional().changes(cas::ROTATES),
-        /// Whether the previous CA stays valid after a new one has come. Set it to `false` when all clients have the new `ca_certificate`
-        /// and a new certificate of their own. Default: `true`.
-        trust_previous_ca: Value<bool> = optional().changes(cas::ENDS),
-        /// Certificates of a public or company CA, which API servers show to clients that ask for their DNS names. The host of
-        /// `endpoint` keeps the certificate of the cluster.
-        serving_certificates: Value<Vec<ServingCertificateModel>> = optional().changes("API servers read another certificate and key without a restart; they restart for other names"),
-        /// Public keys of age, `age1…`, whose owners can open `recovery_bundle`. While it is empty and Secrets are encrypted,
-        /// a plan warns.
+        /// Your own CA, or a CA that your company's CA signs. Default: the hosts generate a CA.
+        ca: Value<CaModel> = optional().changes(ca_settings::STARTS_ROTATION),
+        /// Keeps the previous CA trusted after a CA rotation. Set it to `false` once all clients have the new `ca_certificate` and a new
+        /// client certificate. Default: `true`.
+        trust_previous_ca: Value<bool> = optional().changes(ca_settings::FINISHES_ROTATION),
+        /// Certificates from a public or company CA. The API servers present them to clients that request their DNS names. The host of
+        /// `endpoint` keeps the certificate from the cluster's CA.
+        serving_certificates: Value<Vec<ServingCertificateModel>> = optional().changes("API servers reload a new certificate and key without a restart; a change of the names restarts them"),
+        /// Public age keys (`age1…`) whose owners can decrypt `recovery_bundle`. A plan warns if the list is empty and Secrets are
+        /// encrypted.
         recovery_recipients: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).changes_online(),
-        /// A copy of `recovery_bundle` that was kept elsewhere, and is opened with `recovery_identity` of the provider. Used
-        /// at create, and when no node has the keys any more: the nodes are set up again in place then, as the plan shows.
-        /// Otherwise it is ignored. The etcd that holds the objects must be there.
+        /// A saved copy of `recovery_bundle`, which the provider decrypts with its `recovery_identity`. It is used at creation, and when
+        /// no node has the keys any more. In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored.
+        /// The etcd cluster with the objects must be available.
         recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start_matches('\u{feff}').trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
-        /// Nodes whose machines are gone permanently: neither a destroy nor a recovery waits for them.
+        /// Names of nodes whose machines are permanently lost. A destroy or a recovery does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// Refuses to destroy the control plane.
         deletion_protection: Value<bool> = optional().default(true).records_change(),
-        /// What a destroy does with the keys: `keep` renames them to `*.aside-*` on each host, `purge` deletes them. The objects stay
-        /// in etcd either way.
+        /// Treatment of the keys on destroy: `keep` renames them to `*.aside-*` on each host, and `purge` deletes them. The objects stay
+        /// in etcd in both cases.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
-        /// Certificate of the CA of the API, in PEM. During a rotation, the new one and the previous one.
+        /// CA certificate of the API, in PEM. During a rotation it contains both the new and the previous certificate.
         ca_certificate: Value<String> = computed(),
-        /// With a `ca` that has no key: a request in PEM for the next CA, whose key stays on the hosts. Otherwise null.
+        /// Certificate signing request for the next CA, in PEM, if `ca` is set without a key. The private key stays on the hosts.
+        /// Otherwise null.
         ca_signing_request: Value<String> = computed(),
-        /// API servers by the names of their nodes, each `address:port`: `backends` of an `ha_load_balancer`.
+        /// The `address:port` of each API server, by node name. Use it as `backends` of an `ha_load_balancer`.
         api_servers: Value<BTreeMap<String, Value<String>>> = computed(),
-        /// The keys of CAs, service accounts and Secrets, encrypted on a node to `recovery_recipients`: a text of
-        /// age, which its own tool opens as well. It changes with the recipients, and with the keys. Null without
+        /// The keys for the CAs, service accounts and Secrets, encrypted on a node to `recovery_recipients`. It is a text in the age
+        /// format, so the `age` tool can decrypt it too. It changes when the recipients or the keys change. Null if there are no
         /// recipients.
         recovery_bundle: Value<String> = computed(),
-        /// What an apply would repair, in sentences. Empty: all is as planned.
+        /// Differences on the hosts that an apply would repair, one sentence each. Empty if the hosts match the configuration.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// What other resources need to use the control plane. It holds no secret.
+        /// Connection details that other resources need to use the control plane. It contains no secrets.
         access: Value<ControlPlaneAccessModel> = computed(),
-        /// How long each operation may take.
+        /// Time limits of the operations.
         timeouts: Value<Timeouts> = timeouts(1800, 5400, 30, 600),
     }
 }
 
 model! {
-    /// A node.
+    /// A control plane node.
     pub(crate) struct NodeModel {
-        /// The machine that it runs on.
+        /// The machine that runs the node.
         host: Value<HostModel> = required(),
-        /// The address that its API server is bound to. Default: `host.address`, which must be an IP address then.
-        address: Value<String> = optional().changes("its components restart"),
+        /// IP address on which the node's API server listens. Default: `host.address`, which must then be an IP address.
+        address: Value<String> = optional().changes("restarts the components of the node"),
     }
 }
 
 model! {
-    /// What a component gets in addition to what the provider gives it.
+    /// Additional arguments and environment variables for a component.
     pub(crate) struct ComponentModel {
-        /// More arguments, each `--flag=value`. Arguments that the provider sets are refused. The binary checks the others before
-        /// anything restarts.
+        /// Additional arguments, each as `--flag=value`. Arguments that the provider sets are refused. The binary validates the others
+        /// before anything restarts.
         extra_args: Value<Vec<String>> = optional().default(Datum::List(Vec::new())),
-        /// Variables of the process.
+        /// Environment variables of the process.
         environment: Value<BTreeMap<String, String>> = optional().default(Datum::Map(BTreeMap::new())),
-        /// More variables, for secret values: they are not in the state, and on nodes only root can read them. Needs
-        /// `environment_wo_version`.
+        /// Additional environment variables with secret values. They are not stored in the state, and only root can read them on the
+        /// nodes. Requires `environment_wo_version`.
         environment_wo: Value<BTreeMap<String, String>> = optional().write_only(),
-        /// 1 or more. Raise it to send new values of `environment_wo`.
+        /// Version of `environment_wo`, 1 or higher. Raise it to send new values.
         environment_wo_version: Value<i64> = optional(),
     }
 }
 
 model! {
-    /// What is logged, and how much is kept.
+    /// Audit policy, log retention and audit webhook.
     pub(crate) struct AuditModel {
-        /// Audit policy in YAML, of at most 1 MiB and 100 levels of nesting. Default: who did what to which object, without the
-        /// content of requests and responses.
+        /// Audit policy in YAML, limited to 1 MiB and 100 levels of nesting. The default policy logs who did what to which object,
+        /// without request and response bodies.
         policy: Value<String> = optional().check(text("YAML with `apiVersion: audit.k8s.io/v1` and `kind: Policy`", |it| it.parse::<AuditPolicy>().is_ok())),
-        /// Days that a file is kept.
+        /// Number of days to keep a log file.
         max_age: Value<i64> = optional().default(30).check(between_of(1, 100_000, "days")),
-        /// Files that are kept.
+        /// Number of old log files to keep.
         max_backups: Value<i64> = optional().default(10).check(between(1, 100_000)),
-        /// Size of a file, in MB.
+        /// Maximum size of a log file, in MB.
         max_size: Value<i64> = optional().default(100).check(between_of(1, 1_000_000, "MB")),
-        /// A webhook that gets the same events. No request waits for it: what it does not take in time is in the files alone.
+        /// A webhook that also receives the audit events. Requests never wait for it, so events that it does not accept in time are only
+        /// in the log files.
         webhook: Value<AuditWebhookModel> = optional(),
     }
 }
@@ -208,12 +209,12 @@ fn paths(words: &[&str]) -> Datum {
     Datum::Set(Set(words.iter().map(|it| Datum::from(*it)).collect()))
 }
 
-/// The nodes, as far as they are known.
+/// Iterates over the nodes. Yields nothing while `nodes` is unknown.
 pub(super) fn nodes(model: &ControlPlaneModel) -> impl Iterator<Item = (&String, &NodeModel)> {
     model.nodes.known().into_iter().flatten()
 }
 
-/// Everything computed that follows from what is configured and from what is known of the control plane.
+/// Computes `api_servers` and `access` from the other attributes.
 pub(super) fn complete(model: &mut ControlPlaneModel) {
     if model.nodes.is_unknown() {
         (model.api_servers, model.access) = (Value::Unknown, Value::Unknown);
@@ -222,15 +223,15 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
     let port = model.port.clone();
     let server = |node: &NodeModel| match (written_address(&node.host, &node.address), &port) {
         (Value::Known(address), Value::Known(port)) => {
-            let ip = crate::resources::checks::ip(&address);
+            let ip = crate::shared::checks::ip(&address);
             let at = ip.map(|it| SocketAddr::new(it, *port).to_string());
             Value::Known(at.unwrap_or_else(|| format!("{address}:{port}")))
         }
         _ => Value::Unknown,
     };
-    let host = |it: &NodeModel| ControlPlaneAccessHostModel {
-        host: it.host.known().map_or(Value::Unknown, |it| Value::Known(it.clone())),
-        address: written_address(&it.host, &it.address),
+    let host = |node: &NodeModel| ControlPlaneAccessHostModel {
+        host: node.host.known().map_or(Value::Unknown, |it| Value::Known(it.clone())),
+        address: written_address(&node.host, &node.address),
     };
     let servers = nodes(model).map(|(key, it)| (key.clone(), server(it)));
     let hosts: BTreeMap<_, _> = nodes(model).map(|(key, it)| (key.clone(), host(it))).collect();
@@ -253,14 +254,14 @@ pub(super) fn complete(model: &mut ControlPlaneModel) {
     });
 }
 
-/// The name, which has passed its check in `hosts`.
+/// Parses a node name. Returns `None` for an invalid name, which validation reports.
 pub(super) fn name(key: &str) -> Option<Name> {
     key.parse().ok()
 }
 
 impl ControlPlaneModel {
-    pub(super) fn cas(&self) -> Cas {
-        Cas {
+    pub(super) fn cas(&self) -> CaSettings {
+        CaSettings {
             what: "control plane",
             generations: vec![
                 (MAIN, generation(&self.rotations, |it| it.ca)),
@@ -272,14 +273,22 @@ impl ControlPlaneModel {
     }
 
     /// Checks that clients would accept the certificates that `ca` signs.
-    pub(super) fn verify_ca(&self, prior: Option<&Self>, plan: &cas::CaPlan) -> Option<Diagnostic> {
+    pub(super) fn verify_ca(
+        &self,
+        prior: Option<&Self>,
+        plan: &ca_settings::CaPlan,
+    ) -> Option<Diagnostic> {
         self.ca.known()?;
         let profiles = super::spec::profiles;
         self.cas().verify(plan, &profiles(self), &profiles(prior.unwrap_or(self)))
     }
 
-    /// What a rotation changes becomes unknown.
-    pub(super) fn plan_cas(&mut self, prior: Option<&Self>, known: cas::Known<'_>) -> cas::CaPlan {
+    /// Plans the CA rotation, and marks the outputs that it changes as unknown.
+    pub(super) fn plan_cas(
+        &mut self,
+        prior: Option<&Self>,
+        known: ca_settings::Known<'_>,
+    ) -> ca_settings::CaPlan {
         let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
         let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
         if plan.changes_outputs {
@@ -301,7 +310,7 @@ mod tests {
 
     use super::*;
     use crate::resources::control_plane::ControlPlane;
-    use crate::resources::host_resource::HostResource as _;
+    use crate::shared::host_resource::HostResource as _;
 
     fn model(host: &Json, address: &Json, more: &Json) -> ControlPlaneModel {
         let etcd = json!({

@@ -1,7 +1,7 @@
-//! What no component would start with: each value on its own, as far as it is known. Only a configuration is judged by it: what was
-//! stored is read and destroyed whatever it holds.
+//! Validation of individual options with which a component would fail to start. Unknown values are skipped. A stored state is not
+//! validated, so that it can always be refreshed and destroyed.
 
-use planner::kubernetes::{
+use planner::control_plane::{
     Arguments, Component, OptionKind, Version, Word, check_gate_value, check_option,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -10,9 +10,9 @@ use tfplugin::path::Path;
 use super::documents;
 use super::model::ControlPlaneModel;
 
-const SUMMARY: &str = "A component would not start";
+const SUMMARY: &str = "Invalid flag, feature gate or admission plugin";
 
-/// Flags, feature gates, admission plugins and YAML documents.
+/// Validates flags, feature gates, admission plugins and YAML documents.
 pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
     let version = model.version.known().and_then(|it| it.parse::<Version>().ok());
     let mut errors = Diagnostics::new();
@@ -29,7 +29,7 @@ pub(super) fn check(model: &ControlPlaneModel) -> Diagnostics {
         };
         let arguments = it.known().and_then(|it| it.extra_args.known()).into_iter().flatten();
         for (index, argument) in arguments.enumerate() {
-            // Others are refused for what they are.
+            // Malformed and reserved arguments are reported when the spec is built.
             let Ok(one) = Arguments::new(*component, vec![argument.clone()]) else { continue };
             let at = Path::root(component.attribute()).attribute("extra_args").index(index);
             one.flags().for_each(|it| judge(OptionKind::Flag(*component), &it, at.clone()));

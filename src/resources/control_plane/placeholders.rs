@@ -1,4 +1,4 @@
-//! A configuration of which not all is known, made whole, so that the rest can be judged before anything is built.
+//! Placeholders for unknown values, which allow the known parts of a configuration to be validated at plan time.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -7,36 +7,35 @@ use tfplugin::model::Typed;
 use tfplugin::value::Value;
 
 use super::model::{ComponentModel, ControlPlaneModel, NodeModel, nodes};
-use crate::resources::checks::ip;
-use crate::resources::etcd_access::EtcdAccessModel;
-use crate::resources::hosts::written_address;
-use crate::resources::placeholders::Placeholders;
+use crate::shared::checks::ip;
+use crate::shared::etcd_access::EtcdAccessModel;
+use crate::shared::hosts::written_address;
+use crate::shared::placeholders::Placeholders;
 
-/// Ranges and addresses that no other resource has: of the network 0, which is no place for hosts, and of the discard prefix of
-/// version 6 (RFC 6666).
-struct Free {
+/// Ranges and addresses that cannot collide with real ones. They come from 0.0.0.0/8 and from the IPv6 discard prefix (RFC 6666).
+struct PlaceholderNetwork {
     services: &'static str,
     pods: &'static str,
     etcd: &'static str,
     node: fn(u16) -> IpAddr,
 }
 
-const V4: Free = Free {
+const V4: PlaceholderNetwork = PlaceholderNetwork {
     services: "0.1.0.0/16",
     pods: "0.2.0.0/16",
     etcd: "https://0.3.0.1:2379",
     node: |at| IpAddr::V4(Ipv4Addr::from(u32::from(at))),
 };
 
-const V6: Free = Free {
+const V6: PlaceholderNetwork = PlaceholderNetwork {
     services: "100:0:0:1::/112",
     pods: "100:0:0:200::/56",
     etcd: "https://[100:0:0:3::1]:2379",
     node: |at| IpAddr::V6(Ipv6Addr::new(0x100, 0, 0, 4, 0, 0, 0, at)),
 };
 
-/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
-/// reports whether all is known.
+/// Returns the model with defaults for omitted values and valid placeholders for unknown values. The flag is true if no value was
+/// unknown.
 pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel, bool) {
     let mut it = model.clone();
     let mut placeholders = Placeholders(true);
@@ -47,23 +46,23 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
             (*ranges, placeholders.0) = (Value::Known(one(free)), false);
         }
     }
-    // What must fit to each other is judged together or not at all.
+    // These two must be consistent, so validate both or neither.
     if it.tls_min_version.is_unknown() || it.tls_cipher_suites.is_unknown() {
         (it.tls_min_version, it.tls_cipher_suites) = (Value::Null, Value::Null);
         placeholders.0 = false;
     }
-    whole(&mut it.authentication, &mut placeholders);
-    whole(&mut it.authorization, &mut placeholders);
-    whole(&mut it.rotations, &mut placeholders);
+    omit_if_unknown(&mut it.authentication, &mut placeholders);
+    omit_if_unknown(&mut it.authorization, &mut placeholders);
+    omit_if_unknown(&mut it.rotations, &mut placeholders);
     placeholders.omit(&mut it.trust_previous_service_account_key);
-    // It would be refused without its plugin.
+    // `encryption_at_rest = "kms"` would be refused once the unknown `kms` is omitted.
     if !it.kms.encode().is_wholly_known() {
         it.encryption_at_rest = Value::Null;
     }
-    whole(&mut it.kms, &mut placeholders);
-    whole(&mut it.serving_certificates, &mut placeholders);
-    whole(&mut it.admission, &mut placeholders);
-    // They are judged on their own.
+    omit_if_unknown(&mut it.kms, &mut placeholders);
+    omit_if_unknown(&mut it.serving_certificates, &mut placeholders);
+    omit_if_unknown(&mut it.admission, &mut placeholders);
+    // `certificates` is validated separately.
     it.certificates = Value::Null;
     placeholders.defaults(&mut it);
     placeholders.omit(&mut it.service_account_issuer);
@@ -79,7 +78,7 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     }
     if let Value::Known(audit) = &mut it.audit {
         placeholders.omit(&mut audit.policy);
-        whole(&mut audit.webhook, &mut placeholders);
+        omit_if_unknown(&mut audit.webhook, &mut placeholders);
     }
     etcd(&mut it.etcd, &mut placeholders, free.etcd);
     let alone = BTreeMap::from([("x".to_owned(), NodeModel::default())]);
@@ -92,8 +91,8 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     (it, placeholders.0)
 }
 
-/// A value that is judged as a whole, or as if it was left out.
-fn whole<T: Typed>(value: &mut Value<T>, placeholders: &mut Placeholders) {
+/// Replaces a value with null if any part of it is unknown.
+fn omit_if_unknown<T: Typed>(value: &mut Value<T>, placeholders: &mut Placeholders) {
     if !value.encode().is_wholly_known() {
         (*value, placeholders.0) = (Value::Null, false);
     }
@@ -103,14 +102,14 @@ fn etcd(etcd: &mut Value<EtcdAccessModel>, placeholders: &mut Placeholders, free
     placeholders.value(etcd, EtcdAccessModel::default());
     let Value::Known(EtcdAccessModel { endpoints, generation, .. }) = etcd else { return };
     placeholders.value(generation, 0);
-    // Left out as a whole, it is not known either.
+    // If all of `etcd` was unknown, its endpoints need a placeholder too.
     placeholders.value(endpoints, vec![Value::Known(free.to_owned())]);
     for endpoint in endpoints.known_mut().into_iter().flatten() {
         placeholders.text(endpoint, free);
     }
 }
 
-/// The family of what is known: that of services comes first, and nodes have the same.
+/// Returns true if the first service range is IPv6. If that is unknown, uses the first known node address, which has the same family.
 fn is_v6(model: &ControlPlaneModel) -> bool {
     if let Some(first) = model.service_cidrs.known().and_then(|it| it.first()) {
         return first.contains(':');

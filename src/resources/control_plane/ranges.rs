@@ -1,13 +1,12 @@
-//! How the ranges of a running control plane may change: Kubernetes goes from one address family to two, and not back.
+//! Validation of changes to the address ranges. Kubernetes can go from single-stack to dual-stack, but not back.
 
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::path::Path;
 
 use super::model::ControlPlaneModel;
-use super::spec::WHAT;
-use crate::resources::refused;
+use crate::shared::explain::refused;
 
-/// An error for each list that does not begin with the ranges that it had.
+/// Returns an error for each list that does not begin with its previous ranges.
 pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
     let lists = [
         ("service_cidrs", &prior.service_cidrs, &planned.service_cidrs),
@@ -16,11 +15,12 @@ pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneMode
     let errors = lists.into_iter().filter_map(|(name, before, after)| {
         let (before, after) = (before.known()?, after.known()?);
         let why = format!(
-            "`{name}` is {} and cannot become {}: only a range of the other address family can be appended. Set it back, or create a second resource next to this one and move over.",
+            "`{name}` is {} and cannot become {}: only a range of the other address family can be appended. Restore the previous value, or create a second control plane and migrate to it.",
             before.join(", "),
             after.join(", "),
         );
-        (!after.starts_with(before)).then(|| refused(WHAT, Some(Path::root(name)), why))
+        let title = "Existing address ranges are immutable";
+        (!after.starts_with(before)).then(|| refused(title, Some(Path::root(name)), why))
     });
     errors.collect()
 }

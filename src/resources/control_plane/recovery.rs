@@ -1,9 +1,9 @@
-//! The recovery bundle of a control plane, and the way back with one.
+//! Planning of the `recovery_bundle` attribute, and validation of a recovery from `recover_from`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use formats::recovery::{Identity, OpenError, open};
-use planner::kubernetes::{Desired, Encryption, Node, Refusal, StoredBundle};
+use planner::control_plane::{Desired, Encryption, Node, Refusal, StoredBundle};
 use planner::name::Name;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
@@ -12,16 +12,17 @@ use tfplugin::value::Value;
 use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
 use super::{PrivateState, spec};
-use crate::actions::kubernetes::{
+use crate::actions::control_plane::{
     HostObservation, LastApplied, Recovery, RecoveryError, is_bundle_drift,
 };
-use crate::resources::provider::{Client, Unknown, Unresolved};
+use crate::provider::{Client, Unknown, Unresolved};
 
 const SUMMARY: &str = "The keys of the control plane cannot be recovered";
 
-/// Whether no node has the keys any more, as far as the last read could determine. With a bundle at hand a node that did not
-/// answer has none either: a machine that was built again does not until the plan agrees to its key. An apply looks again,
-/// and takes nothing from a bundle while a host may have the keys.
+/// Returns true if the last refresh found no node that has the keys.
+///
+/// If `recover_from` is set, an unreachable node counts as having no keys, because a rebuilt machine is unreachable until its new host
+/// key is configured. The apply checks again, and does not use the bundle while a host may still have the keys.
 pub(super) fn is_lost(
     prior: &ControlPlaneModel,
     planned: &ControlPlaneModel,
@@ -51,18 +52,18 @@ pub(super) fn is_outdated(state: &ControlPlaneModel) -> bool {
     state.drift.known().into_iter().flatten().any(|it| is_bundle_drift(it))
 }
 
-/// It is random, so it is made only when it has to be another one.
+/// Plans `recovery_bundle`. Each sealing gives a different ciphertext, so the value is kept unless the keys or recipients change.
 pub(super) fn plan_bundle(
     prior: Option<&ControlPlaneModel>,
     planned: &mut ControlPlaneModel,
     is_lost: bool,
 ) {
-    let inputs = |it: &ControlPlaneModel| {
-        let has_previous = generations(it).is_some_and(|it| 1 < it.service_account_key);
+    let inputs = |model: &ControlPlaneModel| {
+        let has_previous = generations(model).is_some_and(|it| 1 < it.service_account_key);
         let trusts =
-            matches!(it.trust_previous_service_account_key, Value::Null | Value::Known(true));
+            matches!(model.trust_previous_service_account_key, Value::Null | Value::Known(true));
         let retires = has_previous && !trusts;
-        (recipients(it), generations(it), it.encryption_at_rest.clone(), retires)
+        (recipients(model), generations(model), model.encryption_at_rest.clone(), retires)
     };
     let wanted = recipients(planned);
     let before = prior.filter(|it| !is_lost && !is_outdated(it) && inputs(it) == inputs(planned));
@@ -74,8 +75,8 @@ pub(super) fn plan_bundle(
     };
 }
 
-/// The bundle that the hosts keep, where the state does not have it. Once the hosts have lost the keys too, the state may
-/// be the last to have it.
+/// Updates `recovery_bundle` from the hosts. `are_all` is true if every node answered. The value is cleared only if all nodes have the
+/// keys and none has a bundle, because otherwise the state may hold the last copy.
 pub(super) fn read_bundle(
     state: &mut ControlPlaneModel,
     observations: &BTreeMap<String, HostObservation>,
@@ -136,7 +137,7 @@ pub(super) fn remember_keys(
     }
 }
 
-/// The keys in `recover_from`, for this control plane. None: it is not set.
+/// Decrypts and validates `recover_from`. Returns `None` if it is not set.
 pub(super) fn keys(
     client: &Client,
     planned: &ControlPlaneModel,
@@ -160,9 +161,9 @@ pub(super) fn keys(
     let unseal = |text: &str| identity.expose().parse::<Identity>().and_then(|it| open(text, &it));
     let bundle = unseal(text).map_err(|why| {
         let hint = match why {
-            OpenError::Identity => "Set `recovery_identity` of the provider, or HA_RECOVERY_IDENTITY, to the whole line.",
+            OpenError::Identity => "Set `recovery_identity` of the provider, or HA_RECOVERY_IDENTITY, to the complete line with the private key.",
             OpenError::OtherRecipients => "Set `recovery_identity` of the provider to the private key of one of `recovery_recipients`.",
-            OpenError::Malformed | OpenError::Damaged | OpenError::OtherContent => "Use the whole text of `recovery_bundle` as it was, from another copy if there is one.",
+            OpenError::Malformed | OpenError::Damaged | OpenError::OtherContent => "Set `recover_from` to the complete, unmodified text of `recovery_bundle`. Try another copy if you have one.",
         };
         error(why.to_string(), hint)
     })?;
@@ -197,7 +198,7 @@ pub(super) fn explain(why: &RecoveryError, has_state: bool) -> Diagnostic {
         |it: Diagnostic| it.hint("Use the latest `recovery_bundle` of this control plane.");
     match why {
         RecoveryError::WithSecrets | RecoveryError::WithoutSecrets => {
-            let why = format!("The bundle does not fit: {why}");
+            let why = format!("`encryption_at_rest` does not match `recover_from`: {why}");
             Diagnostic::error(SUMMARY, why).at(Path::root("encryption_at_rest"))
         }
         RecoveryError::Newer(key, sealed) => {
@@ -206,7 +207,7 @@ pub(super) fn explain(why: &RecoveryError, has_state: bool) -> Diagnostic {
         // With a state, the plan refuses to go back to an earlier CA.
         RecoveryError::OutdatedCa(..) if has_state => latest(error),
         RecoveryError::OutdatedCa(..) | RecoveryError::OtherCa("ca.certificate") => latest(error).hint(
-            "If there is no later one, set `ca` and `rotations` as they were when this bundle was sealed, and give all clients the resulting `ca_certificate`.",
+            "If there is no later bundle, set `ca` and `rotations` as they were when this bundle was sealed, and give all clients the resulting `ca_certificate`.",
         ),
         _ => latest(error),
     }
@@ -226,7 +227,7 @@ pub(super) fn check(
     }
 }
 
-/// Warns of a recovery without the KMS plugin. It is no error: the Secrets may have left the KMS after the bundle was sealed.
+/// Warns about a recovery without the KMS plugin. This is not an error, because the Secrets may have been migrated since the sealing.
 pub(super) fn without_kms() -> Diagnostic {
     let detail = "The bundle was sealed while Secrets needed a KMS plugin, and `kms` is not set. If etcd still holds Secrets that the plugin encrypted, the API servers will not become ready.";
     Diagnostic::warning("The control plane is recovered without its KMS plugin", detail)
@@ -234,14 +235,14 @@ pub(super) fn without_kms() -> Diagnostic {
         .hint("Set `kms.socket`, unless the Secrets have been moved to `secretbox` since.")
 }
 
-/// Warns if the keys that encrypt Secrets exist on the nodes alone.
+/// Warns if the keys that encrypt Secrets exist only on the nodes.
 pub(super) fn no_recipients(desired: &Desired) -> Option<Diagnostic> {
     (desired.recipients.is_empty() && desired.encryption != Encryption::None).then(|| {
         let summary = format!("control plane {:?}: its keys have no backup", desired.name.as_str());
         let detail = "`recovery_recipients` is empty, so the key that encrypts Secrets exists only on the nodes. If all nodes are lost, the Secrets in snapshots of etcd cannot be read.";
         Diagnostic::warning(summary, detail)
             .at(Path::root("recovery_recipients"))
-            .hint("Add an age public key to it, and keep a copy of the attribute `recovery_bundle`.")
+            .hint("Add an age public key to `recovery_recipients`, and keep a copy of the attribute `recovery_bundle`.")
     })
 }
 
@@ -252,11 +253,11 @@ mod tests {
     use serde_json::{Value as Json, json};
 
     use super::*;
+    use crate::provider::tests::{USUAL, client};
     use crate::resources::control_plane::tests::planned_model;
-    use crate::resources::planned::edited;
-    use crate::resources::provider::tests::{USUAL, client};
+    use crate::tests::plans::edited;
 
-    /// Of [`identity`].
+    /// The private age key for the bundles in these tests.
     const SECRET: &str =
         "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
     const CA: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
@@ -284,7 +285,7 @@ mod tests {
         seal(&plain, &[1; 16], &[2; 16], &shares).unwrap()
     }
 
-    /// What comes of a bundle: the path of the error and its words, or nothing.
+    /// Opens a bundle, and returns "accepted", "none", the unknown attribute, or the path and detail of the error.
     fn opened(text: &str, secret: Option<&str>, more: &Json, before: Option<&str>) -> String {
         let config = secret.map_or(json!({}), |it| json!({"recovery_identity": it}));
         let more = edited(more.clone(), &json!({"recover_from": text}));
@@ -309,7 +310,7 @@ mod tests {
         let of_this = "accepted";
         check(opened(&good, Some(SECRET), &json!({}), None), of_this);
         check(opened(&good, Some(SECRET), &json!({}), Some(CA)), of_this);
-        let other = "recover_from: its CA is another one than the `ca_certificate`";
+        let other = "recover_from: the CA in the bundle differs from the `ca_certificate`";
         check(opened(&good, Some(SECRET), &json!({}), Some("x")), other);
         let unset = "recover_from: Neither `recovery_identity` of the provider block nor";
         check(opened(&good, None, &json!({}), None), unset);
@@ -320,22 +321,22 @@ mod tests {
         let cut = &good[..good.len() / 2];
         check(
             opened(cut, Some(SECRET), &json!({}), None),
-            "recover_from: it is not a recovery bundle",
+            "recover_from: the text is not a recovery bundle",
         );
         let theirs = "AGE-SECRET-KEY-1TXRCGUKQQ0X49LJ9RNEH2KFRHPEDWCX76TNC04UJZ6JN426ATHSSUNGQ9L";
-        let not_ours = "recover_from: it is not encrypted to this identity";
+        let not_ours = "recover_from: the bundle is not encrypted to this identity";
         check(opened(&good, Some(theirs), &json!({}), None), not_ours);
-        let of_other = "recover_from: it is of the control_plane \"test\"";
+        let of_other = "recover_from: the bundle belongs to the control_plane \"test\"";
         check(opened(&bundle("test", &json!({})), Some(SECRET), &json!({}), None), of_other);
         let lacks = bundle("prod", &json!({"sa.key": null}));
-        let lacking = "recover_from: its sa.key is not what it should be";
+        let lacking = "recover_from: the file sa.key in the bundle is missing or malformed";
         check(opened(&lacks, Some(SECRET), &json!({}), None), lacking);
         let without = json!({"encryption_at_rest": "none"});
-        let had = "encryption_at_rest: The bundle does not fit: it holds a key for Secrets";
+        let had = "encryption_at_rest: `encryption_at_rest` does not match `recover_from`: the recovery bundle has an encryption key";
         check(opened(&good, Some(SECRET), &without, None), had);
         let bare = bundle("prod", &json!({"secretbox.key": null}));
         check(opened(&bare, Some(SECRET), &without, None), of_this);
-        let lacked = "encryption_at_rest: The bundle does not fit: it holds no key for Secrets";
+        let lacked = "encryption_at_rest: `encryption_at_rest` does not match `recover_from`: the bundle has no encryption key";
         check(opened(&bare, Some(SECRET), &json!({}), None), lacked);
     }
 }

@@ -4,20 +4,20 @@ use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
 use super::{ControlPlane, PrivateState, authentication, imported, recovery, remember};
+use crate::actions::control_plane::{Access, binding_drift, drift, observe_all, retired_ca_drift};
 use crate::actions::is_former;
-use crate::actions::kubernetes::{Access, binding_drift, drift, observe_all, retired_ca_drift};
 use crate::engine::Fleet;
-use crate::resources::fleet::Ready;
-use crate::resources::health::Refreshed;
-use crate::resources::host_resource::Work;
+use crate::shared::fleet::RunInputs;
+use crate::shared::health::Refreshed;
+use crate::shared::host_resource::InputsOf;
 
 pub(super) async fn refresh(
     fleet: &Fleet,
-    ready: Work<ControlPlane>,
+    ready: InputsOf<ControlPlane>,
     state: &mut ControlPlaneModel,
     private: &mut PrivateState,
 ) -> Refreshed {
-    let Ready { run_config, mut layouts, locations, .. } = ready;
+    let RunInputs { run_config, mut layouts, locations, .. } = ready;
     let access = Access {
         name: run_config.desired.name.clone(),
         ca: state.ca_certificate.or_default(),

@@ -1,7 +1,7 @@
-//! What the removal of a node leaves on its host, in memory.
+//! A test of the files that remain on an in-memory host after its node is removed.
 
 use super::fault_injection::{new_engine, plain};
-use crate::actions::kubernetes::fake::Machines;
+use crate::actions::control_plane::fake::Machines;
 
 #[tokio::test(start_paused = true)]
 async fn removes_only_own_files() {

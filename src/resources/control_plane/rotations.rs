@@ -1,8 +1,8 @@
-//! Which keys encrypt Secrets and sign tokens, and how that may change.
+//! The `rotations` and `kms` attributes, and the validation of their changes.
 
 use std::time::Duration;
 
-use planner::kubernetes::{Generations, Kms};
+use planner::control_plane::{Generations, Kms};
 use planner::name::DirPath;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
@@ -11,34 +11,33 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use super::spec::WHAT;
-use crate::resources::refused;
+use crate::shared::explain::refused;
 
 model! {
     /// Generations of keys.
     pub(crate) struct RotationsModel {
-        /// Generation of the key that encrypts Secrets. All Secrets are encrypted again for a higher one. Default: 1.
+        /// Generation of the key that encrypts Secrets. Raising it re-encrypts all Secrets. Default: 1.
         encryption_key: Value<i64> = optional().check(between(1, 1_000_000_000)),
-        /// Generation of the key that signs tokens of service accounts. Default: 1.
+        /// Generation of the key that signs service account tokens. Default: 1.
         service_account_key: Value<i64> = optional().check(between(1, 1_000_000_000)),
         /// Generation of the CA of the API. See `trust_previous_ca`. Default: 1.
         ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
-        /// Generation of the CA by which aggregated APIs know the API servers. Default: 1.
+        /// Generation of the front proxy CA, with which aggregated APIs authenticate the API servers. Default: 1.
         front_proxy_ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
     }
 }
 
 model! {
-    /// A plugin of KMS v2.
+    /// A KMS v2 plugin.
     pub(crate) struct KmsModel {
-        /// Path of its socket on each node, such as `/run/kms/plugin.sock`. The user `kube-apiserver` must be able to write to it.
+        /// Path of the plugin's socket on each node, such as `/run/kms/plugin.sock`. The user `kube-apiserver` needs write access to it.
         socket: Value<String> = required().check(text("an absolute path without `unix://`, such as `/run/kms/plugin.sock`", |it| it.parse::<DirPath>().is_ok())),
-        /// How long a call may take. Default: `3s`.
+        /// Timeout of a call to the plugin. Default: `3s`.
         timeout: Value<Duration> = optional().same_when(same_duration),
     }
 }
 
-/// None while they are not known.
+/// Returns the configured key generations, or `None` while one is unknown.
 pub(super) fn generations(model: &ControlPlaneModel) -> Option<Generations> {
     let number =
         |it: &Value<i64>| if it.is_null() { Some(1) } else { (*it.known()?).try_into().ok() };
@@ -58,7 +57,7 @@ pub(super) fn kms(model: &ControlPlaneModel) -> Option<Kms> {
     Some(Kms { socket: written.socket.known()?.parse().ok()?, timeout })
 }
 
-/// Changes that no sequence of phases makes safe.
+/// Returns errors for changes of encryption and keys that cannot be applied safely.
 pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
     let mut errors = Diagnostics::new();
     if let (Some(before), Some(after)) =
@@ -66,16 +65,21 @@ pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneMode
         && (before == "none") != (after == "none")
     {
         let why = format!(
-            "`encryption_at_rest` is {before:?} and cannot become {after:?}. Set it back, or create a second resource next to this one and move over."
+            "`encryption_at_rest` is {before:?} and cannot become {after:?}. Restore the previous value, or create a second control plane and migrate to it."
         );
-        errors.push(refused(WHAT, Some(Path::root("encryption_at_rest")), why));
+        let title = "Encryption at rest cannot be turned on or off after creation";
+        errors.push(refused(title, Some(Path::root("encryption_at_rest")), why));
     }
     if let (Some(before), Some(after)) = (generations(prior), generations(planned))
         && before.service_account_key < after.service_account_key
         && planned.trust_previous_service_account_key.known() == Some(&false)
     {
-        let why = "It is false while `rotations.service_account_key` rises, so the tokens of all pods would be refused at once. Set it to true for this apply, and to false when they have new tokens.";
-        errors.push(refused(WHAT, Some(Path::root("trust_previous_service_account_key")), why));
+        let why = "`trust_previous_service_account_key` is false while `rotations.service_account_key` is raised, so the tokens of all pods would be rejected immediately. Set it to true for this apply, and to false once the pods have new tokens.";
+        errors.push(refused(
+            "The key rotation would invalidate all service account tokens",
+            Some(Path::root("trust_previous_service_account_key")),
+            why,
+        ));
     }
     errors
 }

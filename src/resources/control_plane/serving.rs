@@ -1,6 +1,6 @@
 //! Certificates of a public or company CA for the API.
 
-use planner::kubernetes::{Domain, Endpoint, SecretFile, ServingCertificate};
+use planner::control_plane::{Domain, Endpoint, SecretFile, ServingCertificate};
 use planner::pki::{Certificate, Usage};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model;
@@ -8,29 +8,28 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use super::spec::WHAT;
-use crate::resources::checks::document_size;
-use crate::resources::pem::{check_key, clean};
-use crate::resources::refused;
+use crate::shared::checks::document_size;
+use crate::shared::explain::refused;
+use crate::shared::pem::{check_key, clean};
 
 model! {
-    /// A certificate of another CA.
+    /// A serving certificate from an external CA.
     pub(crate) struct ServingCertificateModel {
         /// The certificate in PEM, followed by its intermediate CAs.
         certificate: Value<String> = required().check(document_size()),
-        /// Its private key in PEM, not encrypted: RSA, ECDSA or Ed25519. It is not in the state. Needed.
+        /// Unencrypted private key of the certificate, in PEM: RSA, ECDSA or Ed25519. It is not stored in the state. Required.
         private_key_wo: Value<String> = optional().write_only().check(document_size()),
-        /// 1 or more. Raise it to send another `private_key_wo`.
+        /// Version of `private_key_wo`, 1 or higher. Raise it to send a new key.
         private_key_wo_version: Value<i64> = required().check(at_least(1)),
-        /// DNS names that it is shown for. Default: all that it has.
+        /// DNS names for which the API servers present the certificate. Default: all DNS names in the certificate.
         names: Value<Vec<String>> = optional(),
     }
 }
 
-/// The attribute that is wrong, and why.
+/// The name of the invalid attribute, and the detail of the error.
 type Error = (&'static str, String);
 
-/// What is written of them, all of which is known.
+/// Converts the configured serving certificates, and adds their errors to `errors`. All values must be known.
 pub(super) fn certificates(
     model: &ControlPlaneModel,
     errors: &mut Diagnostics,
@@ -43,18 +42,22 @@ pub(super) fn certificates(
     for (index, it) in model.serving_certificates.known().into_iter().flatten().enumerate() {
         match parse(it, &own) {
             Ok(it) => found.push(it),
-            Err((name, why)) => errors.push(refused(WHAT, Some(path(index, name)), why)),
+            Err((name, why)) => {
+                errors.push(refused("Invalid serving certificate", Some(path(index, name)), why));
+            }
         }
     }
     found
 }
 
-/// Keys that are missing. Only a configuration has any.
+/// Reports each missing `private_key_wo`. Takes the configuration, because plans and states have no write-only values.
 pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
     let all = config.serving_certificates.known().into_iter().flatten().enumerate();
-    let why = "It is not set, and has a version: set it too.";
+    let title = "Missing private key of a serving certificate";
+    let why =
+        "`private_key_wo_version` is set, but `private_key_wo` is not. Set `private_key_wo` too.";
     let missing = all.filter(|it| it.1.private_key_wo.is_null());
-    missing.map(|it| refused(WHAT, Some(path(it.0, "private_key_wo")), why)).collect()
+    missing.map(|it| refused(title, Some(path(it.0, "private_key_wo")), why)).collect()
 }
 
 fn path(index: usize, name: &str) -> Path {
@@ -66,24 +69,24 @@ fn covers(pattern: &str, name: &str) -> bool {
     pattern == name || pattern.strip_prefix("*.").is_some_and(|it| Some(it) == parent)
 }
 
-/// `own` are the names at which clients expect the CA of the cluster.
+/// Validates one serving certificate. `own` are the names for which clients expect a certificate from the cluster's CA.
 fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertificate, Error> {
     let wrong = |why: &str| ("certificate", why.to_owned());
     let chain = Certificate::parse_all(clean(&model.certificate.or_default()).as_bytes());
-    let chain = chain.map_err(|it| wrong(&format!("It must be certificates in PEM, but {it}.")))?;
+    let chain = chain.map_err(|it| wrong(&format!("`certificate` must be PEM, but {it}.")))?;
     let leaf = &chain[0];
     if chain.iter().any(|it| it != leaf && it.is_signed_by(leaf))
         || chain[1..].iter().any(|it| !it.is_ca)
     {
         return Err(wrong(
-            "The chain is in the wrong order: put the certificate of the server first, then its CAs.",
+            "The chain is in the wrong order: put the server certificate first, then its CAs.",
         ));
     }
     if leaf.dns_names.is_empty()
         || !(leaf.usages.is_empty() || leaf.usages.contains(&Usage::Server))
     {
         return Err(wrong(
-            "It is not for a server with a DNS name: request one with a subject alternative name and `serverAuth`.",
+            "The certificate is not for a server with a DNS name. Request one with a DNS subject alternative name and the usage `serverAuth`.",
         ));
     }
     let names: Vec<_> = match model.names.known().filter(|it| !it.is_empty()) {
@@ -96,13 +99,13 @@ fn parse(model: &ServingCertificateModel, own: &[&str]) -> Result<ServingCertifi
             return Err((
                 "names",
                 format!(
-                    "{name:?} is not a DNS name of the certificate: list only those in `names`."
+                    "{name:?} is not a DNS name of the certificate. In `names`, list only names that the certificate covers."
                 ),
             ));
         }
         if let Some(own) = own.iter().find(|it| covers(name, it)) {
             let why = format!(
-                "It would be shown for {own}, where kubeconfigs and kubelets expect the CA of the cluster. Give the API a second DNS name, and list only that in `names`."
+                "The certificate would be presented for {own}, for which kubeconfigs and kubelets expect the cluster's CA. Give the API a second DNS name, and list only that name in `names`."
             );
             return Err(("names", why));
         }

@@ -1,13 +1,13 @@
 //! The check that the API and etcd have separate CAs.
 
-use planner::kubernetes::{is_new_ca, shares_ca};
+use planner::control_plane::{is_new_ca, shares_ca};
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use super::model::ControlPlaneModel;
-use crate::resources::pem::clean;
+use crate::shared::pem::clean;
 
-/// Refuses a new `ca` that etcd trusts, and warns of one that is in use already. `is_lost`: no node has the keys.
+/// Refuses a new `ca` that etcd trusts, and warns about a shared CA that is already in use. `is_lost` is true if no node has the keys.
 ///
 /// A recovery is never refused, because it restores the CA that the cluster had. A new CA of etcd is refused by `ha_etcd_cluster`:
 /// etcd trusts it before the control plane learns of it.

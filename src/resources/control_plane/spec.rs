@@ -1,14 +1,14 @@
-//! From what is written to what it means.
+//! Conversion of the Terraform model into the planner's desired state.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
 
-use planner::host::{Metrics, Placement};
-use planner::kubernetes::{
+use planner::control_plane::{
     Arguments, Audit, Component, Desired, Encryption, Environment, Etcd, Extras, Refusal, Spec,
     Subject, TlsVersion, Word,
 };
+use planner::host::{Metrics, Placement};
 use planner::name::OnDestroy;
 use planner::pki::Profile;
 use planner::pki::rotation::CaSpecs;
@@ -19,19 +19,15 @@ use tfplugin::value::Value;
 use super::model::{AuditModel, ComponentModel, ControlPlaneModel, name, nodes};
 use super::placeholders::with_placeholders;
 use super::{authentication, rotations, serving, webhooks};
-use crate::actions::kubernetes;
-use crate::resources::certificates;
-use crate::resources::host::HostModel;
-use crate::resources::hosts::cluster_address;
-use crate::resources::provider::Unresolved;
-use crate::resources::refused;
-use crate::resources::secrets::{WriteOnly, secrets};
+use crate::actions::control_plane;
+use crate::provider::Unresolved;
+use crate::shared::certificates;
+use crate::shared::explain::refused;
+use crate::shared::host::HostModel;
+use crate::shared::hosts::cluster_address;
+use crate::shared::secret_environment::{WriteOnly, secrets};
 
-pub(super) const WHAT: &str = "control plane";
-/// Of what stops an apply, but no destroy.
-const SUMMARY: &str = "The keys of the control plane need attention";
-
-/// The spec. None while a part of it is not known, and nothing is wrong with the others.
+/// Returns the desired state or the validation errors. Returns `None` if a value is unknown and the known values are valid.
 pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let (with_placeholders, is_whole) = with_placeholders(model);
     let mut read = read(&with_placeholders)?;
@@ -44,7 +40,7 @@ pub(super) fn desired(model: &ControlPlaneModel) -> Option<Result<Desired, Diagn
     (is_whole || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema reports.
+/// Converts a model without unknown values. Returns `None` if a string is malformed, which the schema's checks report.
 fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let mut errors = Diagnostics::new();
     let mut locations = BTreeMap::new();
@@ -64,30 +60,29 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let at = |name: &'static str| move |index: usize| Path::root(name).index(index);
     let all = |name: &'static str| move |_: usize| Path::root(name);
     let etcd_at = |index: usize| Path::root("etcd").attribute("endpoints").index(index);
-    let endpoints = each(endpoints.iter(), etcd_at, &mut errors);
-    let service_cidrs = each(model.service_cidrs.known()?, at("service_cidrs"), &mut errors);
-    let pod_cidrs = each(model.pod_cidrs.known()?, at("pod_cidrs"), &mut errors);
+    let endpoints = each(endpoints.iter(), "Invalid etcd endpoint", etcd_at, &mut errors);
+    let title = "Invalid address range";
+    let service_cidrs = each(model.service_cidrs.known()?, title, at("service_cidrs"), &mut errors);
+    let pod_cidrs = each(model.pod_cidrs.known()?, title, at("pod_cidrs"), &mut errors);
     let suites = model.tls_cipher_suites.known();
-    let suites = suites.map(|it| each(it, at("tls_cipher_suites"), &mut errors));
-    let mut words = |names, attribute| each::<Word>(names, all(attribute), &mut errors);
+    let suites =
+        suites.map(|it| each(it, "Invalid TLS cipher suite", at("tls_cipher_suites"), &mut errors));
+    let title = "Invalid admission plugin name";
+    let mut words = |names, attribute| each::<Word>(names, title, all(attribute), &mut errors);
     let enabled = words(model.enable_admission_plugins.known()?.iter(), "enable_admission_plugins");
     let disabled =
         words(model.disable_admission_plugins.known()?.iter(), "disable_admission_plugins");
+    let paths = model.anonymous_paths.known()?;
     let anonymous_paths =
-        each(model.anonymous_paths.known()?.iter(), all("anonymous_paths"), &mut errors);
+        each(paths, "Invalid anonymous path", all("anonymous_paths"), &mut errors);
     let jwt = authentication::issuers(&model.authentication, &mut errors);
     let serving_certificates = serving::certificates(model, &mut errors);
     let authorizers = webhooks::authorizers(&model.authorization, &mut errors);
     let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut errors);
     let recipients = model.recovery_recipients.known()?;
-    let recipients = each(recipients, at("recovery_recipients"), &mut errors);
-    let mut feature_gates = BTreeMap::new();
-    for (gate, is_on) in model.feature_gates.known()? {
-        match gate.parse() {
-            Ok(gate) => drop(feature_gates.insert(gate, *is_on)),
-            Err(error) => errors.push(wrong(&error, Path::root("feature_gates").key(gate))),
-        }
-    }
+    let recipients =
+        each(recipients, "Invalid age recipient", at("recovery_recipients"), &mut errors);
+    let feature_gates = feature_gates(model.feature_gates.known()?, &mut errors);
     let api_server = extras(Component::ApiServer, &model.api_server, &mut errors)?;
     let controller_manager =
         extras(Component::ControllerManager, &model.controller_manager, &mut errors)?;
@@ -96,7 +91,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         return Some(Err(errors));
     }
     let spec = Spec {
-        // All of these have passed their checks.
+        // The schema has already validated these values.
         name: model.name.known()?.parse().ok()?,
         version: model.version.known()?.parse().ok()?,
         endpoint: model.endpoint.known()?.parse().ok()?,
@@ -149,9 +144,10 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     Some(Desired::new(spec).map_err(|refusals| refusals.iter().map(explain).collect()))
 }
 
-/// What can be read of these texts; the others are reported.
+/// Parses each string. Returns the valid values, and adds an error with this `title` for each invalid one.
 fn each<'a, T>(
     texts: impl IntoIterator<Item = &'a String>,
+    title: &str,
     at: impl Fn(usize) -> Path,
     errors: &mut Diagnostics,
 ) -> Vec<T>
@@ -162,14 +158,27 @@ where
     for (index, text) in texts.into_iter().enumerate() {
         match text.parse() {
             Ok(it) => found.push(it),
-            Err(error) => errors.push(wrong(&format!("{text:?}: {error}"), at(index))),
+            Err(error) => {
+                errors.push(refused(title, Some(at(index)), format!("{text:?}: {error}.")));
+            }
         }
     }
     found
 }
 
-fn wrong(error: &dyn Display, at: Path) -> Diagnostic {
-    refused(WHAT, Some(at), format!("{error}."))
+/// Returns the feature gates with valid names, and adds an error for each invalid name.
+fn feature_gates(gates: &BTreeMap<String, bool>, errors: &mut Diagnostics) -> BTreeMap<Word, bool> {
+    let mut found = BTreeMap::new();
+    for (gate, is_on) in gates {
+        match gate.parse::<Word>() {
+            Ok(gate) => drop(found.insert(gate, *is_on)),
+            Err(error) => {
+                let at = Path::root("feature_gates").key(gate);
+                errors.push(refused("Invalid feature gate name", Some(at), format!("{error}.")));
+            }
+        }
+    }
+    found
 }
 
 fn extras(
@@ -221,7 +230,7 @@ fn audit(model: &AuditModel) -> Option<Audit> {
     })
 }
 
-/// Where the node of this key is to be.
+/// Returns the placement of the node `key`.
 pub(super) fn placement(
     key: &str,
     host: &HostModel,
@@ -234,29 +243,31 @@ pub(super) fn placement(
 
 fn no_name(key: &str) -> Diagnostic {
     let summary = format!("{key:?} is not a valid node name");
-    let detail = "A node is named with 1 to 63 letters, digits, `-`, `_` and `.`.";
+    let detail = "A node name must have 1 to 63 characters: letters, digits, `-`, `_` and `.`.";
     Diagnostic::error(summary, detail).at(Path::root("nodes").key(key))
 }
 
-/// A refusal as an error at what is at fault.
+/// Converts a refusal into an error at the attribute that causes it.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
-    refused(WHAT, path(&refusal.subject()), refusal)
+    refused(refusal.title(), path(&refusal.subject()), refusal)
 }
 
-/// A refusal in a plan. Without keys nothing can be done but to destroy what is left; and before an engine plans that, it makes
-/// a plan of the configuration, in which an error would stop it. What is protected is not destroyed, so there it may be one.
+/// Converts a refusal into a diagnostic for a plan.
+///
+/// Terraform makes a normal plan before it plans a destroy, so an error would block the destroy. Lost keys are therefore only a warning,
+/// and so are unmanaged encryption keys unless `deletion_protection` prevents a destroy anyway.
 pub(super) fn explain_early(refusal: &Refusal, is_protected: bool) -> Diagnostic {
-    let hint = "An apply changes nothing before; a destroy continues with what is left.";
+    let hint = "An apply changes nothing until this is fixed. A destroy still works and removes the remaining services.";
     match refusal {
-        Refusal::KeysLost => Diagnostic::warning(SUMMARY, refusal).hint(hint),
+        Refusal::KeysLost => Diagnostic::warning(refusal.title(), refusal).hint(hint),
         Refusal::UnmanagedEncryption { .. } if !is_protected => {
-            Diagnostic::warning(SUMMARY, refusal).hint(hint)
+            Diagnostic::warning(refusal.title(), refusal).hint(hint)
         }
         refusal => explain(refusal),
     }
 }
 
-/// Where the subject of a refusal is written.
+/// Returns the path of the attribute that a refusal is about.
 fn path(subject: &Subject) -> Option<Path> {
     let node = |name: &planner::name::Name| Path::root("nodes").key(name.as_str());
     let component = |it: Component| Path::root(it.attribute());
@@ -284,9 +295,9 @@ fn path(subject: &Subject) -> Option<Path> {
     })
 }
 
-/// Lists the certificates that the CA has to sign. Returns none while they are not known.
+/// Lists the certificates that the CA has to sign. The list is empty while they are unknown.
 pub(super) fn profiles(model: &ControlPlaneModel) -> Vec<Profile> {
     let certificates = certificates::certificate_spec(&model.certificates, CaSpecs::new());
     let known = desired(model).and_then(Result::ok).zip(certificates);
-    known.map(|it| kubernetes::profiles(&it.0, &it.1)).unwrap_or_default()
+    known.map(|it| control_plane::profiles(&it.0, &it.1)).unwrap_or_default()
 }

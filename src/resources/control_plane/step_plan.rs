@@ -1,26 +1,26 @@
-//! What an apply would do, from the configuration and the state alone.
+//! Prediction of an apply's steps from the configuration and the state, without contacting any host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
-use planner::host::{Certificates, MachineId, Owner, Unit};
-use planner::kubernetes::{
-    Component, Data, Desired, Facts, Keyring, KeysId, Layout, Leader, Leaders, Node, Observed,
-    Part, Refusal, Rotation, Settings, Step, StoredBundle, UnmanagedEncryption, Version,
-    VersionError, files, next, predict, read_at_start, service,
+use planner::control_plane::{
+    Component, Data, Desired, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Refusal,
+    Rotation, Settings, Step, StoredBundle, UnmanagedEncryption, Version, VersionError,
+    changed_settings, describe_steps, next, predict, read_at_start, renders_same,
 };
+use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::name::Name;
 use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
 use super::{ControlPlane, PrivateState};
-use crate::actions::kubernetes::{RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift};
+use crate::actions::control_plane::{RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift};
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::resources::host_resource::{PlannedSteps, may_be_others};
+use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
 
-/// As if every host answered and every component served. `is_lost`: but that none has the keys. `private` has what the last
-/// refresh found on the nodes.
+/// Predicts the steps, assuming that every host is reachable and every component is ready. `is_lost` is true if no host has the keys.
+/// `private` holds the findings of the last refresh.
 pub(super) fn step_plan(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
@@ -37,7 +37,7 @@ pub(super) fn step_plan(
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let found = steps_of(observed.clone(), |it| next(desired, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
-    let others = may_be_others::<ControlPlane>(prior, planned);
+    let others = possibly_replaced_hosts::<ControlPlane>(prior, planned);
     for key in others.iter().chain(begun.keys()) {
         approved.add(Kind::Remove, [key.as_str()]);
     }
@@ -46,6 +46,45 @@ pub(super) fn step_plan(
         approved.add(Kind::Remove, desired.nodes.keys().map(Name::as_str));
     }
     PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
+}
+
+/// Returns the lines that the plan shows for `steps`, which were predicted from `observed`. Each restart names its reasons.
+pub(super) fn describe(
+    prior: Option<&ControlPlaneModel>,
+    planned: &ControlPlaneModel,
+    desired: &Desired,
+    observed: &Observed,
+    steps: &[Step],
+) -> Vec<String> {
+    let before = prior.and_then(specified).and_then(Result::ok);
+    let old = prior_machines(prior);
+    let prior_name = |key: &Name| {
+        let machine = &observed.nodes.get(key)?.seen()?.machine;
+        old.iter().find(|it| it.1 == *machine).map(|it| &it.0)
+    };
+    describe_steps(desired, observed, steps, |key, component| {
+        let (Some(before), Some(was)) = (&before, prior_name(key)) else { return Vec::new() };
+        let mut reasons = changed_settings(component, (before, was), (desired, key));
+        if is_etcd_ca_changed(prior, planned) {
+            reasons.push("the etcd CA changed");
+        }
+        reasons
+    })
+}
+
+/// Returns the name and machine of each node in the state.
+fn prior_machines(prior: Option<&ControlPlaneModel>) -> Vec<(Name, MachineId)> {
+    prior
+        .into_iter()
+        .flat_map(nodes)
+        .filter_map(|(key, it)| Some((name(key)?, it.host.known()?.machine())))
+        .collect()
+}
+
+fn is_etcd_ca_changed(prior: Option<&ControlPlaneModel>, planned: &ControlPlaneModel) -> bool {
+    prior.is_some_and(|it| {
+        it.etcd.or_default().ca_certificate != planned.etcd.or_default().ca_certificate
+    })
 }
 
 /// Returns the step that removes retired CAs if the refresh found one, a rotation ends, or a restore may bring one back.
@@ -74,7 +113,7 @@ fn set_key_rotation(observed: &mut Observed, rotation: Rotation) {
     }
 }
 
-/// Hosts on which an apply that was stopped has begun a node, unless they are wanted again.
+/// Adds the hosts on which an interrupted apply began to set up a node as former nodes, unless they are desired again.
 fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, NodeModel>) {
     for (key, node) in begun {
         let (Some(name), Some(host)) = (name(key), node.host.known()) else { continue };
@@ -86,7 +125,7 @@ fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, NodeModel>) {
     }
 }
 
-/// What can be refused while it is not known where all nodes are to be.
+/// Checks the version change. This is possible even while parts of the configuration are still unknown.
 pub(super) fn early(
     prior: Option<&ControlPlaneModel>,
     planned: &ControlPlaneModel,
@@ -103,22 +142,17 @@ fn observed(
     unmanaged: &BTreeMap<String, UnmanagedEncryption>,
 ) -> Observed {
     let before = prior.and_then(specified).and_then(Result::ok);
-    let old: Vec<(Name, MachineId)> = prior
-        .into_iter()
-        .flat_map(nodes)
-        .filter_map(|(key, it)| Some((name(key)?, it.host.known()?.machine())))
-        .collect();
-    let sans = |it: &ControlPlaneModel| it.certificates.known().map(|it| it.extra_sans.clone());
+    let old = prior_machines(prior);
+    let sans =
+        |model: &ControlPlaneModel| model.certificates.known().map(|it| it.extra_sans.clone());
     let has_same_sans = before.as_ref().is_some_and(|it| it.metrics == desired.metrics)
         && prior.is_some_and(|it| sans(it) == sans(planned) && it.endpoint == planned.endpoint);
     let facts = |key: &Name, machine: MachineId| {
         let was = old.iter().find(|it| it.1 == machine).map(|it| &it.0);
         let mut facts = Facts::new(machine);
         if let (Some(before), Some(was)) = (&before, was) {
-            serving(&mut facts, (before, was), (desired, key));
-            if prior.is_some_and(|it| {
-                it.etcd.or_default().ca_certificate != planned.etcd.or_default().ca_certificate
-            }) {
+            set_healthy(&mut facts, (before, was), (desired, key));
+            if is_etcd_ca_changed(prior, planned) {
                 facts
                     .parts
                     .iter_mut()
@@ -141,7 +175,7 @@ fn observed(
             if is_lost {
                 facts.keys = None;
             }
-            // A bundle may have those keys: the apply compares them.
+            // A recovery bundle may contain the unmanaged keys, so the apply compares them.
             let is_recovered =
                 is_lost && !planned.recover_from.is_null() && desired.rotations.encryption_key != 1;
             facts.unmanaged = unmanaged.get(was.as_str()).filter(|_| !is_recovered).cloned();
@@ -159,15 +193,15 @@ fn observed(
     let former = old.iter().filter(|it| !stays(&it.1));
     let former = former.map(|(key, machine)| (key.clone(), facts(key, machine.clone())));
     let may_recover = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
-    // Who leads is not known: the first one, most likely.
+    // The plan does not know the leader, and assumes that it is the first node.
     let leader = || old.first().map_or(Leader::Vacant, |it| leader(&it.1, &wanted));
     Observed {
         former: former.collect(),
         is_known: prior.is_some(),
         data: if prior.is_some() { Data::Present } else { Data::Absent },
         leaders: prior.map(|_| Leaders { controller_manager: leader(), scheduler: leader() }),
-        has_admins: prior.map(|it| {
-            let mut drift = it.drift.known().into_iter().flatten();
+        has_admins: prior.map(|model| {
+            let mut drift = model.drift.known().into_iter().flatten();
             !drift.any(|it| is_binding_drift(it))
         }),
         recovery: may_recover.then(|| KeysId(String::new())),
@@ -177,13 +211,13 @@ fn observed(
 }
 
 fn leader(machine: &MachineId, nodes: &BTreeMap<Name, Node>) -> Leader {
-    let is_it = |it: &Node| it.seen().is_some_and(|it| it.machine == *machine);
-    let found = nodes.iter().find(|(_, it)| is_it(it));
+    let is_machine = |node: &Node| node.seen().is_some_and(|it| it.machine == *machine);
+    let found = nodes.iter().find(|(_, it)| is_machine(it));
     found.map_or(Leader::Other, |(name, _)| Leader::Node(name.clone()))
 }
 
-/// A node as the state has it.
-fn serving(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Name)) {
+/// Fills in the facts of a healthy node that runs the spec `before`, compared with the spec `now`.
+fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Name)) {
     let version = before.0.version;
     facts.owner = Owner::Ours { is_current: true };
     facts.keys = Some(KeysId(String::new()));
@@ -194,43 +228,17 @@ fn serving(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Name))
     let settings = |is_current| Some(Settings { version, is_current });
     let grown = now.0.nodes.get(now.1).and_then(|it| now.0.with_first_member(*it));
     for component in Component::ALL {
-        let on_disk = settings(is_same(*component, before, now, |_, it| it));
-        let starts_alike = |it: &Desired| is_same(*component, before, (it, now.1), read_at_start);
-        // What runs may have been started before etcd grew.
+        let on_disk = settings(renders_same(*component, before, now, |_, it| it));
+        let starts_alike =
+            |it: &Desired| renders_same(*component, before, (it, now.1), read_at_start);
+        // The running process may have been started before etcd grew.
         let running = settings(starts_alike(now.0) || grown.as_ref().is_some_and(starts_alike));
         let part = Part { unit: Unit::Running, on_disk, running };
         *facts.part_mut(*component) = part;
     }
 }
 
-/// Whether all components of a node would be started alike.
+/// Returns true if no component of the node needs a restart to go from the settings of `before` to those of `now`.
 pub(super) fn is_alike(before: &Desired, now: &Desired, key: &Name) -> bool {
-    Component::ALL.iter().all(|it| is_same(*it, (before, key), (now, key), read_at_start))
-}
-
-/// Whether the unit of this component is the same, and what `counts` of its files.
-fn is_same(
-    component: Component,
-    before: (&Desired, &Name),
-    now: (&Desired, &Name),
-    counts: for<'a> fn(&str, &'a [u8]) -> &'a [u8],
-) -> bool {
-    let rendered = |(desired, key): (&Desired, &Name)| {
-        // The root is the same for both.
-        let at = Layout::new(&desired.name, "").ok()?;
-        let placement = *desired.nodes.get(key)?;
-        let unit = service(desired, component, placement, before.0.version, &at);
-        let files =
-            files(desired, component, placement, &at, &Keyring::default()).into_iter().map(|it| {
-                let content = counts(&it.path, it.content.as_bytes()).to_vec();
-                (it.path, content)
-            });
-        // It is in the file with the keys, which only nodes have.
-        let kms = desired.kms.clone().filter(|_| desired.needs_key(component));
-        Some((unit, files.collect::<Vec<_>>(), kms))
-    };
-    match (rendered(before), rendered(now)) {
-        (Some(before), Some(now)) => before == now,
-        _ => false,
-    }
+    Component::ALL.iter().all(|it| renders_same(*it, (before, key), (now, key), read_at_start))
 }

@@ -1,9 +1,9 @@
-//! What API servers ask others about, and what admission plugins are configured with. Credentials for it are in no state.
+//! Authorization webhooks, the audit webhook and admission plugin settings. Their credentials are write-only and never in the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::kubernetes::{
+use planner::control_plane::{
     ALWAYS_ADMIT, Admission, Authorizer, Domain, OWN_AUTHORIZERS, POD_SECURITY, PodSecurity,
     Refusal, SecretFile, Word,
 };
@@ -14,39 +14,40 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::ControlPlaneModel;
-use super::spec::WHAT;
-use crate::resources::refused;
+use crate::shared::explain::refused;
 
-/// What API servers wait for the answer of a webhook at most.
-const MOST: Duration = Duration::from_secs(30);
+/// The longest timeout that API servers accept for an authorization webhook.
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
 model! {
-    /// Who decides what a user may do, in addition to Node and RBAC.
+    /// Additional authorizers, which are consulted after Node and RBAC.
     pub(crate) struct AuthorizationModel {
-        /// Webhooks that are asked in this order about what neither Node nor RBAC allows. None is asked about `ha:cluster-admins`.
+        /// Webhooks that are consulted, in this order, for requests that neither Node nor RBAC allows. They are never consulted for
+        /// members of `ha:cluster-admins`.
         webhooks: Value<Vec<AuthorizerModel>> = optional(),
     }
 }
 
 model! {
-    /// A webhook that decides what a user may do, in the terms of Kubernetes' `AuthorizationConfiguration`.
+    /// An authorization webhook, with the fields of Kubernetes' `AuthorizationConfiguration`.
     pub(crate) struct AuthorizerModel {
         /// Name of the webhook in metrics: lower-case letters, digits, `-` and `.`.
         name: Value<String> = required().check(text("lower-case letters, digits, `-` and `.`, such as `policy`", |it| it.parse::<Domain>().is_ok())),
-        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it, of at most 1 MiB and 100 levels of
-        /// nesting. It is not in the state. Needed.
+        /// Kubeconfig in YAML with the webhook's URL, CA and client credentials, limited to 1 MiB and 100 levels of nesting. It is not
+        /// stored in the state. Required.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
-        /// 1 or more. Raise it to send another `kubeconfig_wo`.
+        /// Version of `kubeconfig_wo`, 1 or higher. Raise it to send a new kubeconfig.
         kubeconfig_wo_version: Value<i64> = required().check(at_least(1)),
-        /// How long an answer may take, up to `30s`. Default: `3s`.
+        /// Timeout of a request to the webhook, at most `30s`. Default: `3s`.
         timeout: Value<Duration> = optional().same_when(same_duration),
-        /// How long API servers remember that something is allowed. Default: `5m`.
+        /// Time for which the API servers cache a response that allows a request. Default: `5m`.
         authorized_ttl: Value<Duration> = optional().same_when(same_duration),
-        /// How long API servers remember that something is not allowed. Default: `30s`.
+        /// Time for which the API servers cache a response that does not allow a request. Default: `30s`.
         unauthorized_ttl: Value<Duration> = optional().same_when(same_duration),
-        /// What follows when there is no answer: `NoOpinion` asks the next one, `Deny` refuses the request. Default: `NoOpinion`.
+        /// Behaviour when the webhook does not answer: `NoOpinion` consults the next authorizer, and `Deny` rejects the request.
+        /// Default: `NoOpinion`.
         failure_policy: Value<String> = optional().check(one_of(&["NoOpinion", "Deny"])),
-        /// Conditions that a request has to meet for the webhook to be asked. Default: none.
+        /// Conditions that a request must meet to be sent to the webhook. Default: none.
         match_conditions: Value<Vec<MatchConditionModel>> = optional(),
     }
 }
@@ -54,23 +55,24 @@ model! {
 model! {
     /// A condition for requests.
     pub(crate) struct MatchConditionModel {
-        /// Expression in CEL that must be true, such as `!('system:nodes' in request.groups)`.
+        /// CEL expression that must be true, such as `!('system:nodes' in request.groups)`.
         expression: Value<String> = required().check(not_empty()),
     }
 }
 
 model! {
-    /// What admission plugins are configured with.
+    /// Settings of admission plugins.
     pub(crate) struct AdmissionModel {
-        /// What namespaces without `pod-security.kubernetes.io` labels ask of pods.
+        /// Default Pod Security levels for namespaces without `pod-security.kubernetes.io` labels.
         pod_security: Value<PodSecurityModel> = optional(),
-        /// Configurations in YAML by the names of their plugins, which are enabled, such as `EventRateLimit` or `ImagePolicyWebhook`.
-        /// `{kubeconfig}` in them stands for the path of `kubeconfig_wo` on the node. Each has at most 1 MiB and 100 levels of nesting.
+        /// Plugin configurations in YAML, by plugin name, such as `EventRateLimit` or `ImagePolicyWebhook`. The listed plugins are
+        /// enabled. `{kubeconfig}` in a configuration is replaced with the path of `kubeconfig_wo` on the node. Each configuration is
+        /// limited to 1 MiB and 100 levels of nesting.
         plugins: Value<BTreeMap<String, String>> = optional(),
-        /// Kubeconfig in YAML for webhooks that `plugins` name, of at most 1 MiB and 100 levels of nesting. It is not in the state.
-        /// Needs `kubeconfig_wo_version`.
+        /// Kubeconfig in YAML for the webhooks that `plugins` refer to, limited to 1 MiB and 100 levels of nesting. It is not stored in
+        /// the state. Requires `kubeconfig_wo_version`.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
-        /// 1 or more. Raise it to send another `kubeconfig_wo`.
+        /// Version of `kubeconfig_wo`, 1 or higher. Raise it to send a new kubeconfig.
         kubeconfig_wo_version: Value<i64> = optional().check(at_least(1)),
     }
 }
@@ -78,40 +80,40 @@ model! {
 model! {
     /// Pod Security Standards for the whole cluster: `privileged`, `baseline` or `restricted`.
     pub(crate) struct PodSecurityModel {
-        /// Level below which pods are refused. Default: `privileged`.
+        /// Pods that violate this level are rejected. Default: `privileged`.
         enforce: Value<String> = optional().check(one_of(&["privileged", "baseline", "restricted"])),
-        /// Level below which pods are marked in the audit log. Default: `privileged`.
+        /// Pods that violate this level are marked in the audit log. Default: `privileged`.
         audit: Value<String> = optional().check(one_of(&["privileged", "baseline", "restricted"])),
-        /// Level below which users are warned. Default: `privileged`.
+        /// Pods that violate this level cause a warning to the user. Default: `privileged`.
         warn: Value<String> = optional().check(one_of(&["privileged", "baseline", "restricted"])),
-        /// Namespaces in which all pods are allowed, such as `kube-system`.
+        /// Namespaces whose pods are exempt from the checks, such as `kube-system`.
         exempt_namespaces: Value<BTreeSet<String>> = optional(),
-        /// Users whose pods are all allowed.
+        /// Users whose pods are exempt from the checks.
         exempt_usernames: Value<BTreeSet<String>> = optional(),
-        /// Runtime classes of which all pods are allowed.
+        /// Runtime classes whose pods are exempt from the checks.
         exempt_runtime_classes: Value<BTreeSet<String>> = optional(),
     }
 }
 
 model! {
-    /// A webhook that gets what is logged of requests.
+    /// A webhook that receives audit events.
     pub(crate) struct AuditWebhookModel {
-        /// Kubeconfig in YAML with the URL of the webhook, its CA, and credentials for it, of at most 1 MiB and 100 levels of
-        /// nesting. It is not in the state. Needed.
+        /// Kubeconfig in YAML with the webhook's URL, CA and client credentials, limited to 1 MiB and 100 levels of nesting. It is not
+        /// stored in the state. Required.
         kubeconfig_wo: Value<String> = optional().write_only().check(not_empty()),
-        /// 1 or more. Raise it to send another `kubeconfig_wo`.
+        /// Version of `kubeconfig_wo`, 1 or higher. Raise it to send a new kubeconfig.
         kubeconfig_wo_version: Value<i64> = required().check(at_least(1)),
     }
 }
 
-/// Credentials, of which a state has the version alone.
+/// Combines a write-only kubeconfig with its version. A model from the state has only the version.
 fn secret(content: &Value<String>, version: &Value<i64>) -> Option<SecretFile> {
     // The file on the node begins with a version line, and Kubernetes skips a byte order mark only at the start of a file.
     let content = content.known().map(|it| it.trim_start_matches('\u{feff}').to_owned());
     Some(SecretFile { version: *version.known()?, content })
 }
 
-/// Those for the webhook that gets events.
+/// Returns the kubeconfig of the audit webhook.
 pub(super) fn of_audit(model: &Value<AuditWebhookModel>) -> Option<SecretFile> {
     let model = model.known()?;
     secret(&model.kubeconfig_wo, &model.kubeconfig_wo_version)
@@ -121,7 +123,7 @@ fn webhooks() -> Path {
     Path::root("authorization").attribute("webhooks")
 }
 
-/// What is written of webhooks that decide, all of which is known.
+/// Converts the configured authorization webhooks, and adds their errors to `errors`. All values must be known.
 pub(super) fn authorizers(
     model: &Value<AuthorizationModel>,
     errors: &mut Diagnostics,
@@ -130,24 +132,27 @@ pub(super) fn authorizers(
     let mut found: Vec<Authorizer> = Vec::new();
     for (index, it) in written.into_iter().flatten().enumerate() {
         let at = webhooks().index(index);
-        // Otherwise something is reported already.
+        // The error of an invalid webhook has already been reported.
         let Some(authorizer) = authorizer(it) else { continue };
         let is_own = OWN_AUTHORIZERS.iter().any(|(_, name)| *name == authorizer.name.as_str());
         if is_own || found.iter().any(|other| other.name == authorizer.name) {
             let why = format!(
-                "{} is the name of an earlier authorizer: choose another.",
+                "The name {} is already used by a built-in authorizer or an earlier webhook. Choose another name.",
                 authorizer.name
             );
-            errors.push(refused(WHAT, Some(at.attribute("name")), why));
+            errors.push(refused("Duplicate authorizer name", Some(at.attribute("name")), why));
         }
-        for (name, time, most) in [
-            ("timeout", authorizer.timeout, MOST),
+        for (name, time, max) in [
+            ("timeout", authorizer.timeout, MAX_TIMEOUT),
             ("authorized_ttl", authorizer.authorized_ttl, Duration::MAX),
             ("unauthorized_ttl", authorizer.unauthorized_ttl, Duration::MAX),
         ] {
-            if time.as_millis() == 0 || most < time {
-                let why = "It has to be 1 ms or more, and a `timeout` no more than 30 s.";
-                errors.push(refused(WHAT, Some(at.attribute(name)), why));
+            if time.as_millis() == 0 || max < time {
+                let why = format!(
+                    "`{name}` is {time:?}. It must be at least 1 ms, and a `timeout` no more than 30 s."
+                );
+                let title = "Invalid duration for an authorization webhook";
+                errors.push(refused(title, Some(at.attribute(name)), why));
             }
         }
         found.push(authorizer);
@@ -169,7 +174,7 @@ fn authorizer(model: &AuthorizerModel) -> Option<Authorizer> {
     })
 }
 
-/// What is written of admission plugins, all of which is known, with those that are switched on and off.
+/// Converts `admission` and the lists of enabled and disabled plugins, and adds their errors to `errors`. All values must be known.
 pub(super) fn admission(
     model: &Value<AdmissionModel>,
     (enabled, disabled): (Vec<Word>, Vec<Word>),
@@ -184,13 +189,13 @@ pub(super) fn admission(
         let error = match name.parse::<Word>() {
             Err(error) => format!("{error}."),
             Ok(word) if word.as_str() == POD_SECURITY => {
-                "Write it as `admission.pod_security`.".to_owned()
+                "Configure this plugin with `admission.pod_security` instead.".to_owned()
             }
             Ok(word) if word.as_str() == ALWAYS_ADMIT => {
                 format!("{}.", Refusal::UnsafePlugin(word))
             }
             _ if kubeconfig.is_none() && written.contains(Admission::KUBECONFIG) => {
-                "It names a kubeconfig, and there is none: set `admission.kubeconfig_wo`."
+                "The configuration refers to a kubeconfig, but none is given: set `admission.kubeconfig_wo`."
                     .to_owned()
             }
             Ok(word) => {
@@ -199,7 +204,7 @@ pub(super) fn admission(
             }
         };
         let at = Path::root("admission").attribute("plugins").key(name);
-        errors.push(refused(WHAT, Some(at), error));
+        errors.push(refused("Invalid admission plugin configuration", Some(at), error));
     }
     Admission { plugins, kubeconfig, pod_security: pod_security(&model.pod_security), ..usual }
 }
@@ -217,22 +222,24 @@ fn pod_security(model: &Value<PodSecurityModel>) -> Option<PodSecurity> {
     })
 }
 
-/// Credentials without a version, and the other way round. Only a configuration has both.
+/// Reports a kubeconfig without a version, a version without a kubeconfig, and an audit webhook without an audit log. Takes the
+/// configuration, because plans and states have no write-only values.
 pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
     let mut errors = Diagnostics::new();
     let mut judge = |at: Path, content: &Value<String>, version: &Value<i64>| {
-        // What is not known yet may turn out to be null.
+        // An unknown value may turn out to be null, so it is not reported.
         let (missing, why) = match (content, version) {
-            (Value::Null, Value::Known(_)) => {
-                ("kubeconfig_wo", "It is not set, and has a version: set it too.")
-            }
+            (Value::Null, Value::Known(_)) => (
+                "kubeconfig_wo",
+                "`kubeconfig_wo_version` is set, but `kubeconfig_wo` is not. Set it too.",
+            ),
             (Value::Known(_), Value::Null) => {
-                let why = "It is not set: set it to 1, and raise it for another `kubeconfig_wo`.";
+                let why = "`kubeconfig_wo` needs `kubeconfig_wo_version`: set it to 1, and raise it whenever `kubeconfig_wo` changes.";
                 ("kubeconfig_wo_version", why)
             }
             _ => return,
         };
-        errors.push(refused(WHAT, Some(at.attribute(missing)), why));
+        errors.push(refused(&format!("Missing `{missing}`"), Some(at.attribute(missing)), why));
     };
     let written = config.authorization.known().and_then(|it| it.webhooks.known());
     for (index, it) in written.into_iter().flatten().enumerate() {
@@ -245,14 +252,14 @@ pub(super) fn check(config: &ControlPlaneModel) -> Diagnostics {
         let at = Path::root("audit").attribute("webhook");
         judge(at.clone(), &it.kubeconfig_wo, &it.kubeconfig_wo_version);
         if config.audit_log.known() == Some(&false) {
-            let why = "It gets what is logged, and `audit_log` is false: remove one of them.";
-            errors.push(refused(WHAT, Some(at), why));
+            let why = "`audit.webhook` receives the events of the audit log, but `audit_log` is false. Remove `audit.webhook`, or set `audit_log = true`.";
+            errors.push(refused("The audit webhook requires the audit log", Some(at), why));
         }
     }
     errors
 }
 
-/// A plan with what only the configuration has.
+/// Returns the planned model with the write-only values from the configuration.
 pub(super) fn with_secrets(
     planned: &ControlPlaneModel,
     config: &ControlPlaneModel,

@@ -1,4 +1,4 @@
-//! What is written about a record set.
+//! The schema of `ha_dns_record`, and the validation of its name and TTL.
 
 use std::collections::BTreeSet;
 
@@ -9,86 +9,87 @@ use tfplugin::model::Timeouts;
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
-use crate::resources::checks::between_of;
+use crate::shared::checks::between_of;
 
 model! {
-    /// All records of one name and type in a zone, changed by dynamic updates (RFC 2136) on the server that the
-    /// provider names under `dns`.
+    /// All records of one name and type in a zone, managed by dynamic updates (RFC 2136) on the servers in the provider's `dns`
+    /// attribute.
     ///
-    /// Every update has a prerequisite: a record set that another tool made is neither merged into nor overwritten,
-    /// and records and TTL change in one message, so that no question is answered by less than one of the two.
+    /// Every update has a prerequisite, so a record set that another tool created is never merged into or overwritten. The records and
+    /// the TTL change in a single message, so every query returns either the complete old set or the complete new set.
     pub(crate) struct DnsRecordModel {
         /// `zone/name/type` in lower case.
         id: Value<String> = computed(),
-        /// Zone that the name is in. A dot at the end and upper case mean nothing.
-        zone: Value<String> = required().replaces().same_when(same_name).check(text("a name of the DNS", is_name)),
-        /// Name without the zone; `@` is the zone itself.
-        name: Value<String> = required().replaces().same_when(same_name).check(text("`@`, or a name of the DNS", |it| it == "@" || is_name(it))),
+        /// Zone that contains the name. Case and a trailing dot are ignored.
+        zone: Value<String> = required().replaces().same_when(same_name).check(text("a DNS name", is_name)),
+        /// Name relative to the zone, or `@` for the zone apex.
+        name: Value<String> = required().replaces().same_when(same_name).check(text("`@`, or a DNS name", |it| it == "@" || is_name(it))),
         /// Type of the records.
         r#type: Value<String> = required().replaces().check(one_of(&["A", "AAAA", "CNAME", "TXT"])),
-        /// How long others may keep the records, in seconds. Addresses that are to move within a minute need a short one.
+        /// Time for which resolvers may cache the records, in seconds. Use a short TTL for addresses that must move within a minute.
         ttl: Value<i64> = optional().default(30).changes_online().check(between_of(0, i64::from(i32::MAX), "seconds")),
-        /// Addresses, the one name of a CNAME, or texts. They are compared as the DNS does, and keep their spelling.
+        /// Record values: addresses, the single target of a CNAME, or texts. Values are compared by DNS rules, and the state keeps your
+        /// spelling.
         records: Value<BTreeSet<String>> = required().from_resource().changes_online().check(not_empty()),
-        /// What to do about a record set of this name and type that exists already: `fail`, or `adopt` and replace it.
-        /// One that is already exactly the wanted one is adopted with a warning.
+        /// Action to take if a record set of this name and type already exists: `fail`, or `adopt` to take it over and replace it. A set
+        /// that already matches the configuration exactly is adopted with a warning.
         on_conflict: Value<String> = optional().default("fail").records_change().check(one_of(&["fail", "adopt"])),
-        /// Who must show a change before it is done: the `primary` that took it, or `all` name servers of the zone,
-        /// within `timeouts`. One that cannot be asked is a warning. They are asked at port 53, or at the port where
-        /// `dns.rfc2136.servers` lists their address.
+        /// Servers that must return a change before the apply finishes: the `primary` that accepted the update, or `all` name servers of
+        /// the zone, within `timeouts`. A server that cannot be queried causes a warning. Servers are queried on port 53, or on the port
+        /// that `dns.rfc2136.servers` lists for their address.
         wait_for: Value<String> = optional().default("primary").records_change().check(one_of(&["primary", "all"])),
-        /// The whole name, in lower case and without a dot at the end.
+        /// Fully qualified name, in lower case and without a trailing dot.
         fqdn: Value<String> = computed(),
-        /// How long each operation may take. An apply tries until then; a read tries as often as
-        /// `dns.rfc2136.retries` specifies.
+        /// Timeouts of the Terraform operations. An apply retries until its timeout. A read retries as often as `dns.rfc2136.retries`
+        /// specifies.
         timeouts: Value<Timeouts> = timeouts(180, 180, 30, 180),
     }
 }
 
 model! {
-    /// What identifies a record set.
+    /// Identity of a record set.
     pub(crate) struct DnsRecordIdentity {
-        /// Zone that the name is in.
+        /// Zone that contains the name.
         zone: Value<String> = required(),
-        /// Name without the zone; `@` is the zone itself.
+        /// Name relative to the zone, or `@` for the zone apex.
         name: Value<String> = required(),
         /// Type of the records: `A`, `AAAA`, `CNAME` or `TXT`.
         r#type: Value<String> = required(),
     }
 }
 
-/// Times to live of addresses outside of these are reported, in seconds: shorter ones load the servers, longer ones delay
-/// every move.
+/// The range of address TTLs, in seconds, that causes no warning. Shorter TTLs load the servers, and longer ones delay every address
+/// change.
 const USUAL_TTL: std::ops::RangeInclusive<i64> = 5..=300;
 
-/// The place that the model names, if it is known and there is such a place.
+/// Returns the record set's key, or `None` if its zone, name or type is unknown or invalid.
 pub(super) fn key(model: &DnsRecordModel) -> Option<Key> {
-    placement(model)?.ok()
+    parse_key(model)?.ok()
 }
 
-fn placement(model: &DnsRecordModel) -> Option<Result<Key, KeyError>> {
+fn parse_key(model: &DnsRecordModel) -> Option<Result<Key, KeyError>> {
     Some(Key::new(model.zone.known()?, model.name.known()?, model.r#type.known()?))
 }
 
-/// Zone, name and type together.
+/// Validates the combination of zone, name and type.
 pub(super) fn check_record_key(model: &DnsRecordModel) -> Diagnostics {
     let error = |err: &KeyError| {
         let attribute = if matches!(err, KeyError::AliasOfZone) { "type" } else { "name" };
         Diagnostic::error("Invalid DNS record", err).at(Path::root(attribute))
     };
-    match placement(model) {
+    match parse_key(model) {
         Some(Err(err)) => error(&err).into(),
-        Some(Ok(key)) => whole_name(&key).into_iter().collect(),
+        Some(Ok(key)) => check_repeated_zone(&key).into_iter().collect(),
         None => Diagnostics::new(),
     }
 }
 
-/// `api.example.test` in the zone `example.test` is possible, and nearly always a mistake.
-fn whole_name(key: &Key) -> Option<Diagnostic> {
+/// Warns if the name ends with the zone. `api.example.test` in the zone `example.test` is valid, but nearly always a mistake.
+fn check_repeated_zone(key: &Key) -> Option<Diagnostic> {
     let relative: Name = key.relative().parse().ok()?;
     let shorter = relative.relative_to(&key.zone)?;
     let detail = format!(
-        "`name` is without the zone, so this record is {}. For {relative} write `{shorter}`.",
+        "`name` is relative to the zone, so the record's full name is {}. To manage {relative}, set `name` to `{shorter}`.",
         key.name
     );
     let summary = "The name of a DNS record ends with its zone";
@@ -102,15 +103,19 @@ pub(super) fn check_ttl(model: &DnsRecordModel) -> Option<Diagnostic> {
         return None;
     }
     let detail = if *ttl < *USUAL_TTL.start() {
-        "Clients will ask for it all the time, and some keep it longer anyway."
+        "Clients will query the name very often, and some resolvers cache it for longer anyway."
     } else {
-        "When the address moves, clients will go to the old one for that long."
+        "After the address changes, clients may keep using the old address until the TTL expires."
     };
     let summary = format!("A TTL of {ttl} s is unusual for an address");
-    Some(Diagnostic::warning(summary, detail).hint("30 to 60 s are usual.").at(Path::root("ttl")))
+    Some(
+        Diagnostic::warning(summary, detail)
+            .hint("Typical values of `ttl` are 30 to 60 seconds.")
+            .at(Path::root("ttl")),
+    )
 }
 
-/// An import: what is not on the server is as the defaults specify.
+/// Builds the state of an imported record set. Attributes that the server does not store get their defaults.
 pub(super) fn imported(key: &Key, records: &Records) -> DnsRecordModel {
     DnsRecordModel {
         id: key.to_string().into(),
@@ -131,6 +136,6 @@ fn is_name(text: &str) -> bool {
 }
 
 fn same_name(one: &Datum, other: &Datum) -> bool {
-    let name = |it: &Datum| it.as_str().and_then(|it| it.parse::<Name>().ok());
+    let name = |value: &Datum| value.as_str().and_then(|it| it.parse::<Name>().ok());
     one == other || name(one).is_some_and(|it| Some(it) == name(other))
 }

@@ -1,4 +1,4 @@
-//! Records as the user spells them.
+//! Validation and comparison of record values, which the state keeps in the user's spelling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use tfplugin::value::Value;
 
 use super::DnsRecordModel;
 
-/// Bytes of all records together: a message has 65535, of which some are for names and the signature.
-const MOST_BYTES: usize = 60_000;
+/// The maximum total size of the records, in bytes. A DNS message holds 65535 bytes, including the names and the signature.
+const MAX_RECORD_SET_BYTES: usize = 60_000;
 
-/// Every record that is none of its type, or is there twice.
+/// Reports records that are invalid for their type or duplicated, a CNAME with several targets, and a set that is too large.
 pub(super) fn check(config: &DnsRecordModel) -> Diagnostics {
     let mut reported = Diagnostics::new();
     let mut error = |summary: &str, detail: String| {
@@ -33,40 +33,42 @@ pub(super) fn check(config: &DnsRecordModel) -> Diagnostics {
             Ok(data) => {
                 if let Some(other) = seen.insert(data, text) {
                     let detail = format!("{other:?} and {text:?} are the same record.");
-                    error("Duplicate DNS record", format!("{detail} Leave one of them out."));
+                    error("Duplicate DNS record", format!("{detail} Remove one of them."));
                 }
             }
         }
     }
     if ty == Type::Cname && 1 < texts.len() {
-        let detail = format!("A CNAME is one other name, and there are {}.", texts.len());
+        let detail =
+            format!("A CNAME must have exactly one target, but `records` has {}.", texts.len());
         error("A CNAME has several targets", detail);
     }
     let bytes: usize = texts.iter().map(String::len).sum();
-    if MOST_BYTES < bytes {
-        let detail = format!("Together they have {bytes} bytes, and may have {MOST_BYTES}.");
-        error("The records do not fit into one message", detail);
+    if MAX_RECORD_SET_BYTES < bytes {
+        let detail =
+            format!("The records total {bytes} bytes, but the maximum is {MAX_RECORD_SET_BYTES}.");
+        error("The records do not fit into one DNS message", detail);
     }
     reported
 }
 
-/// Whether two sets mean the same. What is not known or no record is different.
+/// Returns true if both sets contain the same records, however they are spelled. An unknown or invalid set equals nothing.
 pub(super) fn are_same(
     ty: Type,
     one: &Value<BTreeSet<String>>,
     other: &Value<BTreeSet<String>>,
 ) -> bool {
-    let read = |it: &Value<BTreeSet<String>>| -> Option<BTreeSet<Data>> {
-        it.known()?.iter().map(|it| Data::parse(ty, it).ok()).collect()
+    let read = |texts: &Value<BTreeSet<String>>| -> Option<BTreeSet<Data>> {
+        texts.known()?.iter().map(|it| Data::parse(ty, it).ok()).collect()
     };
     read(one).is_some_and(|it| Some(it) == read(other))
 }
 
-/// What was seen, in the spelling of `own` where that means the same.
-pub(super) fn in_words_of(own: &BTreeSet<String>, seen: &Records, ty: Type) -> BTreeSet<String> {
+/// Formats the observed records, using the spelling in `own` for each record that it contains.
+pub(super) fn in_spelling_of(own: &BTreeSet<String>, seen: &Records, ty: Type) -> BTreeSet<String> {
     let own: BTreeMap<_, _> =
         own.iter().filter_map(|it| Some((Data::parse(ty, it).ok()?, it))).collect();
-    let word = |it: &Data| own.get(it).map_or_else(|| it.to_string(), |it| (*it).clone());
+    let word = |data: &Data| own.get(data).map_or_else(|| data.to_string(), |it| (*it).clone());
     seen.data.iter().map(word).collect()
 }
 
@@ -99,9 +101,9 @@ mod tests {
         check("A", "10.0.0.1 10.0.0.2", &[]);
         check("A", "10.0.0.1 ::1 x", &["\"::1\" is not an IPv4", "\"x\" is not an IPv4"]);
         check("AAAA", "::1 0::1", &["\"0::1\" and \"::1\" are the same record"]);
-        check("CNAME", "a.b A.b.", &["are the same", "there are 2"]);
-        check("CNAME", "a_b..c", &["is not a valid name: a label is empty"]);
-        check("TXT", &"x".repeat(60_001), &["may have 60000"]);
+        check("CNAME", "a.b A.b.", &["are the same", "`records` has 2"]);
+        check("CNAME", "a_b..c", &["is not a valid DNS name: a label is empty"]);
+        check("TXT", &"x".repeat(60_001), &["the maximum is 60000"]);
     }
 
     #[test]
@@ -109,7 +111,7 @@ mod tests {
         let own = set("2001:DB8:0::1 ::2");
         let data = ["2001:db8::1", "::3"].map(|it| Data::parse(Type::Aaaa, it).unwrap());
         let seen = Records { ttl: 30, data: data.into() };
-        assert_eq!(in_words_of(&own, &seen, Type::Aaaa), set("2001:DB8:0::1 ::3"));
+        assert_eq!(in_spelling_of(&own, &seen, Type::Aaaa), set("2001:DB8:0::1 ::3"));
     }
 
     #[test]

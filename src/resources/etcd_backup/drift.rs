@@ -1,4 +1,4 @@
-//! What an apply would repair about the snapshots.
+//! Drift messages about missing, overdue and unusable snapshots.
 
 use formats::backup::{Missed, UnixSeconds};
 
@@ -6,38 +6,39 @@ use super::model::EtcdBackupModel;
 use super::spec;
 use crate::actions::backup::{OTHER_AGENT, Stored};
 
-const NONE: &str = "there is no verified snapshot";
-const ONE: &str = "the newest verified snapshot misses a slot";
-const MORE: &str = "the newest verified snapshot misses two slots or more";
-const UNVERIFIED: &str = "does not count";
-const WAITS: &str = "snapshots wait for the store";
+const NO_SNAPSHOT: &str = "there is no verified snapshot";
+const MISSED_ONE: &str = "one scheduled snapshot was missed";
+const MISSED_SEVERAL: &str = "two or more scheduled snapshots were missed";
+const UNVERIFIED: &str = "is not a usable snapshot";
+const AWAITING_UPLOAD: &str = "snapshots are waiting for upload to the object store";
 
-/// Whether one is repaired by another snapshot.
+/// Returns true if taking a snapshot repairs the drift that this message reports.
 pub(super) fn wants_snapshot(sentence: &str) -> bool {
-    [NONE, ONE, MORE].contains(&sentence)
+    [NO_SNAPSHOT, MISSED_ONE, MISSED_SEVERAL].contains(&sentence)
         || sentence.contains(UNVERIFIED)
-        || sentence.contains(WAITS)
+        || sentence.contains(AWAITING_UPLOAD)
 }
 
-/// The host of which one reports that its agent is to be updated.
+/// Returns the host that a drift message names, if the message reports an outdated agent.
 pub(super) fn outdated_agent(sentence: &str) -> Option<&str> {
     sentence.strip_suffix(OTHER_AGENT)?.strip_suffix(": ")
 }
 
-/// In sentences. What hosts that do not answer have is not known: nothing is missed for the want of one of them.
+/// Returns the drift messages for the stored snapshots. An unreachable host may have the newest snapshot, so a missing snapshot or a
+/// single missed slot is reported only if all hosts answered.
 pub(super) fn drift(model: &EtcdBackupModel, stored: &Stored, now: UnixSeconds) -> Vec<String> {
     let damaged = |(name, (key, why)): (&String, &(String, String))| {
         format!("{key}: {name} {UNVERIFIED}: {why}")
     };
     let mut found: Vec<_> = stored.unverified.iter().map(damaged).collect();
-    found.extend(stored.waits.iter().map(|(key, why)| format!("{key}: {WAITS}: {why}")));
-    let is_whole = stored.unreachable.is_empty();
+    found.extend(stored.waits.iter().map(|(key, why)| format!("{key}: {AWAITING_UPLOAD}: {why}")));
+    let all_answered = stored.unreachable.is_empty();
     let schedule = spec::schedule(model).ok();
     match (stored.newest(), schedule) {
-        (None, _) if is_whole => found.push(NONE.to_owned()),
+        (None, _) if all_answered => found.push(NO_SNAPSHOT.to_owned()),
         (Some(newest), Some(schedule)) => match Missed::of(&schedule, newest.covers(), now) {
-            Missed::More => found.push(MORE.to_owned()),
-            Missed::One if is_whole => found.push(ONE.to_owned()),
+            Missed::More => found.push(MISSED_SEVERAL.to_owned()),
+            Missed::One if all_answered => found.push(MISSED_ONE.to_owned()),
             Missed::One | Missed::None => {}
         },
         (None, _) | (Some(_), None) => {}
@@ -65,22 +66,22 @@ mod tests {
             assert!(found.iter().all(|it| wants_snapshot(it)));
         };
         let mut stored = Stored::default();
-        check(&stored, 9000, &[NONE]);
+        check(&stored, 9000, &[NO_SNAPSHOT]);
         stored.snapshots = vec![snapshot(3600)];
         check(&stored, 7300, &[]);
-        check(&stored, 9000, &[ONE]);
-        check(&stored, 90_000, &[MORE]);
+        check(&stored, 9000, &[MISSED_ONE]);
+        check(&stored, 90_000, &[MISSED_SEVERAL]);
         stored.unreachable = unreachable();
         check(&stored, 9000, &[]);
-        check(&stored, 90_000, &[MORE]);
+        check(&stored, 90_000, &[MISSED_SEVERAL]);
         stored.snapshots.clear();
         check(&stored, 90_000, &[]);
         let damaged = ("c".to_owned(), "its data is gone".to_owned());
         stored.unverified.insert("prod.x.1".to_owned(), damaged);
-        check(&stored, 0, &["c: prod.x.1 does not count: its data is gone"]);
+        check(&stored, 0, &["c: prod.x.1 is not a usable snapshot: its data is gone"]);
         stored.waits.insert("c".to_owned(), "it is gone".to_owned());
-        let waits = "c: snapshots wait for the store: it is gone";
-        check(&stored, 0, &["c: prod.x.1 does not count: its data is gone", waits]);
+        let waits = "c: snapshots are waiting for upload to the object store: it is gone";
+        check(&stored, 0, &["c: prod.x.1 is not a usable snapshot: its data is gone", waits]);
         assert!(!wants_snapshot("a: etcd-backup-prod_x.service does not run"));
     }
 }

@@ -1,4 +1,4 @@
-//! One run over the hosts of a cluster, and what is kept of it.
+//! Plan, refresh, apply and destroy of `ha_etcd_backup`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,43 +13,45 @@ use tfplugin::value::Value;
 
 use super::model::{EtcdBackupModel, hosts, needs_snapshot};
 use super::{
-    EtcdBackup, PrivateState, drift, expiring, mortal, now, other_cluster, spec, step_plan,
-    there_is,
+    EtcdBackup, PrivateState, cluster_change_error, drift, list_snapshots, local_only_warning, now,
+    spec, step_plan, temporary_keys_warning,
 };
 use crate::actions::OwnedResource;
 use crate::actions::backup::{
-    Backups, HostLayout, HostObservation, KIND, RunConfig, Where, observe_all,
+    Backups, Destination, HostLayout, HostObservation, KIND, RunConfig, observe_all,
 };
 use crate::actions::health::Layer;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::etcd_access;
-use crate::resources::etcd_snapshots::dark;
-use crate::resources::fleet::{HostSet, Ready};
-use crate::resources::health::Refreshed;
-use crate::resources::host::HostModel;
-use crate::resources::host_key_pins::Locations;
-use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, left_behind, too_short,
+use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
+use crate::provider::{Client, Unresolved};
+use crate::resources::etcd_snapshots::unreadable_store;
+use crate::shared::etcd_access;
+use crate::shared::fleet::{HostSet, RunInputs};
+use crate::shared::health::Refreshed;
+use crate::shared::host::HostModel;
+use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::{
+    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
+    uncleaned_host_warnings,
 };
-use crate::resources::hosts::{HostConfig, check_connections, cluster_address};
-use crate::resources::import::{HostResourceIdentity, ImportTarget};
-use crate::resources::provider::{Client, Unresolved};
+use crate::shared::hosts::{HostConfig, check_connections, cluster_address};
+use crate::shared::import::{HostResourceIdentity, ImportTarget};
 
-/// The end of a run.
-type RunResult = End<EtcdBackup>;
+/// The result of a run.
+type RunResult = ResultOf<EtcdBackup>;
 
 impl HostResource for EtcdBackup {
     const NAME: &'static str = "ha_etcd_backup";
     const KIND: &'static str = KIND;
-    const WHAT: &'static str = "backup";
-    const PARTS: &'static str = "hosts";
-    const REMAINS: &'static str = "the unit `etcd-backup-<cluster>_<name>`, its file in /etc/etcd-backup and the record of the backup in /var/lib/ha-agent/records on each host";
-    const SAVED: &'static str = "The state is as it was; an apply goes on from what was reached.";
+    const DISPLAY_NAME: &'static str = "backup";
+    const HOSTS_ATTRIBUTE: &'static str = "hosts";
+    const CREATE_LEFTOVERS: &'static str = "the unit `etcd-backup-<cluster>_<name>`, its file in /etc/etcd-backup and the record of the backup in /var/lib/ha-agent/records on each host";
+    const PARTIAL_STATE_HINT: &'static str =
+        "The Terraform state is unchanged. The next apply continues where this one stopped.";
     type Model = EtcdBackupModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
-    type More = ();
+    type Extra = ();
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -71,11 +73,14 @@ impl HostResource for EtcdBackup {
         &mut model.drift
     }
 
-    fn refusal(prior: &EtcdBackupModel, planned: &EtcdBackupModel) -> Option<Diagnostic> {
-        other_cluster(Some(prior), planned)
+    fn check_before_apply(
+        prior: &EtcdBackupModel,
+        planned: &EtcdBackupModel,
+    ) -> Option<Diagnostic> {
+        cluster_change_error(Some(prior), planned)
     }
 
-    /// Its hosts are judged with their cluster.
+    /// Skips the validation of the hosts, which the etcd cluster resource performs.
     fn validate(config: &EtcdBackupModel) -> Diagnostics {
         Self::check(config)
     }
@@ -90,12 +95,12 @@ impl HostResource for EtcdBackup {
         let mut found = spec::check(planned);
         found.extend(check_connections(&at, Self::hosts(planned), client));
         let prior = change.prior.as_ref().map(|it| &it.state);
-        found.extend(other_cluster(prior, planned));
-        found.extend(too_short::<Self>(prior, &planned.timeouts));
+        found.extend(cluster_change_error(prior, planned));
+        found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         if found.has_errors() {
             return found;
         }
-        found.extend(mortal(prior, planned));
+        found.extend(local_only_warning(prior, planned));
         let store = planned.store.known();
         let store = store.map(|it| client.object_store(it, &Path::root("store")));
         if let Some(Err(Unresolved::Invalid(error))) = store {
@@ -103,59 +108,63 @@ impl HostResource for EtcdBackup {
             return found;
         }
         if let Some(Ok(store)) = &store {
-            found.extend(expiring(prior, planned, store));
+            found.extend(temporary_keys_warning(prior, planned, store));
         }
-        let is_open = matches!(store, Some(Err(Unresolved::Unknown(_))))
+        let has_unknown = matches!(store, Some(Err(Unresolved::Unknown(_))))
             || planned.cluster.known().is_none_or(|it| it.hosts.is_unknown())
             || hosts(planned).any(|(_, it)| it.host.is_unknown());
-        if is_open {
-            change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
+        if has_unknown {
+            change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
             return found;
         }
         let step_plan = step_plan::step_plan(prior, planned);
         found.extend(step_plan.refusal.iter().map(spec::explain));
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
+        change.steps = plan_lines(&step_plan.steps);
         found
     }
 
-    fn layer(_: &Client, state: &EtcdBackupModel) -> Option<Layer> {
+    fn health_layer(_: &Client, state: &EtcdBackupModel) -> Option<Layer> {
         let cluster = state.cluster.known()?.name.known()?;
         Some(Layer::Backup(RunConfig::called(cluster, state.name.known()?)))
     }
 
     async fn observe(
         fleet: &Fleet,
-        ready: Work<Self>,
+        inputs: InputsOf<Self>,
         state: &mut EtcdBackupModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        let Ready { run_config, layouts, locations, .. } = ready;
-        let ((observations, unreachable), stored) =
-            tokio::join!(observe_all(fleet, &layouts, &run_config), there_is(fleet, &run_config));
+        let RunInputs { run_config, layouts, locations, .. } = inputs;
+        let ((observations, unreachable), stored) = tokio::join!(
+            observe_all(fleet, &layouts, &run_config),
+            list_snapshots(fleet, &run_config)
+        );
         let seen =
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let mut found: Vec<_> =
             seen.flat_map(|(layout, observation)| observation.drift(layout, &run_config)).collect();
         found.extend(drift::drift(state, &stored, now()));
         state.drift = Value::Known(found);
-        remember(private, &observations, &locations);
+        pin_host_keys(private, &observations, &locations);
         let mut warnings = Diagnostics::new();
-        if let Where::Store(store) = &run_config.into {
-            warnings.extend(stored.unreachable.get(&store.name).map(|why| dark(&store.name, why)));
+        if let Destination::Store(store) = &run_config.into {
+            warnings.extend(
+                stored.unreachable.get(&store.name).map(|why| unreadable_store(&store.name, why)),
+            );
         }
         Refreshed { warnings, unchecked: unreachable, ..Refreshed::default() }
     }
 
-    fn ready(
+    fn resolve(
         client: &Client,
         wanted: &EtcdBackupModel,
         prior: Option<&EtcdBackupModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<Ready<RunConfig, HostLayout>, Unresolved> {
+    ) -> Result<RunInputs<RunConfig, HostLayout>, Unresolved> {
         let is_new = prior.is_none() && wanted.id.known().is_none();
-        // What is there already is to be what it is.
+        // Without a prior state, compare an existing backup with itself, so that it does not count as new.
         let before = prior.or((!is_new).then_some(wanted));
         let run_config =
             spec::run_config(wanted, client, id, (is_new, needs_snapshot(before, wanted)))?;
@@ -169,9 +178,9 @@ impl HostResource for EtcdBackup {
             |name| wanted_keys.contains(name.as_str()),
             |resolved, (rank, address, endpoint)| {
                 let port = endpoint.and_then(etcd_access::port).ok_or_else(|| {
-                    let detail = "There must be one for each host, with its port.";
+                    let detail = "`cluster.endpoints` must have one URL with a port for each host. Set `cluster` to the `access` attribute of an `ha_etcd_cluster`.";
                     let error =
-                        Diagnostic::error("This is not the `access` of an etcd cluster", detail);
+                        Diagnostic::error("Invalid etcd endpoints in `cluster`", detail);
                     Unresolved::Invalid(error.at(Path::root("cluster").attribute("endpoints")))
                 })?;
                 let address = cluster_address(resolved.host, address, &resolved.at)?;
@@ -185,10 +194,10 @@ impl HostResource for EtcdBackup {
                 })
             },
         )?;
-        Ok(Ready { run_config, layouts, targets, locations, more: () })
+        Ok(RunInputs { run_config, layouts, targets, locations, extra: () })
     }
 
-    fn own(run_config: &RunConfig) -> &OwnedResource {
+    fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
     }
 
@@ -200,11 +209,11 @@ impl HostResource for EtcdBackup {
         private.approved.clone()
     }
 
-    async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, leaves, run, .. } = job;
-        let (leaves, lost_hosts) = (leaves.map(spec::leave), run_config.lost_hosts.clone());
-        let is_leaving = leaves.is_some();
-        let mut world = Backups::new(fleet, run_config, layouts, leaves);
+    async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
+        let Job { run_config, layouts, destroyed, run, .. } = job;
+        let (destroyed, lost_hosts) = (destroyed.map(spec::leave), run_config.lost_hosts.clone());
+        let is_leaving = destroyed.is_some();
+        let mut world = Backups::new(fleet, run_config, layouts, destroyed);
         let converged = converge(&mut world, run).await;
         let reported = converged.observed.iter().filter(|_| !is_leaving);
         let warnings = reported.flat_map(|it| notices(it, &lost_hosts)).collect();
@@ -219,35 +228,40 @@ impl HostResource for EtcdBackup {
         states: &[&EtcdBackupModel],
     ) -> PrivateState {
         private.host_key_pins.take(&run_result.locations, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.locations);
+        pin_host_keys(&mut private, &run_result.observations, &run_result.locations);
         let all = states.iter().flat_map(|it| hosts(it)).filter_map(|(_, it)| it.host.known());
         private.host_key_pins.retain(all);
         private
     }
 
-    /// The hosts are those of the cluster, and not for a backup to choose.
-    fn joined(_: &mut EtcdBackupModel, _: &EtcdBackupModel, _: Option<&Observed>) {}
+    /// Does nothing, because a backup's hosts are always those of its cluster.
+    fn update_hosts(_: &mut EtcdBackupModel, _: &EtcdBackupModel, _: Option<&Observed>) {}
 
-    fn found_on(stopped: &Stopped) -> Option<&str> {
+    fn existing_host(stopped: &Stopped) -> Option<&str> {
         let Refusal::Foreign { name, .. } = stopped.refusal()? else { return None };
         Some(name.as_str())
     }
 
-    fn left(state: &EtcdBackupModel, observed: Option<&Observed>) -> Diagnostics {
+    fn destroy_warnings(state: &EtcdBackupModel, observed: Option<&Observed>) -> Diagnostics {
         let all = observed.into_iter().flat_map(|it| it.hosts.iter().chain(&it.former));
         let lost: Vec<_> = all.filter(|it| it.1.is_none()).map(|it| it.0).collect();
         let is_none_left =
             observed.is_some_and(|it| lost.len() == it.hosts.len() + it.former.len());
         let mut reported: Diagnostics =
-            left_behind::<Self>(lost.into_iter().map(|it| remains(state, it))).collect();
+            uncleaned_host_warnings::<Self>(lost.into_iter().map(|it| leftovers(state, it)))
+                .collect();
         if let Value::Known(store) = &state.store
             && state.on_destroy.known().is_some_and(|it| it == "purge")
             && is_none_left
         {
-            let detail = format!("No host was left that could delete them from `{store}`.");
+            let detail = format!(
+                "All hosts are lost, so none could delete the snapshots from the store `{store}`."
+            );
             let retained =
                 Diagnostic::warning("The snapshots in the object store were kept", detail);
-            reported.push(retained.hint("Delete them there if they are not needed."));
+            reported.push(
+                retained.hint("Delete the snapshots from the bucket if you no longer need them."),
+            );
         }
         reported
     }
@@ -256,12 +270,12 @@ impl HostResource for EtcdBackup {
         ImportTarget::within(Self::NAME, key)
     }
 
-    fn title(import_target: &ImportTarget) -> String {
+    fn record_name(import_target: &ImportTarget) -> String {
         RunConfig::called(import_target.cluster(), import_target.name())
     }
 }
 
-/// The hosts of the cluster, each with its turn, its address and its endpoint.
+/// Returns the hosts of the cluster, each with its rank in the order of taking snapshots, its address and its endpoint.
 fn members(model: &EtcdBackupModel) -> impl Iterator<Item = Member<'_>> {
     let endpoints = model.cluster.known().and_then(|it| it.endpoints.known());
     let endpoints = endpoints.map(Vec::as_slice).unwrap_or_default();
@@ -273,7 +287,7 @@ fn members(model: &EtcdBackupModel) -> impl Iterator<Item = Member<'_>> {
 
 type Member<'a> = (&'a String, &'a Value<HostModel>, (usize, &'a Value<String>, Option<&'a str>));
 
-pub(super) fn remember(
+pub(super) fn pin_host_keys(
     private: &mut PrivateState,
     observations: &BTreeMap<String, HostObservation>,
     locations: &Locations,
@@ -283,8 +297,8 @@ pub(super) fn remember(
     }
 }
 
-/// What a destroy leaves on a lost host.
-fn remains(state: &EtcdBackupModel, host: &Name) -> String {
+/// Describes the service and files that a destroy leaves on a lost host.
+fn leftovers(state: &EtcdBackupModel, host: &Name) -> String {
     let cluster = state.cluster.known().and_then(|it| it.name.known());
     let title = RunConfig::called(
         cluster.map_or("", String::as_str),
@@ -292,33 +306,35 @@ fn remains(state: &EtcdBackupModel, host: &Name) -> String {
     );
     let snapshots = match state.directory.known() {
         Some(directory) => format!("snapshots in {directory}"),
-        None => format!("snapshots that wait for the store in /var/lib/ha/backups/{title}"),
+        None => format!("snapshots that await upload in /var/lib/ha/backups/{title}"),
     };
     format!(
         "{host} does not answer: the service etcd-backup-{title}.service, its files /etc/etcd-backup/{title}.* and {snapshots} stay on that machine"
     )
 }
 
-/// Hosts that take no snapshots as planned: they did not answer an update, which is done on the others, or lack a disk.
+/// Returns warnings about hosts that missed the update because they are unreachable, or whose snapshot disk is not mounted.
 pub(super) fn notices(observed: &Observed, lost_hosts: &BTreeSet<Name>) -> Diagnostics {
     let missing = observed.hosts.iter().filter_map(|(key, it)| {
         let disk = it.as_ref()?.missing_disk.as_ref()?;
         let detail = format!("{key} takes no snapshots: {disk}.");
-        let warning = Diagnostic::warning("A disk for snapshots is not mounted", detail);
-        Some(warning.hint("Mount it there, or choose another `directory`."))
+        let warning = Diagnostic::warning("The snapshot disk is not mounted", detail);
+        Some(warning.hint("Mount the disk, or choose another `directory`."))
     });
     let unobserved = |it: &(&Name, &Option<Facts>)| it.1.is_none();
     let stays: Vec<_> = observed.hosts.iter().filter(unobserved).map(|it| it.0).collect();
-    let leaves = observed.former.iter().filter(unobserved).map(|it| it.0);
+    let destroyed = observed.former.iter().filter(unobserved).map(|it| it.0);
     let all = stays.iter().copied().chain(lost_hosts).cloned().collect();
     let stays = stays.into_iter().filter(|it| !lost_hosts.contains(*it)).map(|key| {
-        let detail = format!("{key} does not answer: it continues there as before.");
+        let detail = format!("{key} did not answer, so the backup on that host keeps its previous settings.");
         let hint = format!(
-            "Wait for it, or remove it from `members` of the cluster. If its machine is gone permanently, set {} before a destroy.",
+            "Apply again when the host is back, or remove it from the cluster's `members`. If its machine is gone permanently, set {} before a destroy.",
             LostHosts(&all)
         );
         Diagnostic::warning("A host of the backup does not answer", detail).hint(&hint)
     });
-    let leaves = leaves.map(|key| format!("{key} does not answer: the backup may continue there"));
-    stays.chain(left_behind::<EtcdBackup>(leaves)).chain(missing).collect()
+    let destroyed = destroyed.map(|key| {
+        format!("{key} does not answer, so the backup service may still be running on that host")
+    });
+    stays.chain(uncleaned_host_warnings::<EtcdBackup>(destroyed)).chain(missing).collect()
 }

@@ -1,4 +1,4 @@
-//! From what is written to what it means.
+//! Validation of a backup's configuration, and its conversion into the inputs of the planner and the actions.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,13 @@ use tfplugin::value::Value;
 
 use super::model::{EtcdBackupModel, RetentionModel};
 use crate::actions::OwnedResource;
-use crate::actions::backup::{KIND, RunConfig, Where};
-use crate::resources::host::known;
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::recorded::applied;
-use crate::resources::refused;
+use crate::actions::backup::{Destination, KIND, RunConfig};
+use crate::provider::{Client, Unresolved};
+use crate::shared::explain::refused;
+use crate::shared::host::known;
+use crate::shared::recorded_config::applied;
 
-/// When snapshots are due. In place of what is not known stands what no check refuses.
+/// Parses `schedule` and `time_zone`. A valid placeholder stands in for an unknown value, so that the other value is still checked.
 pub(super) fn schedule(model: &EtcdBackupModel) -> Result<Schedule, ScheduleError> {
     let text = |value: &Value<String>, otherwise: &str| {
         value.known().map_or_else(|| otherwise.to_owned(), String::clone)
@@ -25,7 +25,7 @@ pub(super) fn schedule(model: &EtcdBackupModel) -> Result<Schedule, ScheduleErro
     Schedule::new(&text(&model.schedule, "0 0 * * *"), &text(&model.time_zone, "UTC"))
 }
 
-/// Everything that is wrong on its own, as far as it is known.
+/// Validates the configuration without contacting any host. Unknown values are skipped.
 pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
     let mut found = Diagnostics::new();
     if let Err(error) = schedule(model) {
@@ -42,18 +42,19 @@ pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
         (Value::Known(_), Value::Known(_)) => {
             let detail = "`store` and `directory` are both set.";
             let error = Diagnostic::error("Two destinations for snapshots", detail);
-            let hint = "Set one of them, and make another backup for the other.";
+            let hint =
+                "Set only one of them. To use both destinations, create a second `ha_etcd_backup`.";
             found.push(error.at(Path::root("directory")).hint(hint));
         }
         _ => {}
     }
     if let Value::Known(it) = &model.retention {
         let all = [&it.last, &it.hourly, &it.daily, &it.weekly, &it.monthly];
-        let is_open = all.iter().any(|it| it.is_unknown());
-        if !is_open && retention(it).is_empty() {
-            let detail = "Each of its numbers is left out or 0.";
+        let has_unknown = all.iter().any(|it| it.is_unknown());
+        if !has_unknown && retention(it).is_empty() {
+            let detail = "Every rule in `retention` is unset or 0.";
             let error = Diagnostic::error("No snapshot would be kept", detail);
-            let hint = "Set at least one, such as `retention = { last = 7 }`.";
+            let hint = "Set at least one rule, such as `retention = { last = 7 }`.";
             found.push(error.at(Path::root("retention")).hint(hint));
         }
     }
@@ -61,14 +62,14 @@ pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
 }
 
 fn retention(model: &RetentionModel) -> Retention {
-    let number = |it: &Value<i64>| it.known().and_then(|it| u32::try_from(*it).ok());
+    let number = |value: &Value<i64>| value.known().and_then(|it| u32::try_from(*it).ok());
     let [last, hourly, daily, weekly, monthly] =
         [&model.last, &model.hourly, &model.daily, &model.weekly, &model.monthly]
             .map(|it| number(it).unwrap_or_default());
     Retention { last, hourly, daily, weekly, monthly }
 }
 
-/// What the actions are to know.
+/// Builds the configuration of a run.
 pub(super) fn run_config(
     model: &EtcdBackupModel,
     client: &Client,
@@ -76,8 +77,8 @@ pub(super) fn run_config(
     (is_new, needs_snapshot): (bool, bool),
 ) -> Result<RunConfig, Unresolved> {
     let missing = |name: &str| {
-        let detail = "It is not there, or cannot be used.";
-        let error = Diagnostic::error("The backup cannot be changed", detail);
+        let detail = format!("`{name}` has no value, or its value cannot be used.");
+        let error = Diagnostic::error("Missing or invalid backup attribute", detail);
         Unresolved::Invalid(error.at(Path::root(name)))
     };
     let text = |value: &Value<String>, name: &str| {
@@ -86,17 +87,17 @@ pub(super) fn run_config(
     let (name, schedule) = (text(&model.name, "name")?, text(&model.schedule, "schedule")?);
     let cluster = model.cluster.known().ok_or_else(|| missing("cluster"))?;
     let at = Path::root("cluster");
-    let called = known(&cluster.name, &at, "name")?.ok_or_else(|| missing("cluster"))?;
+    let cluster_name = known(&cluster.name, &at, "name")?.ok_or_else(|| missing("cluster"))?;
     let cluster_id = known(&cluster.id, &at, "id")?.ok_or_else(|| missing("cluster"))?;
     let zone = text(&model.time_zone, "time_zone")?;
     let into = match known(&model.store, &Path::default(), "store")? {
-        Some(store) => Where::Store(client.object_store(store, &Path::root("store"))?),
-        None => Where::Directory(text(&model.directory, "directory")?),
+        Some(store) => Destination::Store(client.object_store(store, &Path::root("store"))?),
+        None => Destination::Directory(text(&model.directory, "directory")?),
     };
-    let title = RunConfig::called(called, &name);
+    let title = RunConfig::called(cluster_name, &name);
     Ok(RunConfig {
         name: name.parse().map_err(|_| missing("name"))?,
-        cluster: called.parse().map_err(|_| missing("cluster"))?,
+        cluster: cluster_name.parse().map_err(|_| missing("cluster"))?,
         cluster_id: cluster_id.clone(),
         schedule: (schedule, zone),
         into,
@@ -113,7 +114,7 @@ pub(super) fn run_config(
     })
 }
 
-/// What becomes of snapshots when the backup ends.
+/// Returns the settings for destroying the backup.
 pub(super) fn leave(model: &EtcdBackupModel) -> Leave {
     let purges = model.on_destroy.known().is_some_and(|it| it == "purge");
     let on_destroy = if purges { OnDestroy::Purge } else { OnDestroy::Keep };
@@ -124,7 +125,7 @@ pub(super) fn lost_hosts(model: &EtcdBackupModel) -> BTreeSet<Name> {
     model.lost_hosts.known().into_iter().flatten().filter_map(|it| it.parse().ok()).collect()
 }
 
-/// A refusal as an error.
+/// Converts a refusal of the planner to an error.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
-    refused("backup", Some(Path::root("cluster")), refusal)
+    refused(refusal.title(), Some(Path::root("cluster")), refusal)
 }

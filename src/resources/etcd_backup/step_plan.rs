@@ -1,4 +1,4 @@
-//! What an apply would do, from the configuration and the state alone.
+//! Prediction of a backup's steps from the configuration and the state, without contacting any host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +10,10 @@ use planner::name::Name;
 use super::drift::outdated_agent;
 use super::model::{EtcdBackupModel, hosts, needs_snapshot};
 use crate::engine::{ApprovedChanges, steps_of};
-use crate::resources::host_resource::{PlannedSteps, with_recorded};
-use crate::resources::recorded::applied;
+use crate::shared::host_resource::{PlannedSteps, with_recorded};
+use crate::shared::recorded_config::applied;
 
-/// As if every host answered and every member ran.
+/// Predicts the steps, assuming that every host answers and every etcd member is running.
 pub(super) fn step_plan(
     prior: Option<&EtcdBackupModel>,
     planned: &EtcdBackupModel,
@@ -32,14 +32,14 @@ fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Obser
         prior.is_some_and(|it| applied(&with_recorded(planned, it.clone())) == applied(planned));
     let drift = prior.and_then(|it| it.drift.known()).map(Vec::as_slice).unwrap_or_default();
     let outdated: BTreeSet<_> = drift.iter().filter_map(|it| outdated_agent(it)).collect();
-    // No step mounts a disk.
+    // Ignore drift about an unmounted disk, because no step repairs it.
     let is_edited =
         drift.iter().any(|it| outdated_agent(it).is_none() && !it.contains(NOT_MOUNTED));
     let old = prior.map(&all).unwrap_or_default();
     let facts = |machine: MachineId| {
         let is_old = old.iter().any(|it| it.1 == machine);
         let owner = if is_old { Owner::Ours { is_current: is_same } } else { Owner::Unowned };
-        // What differs is not worked out: to write what is there already does no harm.
+        // Any difference counts as a difference on all hosts. Rewriting an unchanged file is harmless.
         let is_written = is_old && is_same && !is_edited;
         let is_outdated = old.iter().any(|it| it.1 == machine && outdated.contains(it.0.as_str()));
         let agent = if is_outdated { Agent::Outdated } else { Agent::Current };

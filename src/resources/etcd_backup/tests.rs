@@ -1,5 +1,4 @@
-//! Plans as an engine makes them, from a configuration and a state, in tables. No host is asked, but for those in memory that
-//! have files of others.
+//! Tests of `ha_etcd_backup`: plans from a configuration and a state, and applies on in-memory hosts.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,14 +17,14 @@ use tokio::time::Instant;
 use super::*;
 use crate::actions::etcd::fake::Machines;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
-use crate::resources::fake_engine::{Terraform, agents, agents_of};
-use crate::resources::host_resource::{HostResource as _, OnHosts};
-use crate::resources::planned::{self, edited, imported, planned};
+use crate::shared::host_resource::{HostResource as _, OnHosts};
+use crate::tests::fake_engine::{Terraform, agents, agents_with_content};
+use crate::tests::plans::{self, edited, imported, planned};
 
-/// What a host remembers of a disk that is mounted at the directory.
-const NOTED_DISK: &str = r#"{"mount":"/srv/etcd","device":"/dev/vdb"}"#;
+/// A host's record of the disk that is mounted at the snapshot directory.
+const DISK_RECORD: &str = r#"{"mount":"/srv/etcd","device":"/dev/vdb"}"#;
 
-pub(in crate::resources) fn cluster(names: &str, id: &str) -> Json {
+pub(crate) fn cluster(names: &str, id: &str) -> Json {
     let names: Vec<_> = names.split_whitespace().collect();
     let address = |name: &str| format!("192.0.2.{}", name.as_bytes()[0] - b'a' + 1);
     let host = |name: &&str| {
@@ -40,7 +39,7 @@ pub(in crate::resources) fn cluster(names: &str, id: &str) -> Json {
     })
 }
 
-/// A backup of three, with these attributes instead.
+/// Returns the configuration of a backup on three hosts, with the attributes in `edit` overridden.
 fn backup(edit: &Json) -> Json {
     let it = json!({
         "name": "nightly", "cluster": cluster("a b c", "7"), "schedule": "0 2 * * *",
@@ -49,14 +48,14 @@ fn backup(edit: &Json) -> Json {
     edited(it, edit)
 }
 
-pub(in crate::resources) fn applied(edit: &Json, drift: &[&str]) -> (EtcdBackupModel, Datum) {
-    planned::applied(&backup(edit), |model: &mut EtcdBackupModel| {
+pub(crate) fn applied(edit: &Json, drift: &[&str]) -> (EtcdBackupModel, Datum) {
+    plans::applied(&backup(edit), |model: &mut EtcdBackupModel| {
         model.id = "1".into();
         model.drift = Value::Known(drift.iter().map(|it| (*it).to_owned()).collect());
     })
 }
 
-/// What a plan shows: errors and warnings with their paths, and steps.
+/// Returns the errors and warnings of a plan with their paths, followed by its steps.
 async fn reported(prior: Option<(Json, &[&str])>, edit: Json) -> Vec<String> {
     let prior = prior.map(|(edit, drift)| applied(&edit, drift));
     let (found, change) =
@@ -73,26 +72,23 @@ async fn predicts_same_steps_as_apply() {
     let check = async |prior: Option<(Json, &[&str])>, edit: Json, expected: &[&str]| {
         assert_eq!(reported(prior, edit.clone()).await, expected, "{edit}");
     };
-    let mortal = "directory: Snapshots are stored on the hosts of the cluster only";
+    let local_only = "directory: Snapshots are stored on the hosts of the cluster only";
     check(
         None,
         json!({}),
         &[
-            mortal,
-            "take ownership of a, b, c",
-            "write the schedule of backups on a, b, c",
+            local_only,
+            "write the backup settings and unit on a, b, c",
             "take a snapshot on a",
-            "start backups on a, b, c",
-            "record on a, b, c what was applied",
+            "start the backup service on a, b, c with the current settings",
         ],
     )
     .await;
     let same = || Some((json!({}), &[][..]));
     check(same(), json!({}), &[]).await;
     let online = [
-        "write the schedule of backups on a, b, c",
-        "start backups on a, b, c",
-        "record on a, b, c what was applied",
+        "write the backup settings and unit on a, b, c",
+        "start the backup service on a, b, c with the current settings",
     ];
     check(same(), json!({"schedule": "0 3 * * *"}), &online).await;
     check(same(), json!({"retention": {"daily": 3}}), &online).await;
@@ -105,26 +101,21 @@ async fn predicts_same_steps_as_apply() {
     };
     check(same(), json!({"lost_hosts": ["b"], "on_destroy": "purge"}), &[]).await;
     check(same(), json!({"triggers": {"now": "1"}}), &takes(&[])).await;
-    check(
-        Some((json!({}), &["the newest verified snapshot misses a slot"])),
-        json!({}),
-        &takes(&[])[..3],
-    )
-    .await;
+    check(Some((json!({}), &["one scheduled snapshot was missed"])), json!({}), &takes(&[])).await;
     check(
         Some((json!({}), &["b: etcd-backup-prod_nightly.service does not run"])),
         json!({}),
-        &online[..2],
+        &online,
     )
     .await;
     let outdated =
-        || Some((json!({}), &["b: the backup agent is of another provider version"][..]));
-    let update = "update the backup agent on b, which is of another provider version";
+        || Some((json!({}), &["b: the backup agent is from another provider version"][..]));
+    let update = "update and restart the backup agent on b: provider version changed";
     check(outdated(), json!({}), &[update]).await;
     check(
         outdated(),
         json!({"schedule": "0 3 * * *"}),
-        &[online[0], "start backups on a, c", update, online[2]],
+        &[online[0], "start the backup service on a, c with the current settings", update],
     )
     .await;
     let moved = |placement: &str, it: Json| {
@@ -139,12 +130,10 @@ async fn predicts_same_steps_as_apply() {
         same(),
         json!({"cluster": cluster("a c d", "7")}),
         &[
-            "take ownership of d",
-            "write the schedule of backups on a, c, d",
+            "write the backup settings and unit on a, c, d",
             "take a snapshot on a",
-            "start backups on a, c, d",
-            "stop backups on b, whose snapshots stay",
-            "record on a, c, d what was applied",
+            "start the backup service on a, c, d with the current settings",
+            "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`",
         ],
     )
     .await;
@@ -169,14 +158,14 @@ async fn names_attribute_of_each_refusal() {
     check(json!({"directory": null}), ": No destination for snapshots").await;
     check(json!({"store": "x"}), "directory: Two destinations for snapshots").await;
     let store = json!({"store": "x", "directory": null});
-    check(store, "store: `store` names what the provider does not have").await;
+    check(store, "store: `store` refers to a name that the provider block does not define").await;
     let other = reported(Some((json!({}), &[])), json!({"cluster": cluster("a b c", "8")})).await;
     assert_eq!(other, ["cluster.id: A backup cannot move to another cluster"]);
     let late = json!({"schedule": "0 25 * * *", "time_zone": "?"});
     check(late, "schedule: Invalid `schedule`").await;
     let late = json!({"schedule": "?", "time_zone": "Mars/Base"});
     check(late, "time_zone: Invalid `time_zone`").await;
-    // What is not known yet is not judged.
+    // Unknown values are not validated.
     let unknown = json!({"schedule": "?", "directory": "?", "cluster": "?"});
     assert_eq!(reported(None, unknown).await, [""; 0]);
 }
@@ -194,13 +183,15 @@ async fn keeps_foreign_files() {
         let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
         let mut engine = engine.with_agents(agents.path().to_owned());
         let refused = engine.apply(&machines, Some(&backup(&json!({})))).await.unwrap_err();
-        let reason = format!("{path} on b is not of this provider: move it away");
+        let reason = format!(
+            "{path} already exists on b, and was not written by this provider. Move the file away"
+        );
         assert!(refused.contains(&reason), "{refused}");
         assert_eq!(machines.changes(), [""; 0]);
     }
 }
 
-/// Services on hosts in memory run, and do nothing.
+/// Simulated services that run and do nothing.
 #[derive(Clone, Default)]
 struct Idle(Vec<String>);
 
@@ -224,7 +215,7 @@ impl SimulatedPrograms for Idle {
     }
 }
 
-/// Hosts with a member of etcd each, and a snapshot that is not old for a long time.
+/// Creates hosts that each have a running etcd member, and a snapshot dated so far in the future that it is never overdue.
 fn members(addresses: &[&str]) -> Arc<machines::Machines<Idle>> {
     let machines = machines::Machines::<Idle>::new(addresses);
     let name = "prod.nightly.1".to_owned();
@@ -242,21 +233,21 @@ fn members(addresses: &[&str]) -> Arc<machines::Machines<Idle>> {
 async fn updates_agents_host_by_host() {
     let addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
     let (machines, config) = (members(&addresses), backup(&json!({})));
-    let (agents, newer) = (agents(), agents_of("a newer agent"));
+    let (agents, newer) = (agents(), agents_with_content("a newer agent"));
     let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
     let mut engine = engine.with_agents(agents.path().to_owned());
     engine.apply(&machines, Some(&config)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&config)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
 
     let before = machines.changes().len();
     let mut engine = engine.with_agents(newer.path().to_owned());
     for address in addresses {
         machines.host(address).replace_agent(b"a newer agent");
     }
-    assert!(!engine.is_content(&machines, Some(&config)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
     engine.apply(&machines, Some(&config)).await.unwrap();
     let mut changes = machines.changes().split_off(before);
-    // What a service was started with is noted.
+    // Ignore the stamp files, which record what each service was started with.
     changes.retain(|it| !it.contains(" /var/lib/ha"));
     let update = |at: &str| {
         [
@@ -265,7 +256,7 @@ async fn updates_agents_host_by_host() {
         ]
     };
     assert_eq!(changes, addresses.map(update).concat());
-    assert!(engine.is_content(&machines, Some(&config)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -273,7 +264,7 @@ async fn takes_snapshots_only_on_mounted_disks() {
     let addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
     let (machines, config, agents) = (members(&addresses), backup(&json!({})), agents());
     let host = machines.host(addresses[0]);
-    host.remember(&disk_record("/srv/etcd"), 1, NOTED_DISK);
+    host.remember(&disk_record("/srv/etcd"), 1, DISK_RECORD);
     let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
     let mut engine = engine.with_agents(agents.path().to_owned());
     engine.apply(&machines, Some(&config)).await.unwrap();
@@ -281,38 +272,38 @@ async fn takes_snapshots_only_on_mounted_disks() {
     changes.retain(|it| it.contains("take a snapshot"));
     let taken = "192.0.2.2: take a snapshot with /etc/etcd-backup/prod_nightly.json";
     assert_eq!(changes, [taken]);
-    assert!(!engine.is_content(&machines, Some(&config)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&config)).await);
     host.mount("/srv/etcd");
-    assert!(engine.is_content(&machines, Some(&config)).await);
-    // Another backup may have its snapshots there, too.
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+    // The disk record must stay, because another backup may use the same directory.
     host.unmount("/srv/etcd");
     engine.apply(&machines, None).await.unwrap();
     let record = disk_record("/srv/etcd");
     assert!(host.contents().iter().any(|it| it.starts_with(&record)), "{:#?}", host.contents());
 }
 
-/// As an engine validates and plans it.
-pub(in crate::resources) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
+/// Validates and plans a configuration as Terraform would, and returns the diagnostics.
+pub(crate) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
     let prior = prior.map(|it| applied(it, &[]));
     planned(&OnHosts(EtcdBackup), &backup(edit), prior, PrivateState::default()).await.0
 }
 
-/// A refusal as a plan shows it.
-pub(in crate::resources) fn refused(refusal: &Refusal) -> Diagnostic {
+/// Returns the error that a plan shows for a refusal.
+pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// What a plan shows of a store whose keys end.
-pub(in crate::resources) fn expiring_keys() -> Diagnostic {
+/// Returns the warning for a store with temporary credentials.
+pub(crate) fn expiring_keys() -> Diagnostic {
     let planned = applied(&json!({"store": "backups", "directory": null}), &[]).0;
     let [access_key, secret_key, token] = ["x", "y", "z"].map(str::to_owned);
     let keys = Some(Keys { access_key, secret_key, session_token: Some(token) });
     let store = ObjectStore { name: "backups".to_owned(), bucket: Bucket::default(), keys };
-    expiring(None, &planned, &store).unwrap()
+    temporary_keys_warning(None, &planned, &store).unwrap()
 }
 
-/// What an apply reports hosts that do not answer, one that stays and one that leaves, and of one that lacks a disk.
-pub(in crate::resources) fn notices() -> Diagnostics {
+/// Returns an apply's warnings for an unreachable host, an unreachable former host, and a host whose disk is not mounted.
+pub(crate) fn notices() -> Diagnostics {
     let unmounted = Facts {
         machine: MachineId("3".to_owned()),
         owner: Owner::Ours { is_current: true },
@@ -331,7 +322,7 @@ pub(in crate::resources) fn notices() -> Diagnostics {
     lifecycle::notices(&observed, &BTreeSet::new())
 }
 
-/// That of the directory in which snapshots are.
-pub(in crate::resources) fn missing_disk() -> MissingDisk {
-    MissingDisk::find("/srv/etcd", NOTED_DISK.as_bytes(), "/").unwrap()
+/// Returns the snapshot directory's disk as a missing disk.
+pub(crate) fn missing_disk() -> MissingDisk {
+    MissingDisk::find("/srv/etcd", DISK_RECORD.as_bytes(), "/").unwrap()
 }

@@ -1,4 +1,4 @@
-//! Members that have to be replaced though no user edited anything: what the last observation found, for plans to report.
+//! Members whose data is missing, corrupt or damaged. A refresh records them, so that the next plan can list their replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,39 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::actions::etcd::HostObservation;
 
-/// What was found, by the keys of the members.
+/// The degraded members, by key.
 pub(super) type Found = BTreeMap<String, DegradedMember>;
 
-/// What is wrong with the data of a member.
+/// A problem with a member's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum DegradedMember {
-    /// The machine behind its key answers, and holds no data.
+    /// The member's host is reachable but has no data.
     Blank,
-    /// Its data differs from that of the others.
+    /// The member's data differs from that of the other members.
     Corrupt,
-    /// It exits at every start because its data is damaged.
+    /// The member exits at every start because its data is damaged.
     Damaged,
 }
 
 impl DegradedMember {
-    /// What an apply would repair.
+    /// Returns the line for the `drift` attribute.
     fn drift(self, key: &str) -> String {
         match self {
-            Self::Blank => format!("{key}: the data of the member is not there"),
+            Self::Blank => format!("{key}: the member's data is missing"),
             Self::Corrupt => {
-                format!("{key}: the data of the member differs from that of the others (CORRUPT)")
+                format!("{key}: the member's data differs from the other members' data (CORRUPT)")
             }
             Self::Damaged => {
                 format!(
-                    "{key}: the data of the member is damaged, and is rebuilt from the other members"
+                    "{key}: the member's data is damaged and will be rebuilt from the other members"
                 )
             }
         }
     }
 }
 
-/// What these observations report; of hosts that were not seen it stays as it was. `is_member` knows the keys of the state.
+/// Returns the degraded members. Unobserved hosts keep their entries from `before`. Keys that `is_member` rejects are dropped.
 pub(super) fn found(
     before: &Found,
     observations: &BTreeMap<String, HostObservation>,
@@ -62,20 +62,20 @@ pub(super) fn found(
     unobserved.chain(now).filter(|(key, _)| is_member(key)).collect()
 }
 
-/// The members whose data differs, by the last list of alarms.
+/// Returns the ids of the members that have a CORRUPT alarm.
 pub(super) fn corrupt(cluster: Option<&Cluster>) -> BTreeSet<MemberId> {
     let alarms = cluster.into_iter().flat_map(|it| &it.alarms);
     let corrupt = alarms.filter(|(_, it)| *it == planner::etcd::Alarm::Corrupt);
     corrupt.map(|(id, _)| *id).collect()
 }
 
-/// Whether an apply can replace them all, as far as an observation can determine.
+/// Returns true if enough members have their data for an apply to replace all degraded members.
 pub(super) fn are_repairable(found: &Found, members: usize) -> bool {
     let blank = found.values().filter(|it| **it == DegradedMember::Blank).count();
     are_replaceable(blank, members) || found.is_empty()
 }
 
-/// What an apply would repair, or why it would not.
+/// Returns the drift lines if an apply can repair the members, and otherwise the health issue that prevents the repair.
 pub(super) fn reported(found: &Found, members: usize) -> (Vec<String>, Option<HealthIssue>) {
     if are_repairable(found, members) {
         return (found.iter().map(|(key, it)| it.drift(key)).collect(), None);
@@ -98,25 +98,25 @@ mod tests {
             assert_eq!(why.map(|it| it.to_string()).unwrap_or_default(), issue);
         };
         check(&[], 1, &[], "");
-        let lost = "c: the data of the member is not there";
+        let lost = "c: the member's data is missing";
         check(&[("c", DegradedMember::Blank)], 3, &[lost], "");
         check(
             &[("a", DegradedMember::Corrupt), ("c", DegradedMember::Blank)],
             3,
-            &["a: the data of the member differs from that of the others (CORRUPT)", lost],
+            &["a: the member's data differs from the other members' data (CORRUPT)", lost],
             "",
         );
         check(
             &[("b", DegradedMember::Blank), ("c", DegradedMember::Blank)],
             3,
             &[],
-            "the data of b, c is not there, and the other members have no quorum: recover the data, or restore a snapshot",
+            "the data of b, c is missing, and too few members remain for a quorum: recover the data, or restore a snapshot",
         );
         check(
             &[("a", DegradedMember::Blank)],
             1,
             &[],
-            "the data of a is not there, and the other members have no quorum: recover the data, or restore a snapshot",
+            "the data of a is missing, and too few members remain for a quorum: recover the data, or restore a snapshot",
         );
         check(&[("a", DegradedMember::Corrupt)], 1, &[], "");
     }

@@ -1,4 +1,4 @@
-//! A cluster whose state was lost: what its hosts remember.
+//! Computed attributes that are read from the hosts, such as after an import.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use super::model::{EtcdClusterModel, complete};
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::etcd::HostObservation;
 
-/// What only the hosts know, where an import could not determine it.
-pub(super) fn learn(
+/// Fills in the attributes that an import leaves null, and updates the CA attributes from the hosts.
+pub(super) fn fill_from_hosts(
     state: &mut EtcdClusterModel,
     observations: &BTreeMap<String, HostObservation>,
 ) {
@@ -23,7 +23,7 @@ pub(super) fn learn(
     if state.cluster_id.is_null()
         && let Some(access) = state.access.known_mut()
     {
-        // What the record does not report, once `restore` was left out again.
+        // The imported configuration lacks the generation if `restore` was removed after the restore, so take it from the hosts.
         let last_generation = ours().map(HostObservation::generation).max().unwrap_or_default();
         let last_generation = i64::try_from(last_generation).unwrap_or_default();
         let shown = access.generation.known().copied().unwrap_or_default();
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
     use crate::engine::Stopped;
     use crate::resources::etcd_cluster::{EtcdCluster, spec};
-    use crate::resources::host_resource::alternative;
-    use crate::resources::planned::imported;
+    use crate::shared::host_resource::alternative;
+    use crate::tests::plans::imported;
 
     fn restored(applied: &Json) -> Result<EtcdClusterModel, Diagnostics> {
         imported::<EtcdCluster>("prod@192.0.2.1", applied)
@@ -77,7 +77,7 @@ mod tests {
             let errors = restored(applied).unwrap_err();
             errors.iter().next().map(Diagnostic::detail).unwrap_or_default().to_owned()
         };
-        assert!(refused(&json!({})).contains("it has no members"));
+        assert!(refused(&json!({})).contains("the record lists no members"));
         assert!(refused(&json!({"members": "x"})).contains("\"prod\": "));
         let member = json!({"host": {"address": "a b"}});
         let printed = refused(&json!({"members": {"a": member}}));

@@ -1,4 +1,4 @@
-//! One run over the hosts of a cluster, and what is kept of it.
+//! The [`HostResource`] implementation of `ha_etcd_cluster`: plan, apply and state updates.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::model::{EtcdClusterModel, EtcdMemberModel, complete, has_same_setting
 use super::refresh::refresh;
 use super::{
     EtcdCluster, PrivateState, is_about_missing_host, outcome, remember, restore, spec, step_plan,
+    step_text,
 };
 use crate::actions::ca_rotation::{converge_with_rotation, repair_cas};
 use crate::actions::etcd::{
@@ -24,38 +25,40 @@ use crate::actions::etcd::{
 use crate::actions::health::Layer;
 use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::cas::Known;
-use crate::resources::certificates::certificate_spec;
-use crate::resources::etcd_access;
-use crate::resources::fleet::{HostSet, Ready, as_one};
-use crate::resources::health::Refreshed;
-use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, differs_only_in_transport, is_edited, known,
-    lacks_hosts, too_short, unknown, with_recorded,
+use crate::provider::{Client, Unresolved};
+use crate::shared::ca_settings::Known;
+use crate::shared::certificates::certificate_spec;
+use crate::shared::etcd_access;
+use crate::shared::fleet::{HostSet, RunInputs, combined_warning};
+use crate::shared::health::Refreshed;
+use crate::shared::host_resource::{
+    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
+    differs_only_in_transport, is_edited, known, stopped_by_unreachable_hosts, unknown,
+    with_recorded,
 };
-use crate::resources::hosts::{HostConfig, check_connections};
-use crate::resources::network::check_network;
-use crate::resources::programs::{forgeable, programs};
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::recorded::applied;
+use crate::shared::hosts::{HostConfig, check_connections};
+use crate::shared::network::check_network;
+use crate::shared::programs::{programs, warn_of_unverified_download};
+use crate::shared::recorded_config::applied;
 
-/// The end of a run.
-type RunResult = End<EtcdCluster>;
+/// The result of an apply or a destroy.
+type RunResult = ResultOf<EtcdCluster>;
 
 impl HostResource for EtcdCluster {
     const NAME: &'static str = "ha_etcd_cluster";
     const KIND: &'static str = KIND;
-    const WHAT: &'static str = "etcd cluster";
-    const PARTS: &'static str = "members";
-    const REMAINS: &'static str = "the unit `etcd-<name>`, /etc/etcd-<name>, the data directory and the records of the cluster in /var/lib/ha-agent/records on each host";
-    const LOSS: Option<&'static str> = Some("its data would be lost to those who use it");
-    const LEAVING: Kind = Kind::MoveAside;
+    const DISPLAY_NAME: &'static str = "etcd cluster";
+    const HOSTS_ATTRIBUTE: &'static str = "members";
+    const CREATE_LEFTOVERS: &'static str = "the unit `etcd-<name>`, /etc/etcd-<name>, the data directory and the cluster's records in /var/lib/ha-agent/records on each host";
+    const DESTROY_CONSEQUENCE: Option<&'static str> =
+        Some("its clients would lose access to its data");
+    const REMOVAL_KIND: Kind = Kind::MoveAside;
     type Model = EtcdClusterModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
-    /// What is to be restored.
-    type More = Option<RestoreRequest>;
+    /// The restore to perform, if any.
+    type Extra = Option<RestoreRequest>;
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -76,14 +79,14 @@ impl HostResource for EtcdCluster {
     }
 
     fn with_recorded(from: &EtcdClusterModel, mut of: EtcdClusterModel) -> EtcdClusterModel {
-        // Of a restore only that it has been made is recorded.
-        if restore::grows(Some(&of), from) == Some(false) {
+        // Unless the generation rises, an edit of `restore` only changes the state.
+        if restore::raises_generation(Some(&of), from) == Some(false) {
             of.restore.clone_from(&from.restore);
         }
         with_recorded(from, of)
     }
 
-    fn complete(model: &mut EtcdClusterModel) {
+    fn fill_computed(model: &mut EtcdClusterModel) {
         complete(model);
     }
 
@@ -115,7 +118,7 @@ impl HostResource for EtcdCluster {
         let planned = &mut change.planned;
         let before = change.prior.as_ref().map(|it| &it.state);
         let adopted = restore::adopt(before, planned, &change.private);
-        if adopted.is_some() || restore::grows(before, planned) != Some(false) {
+        if adopted.is_some() || restore::raises_generation(before, planned) != Some(false) {
             (planned.cluster_id, planned.ca_certificate) = (Value::Unknown, Value::Unknown);
         }
         let mut cas = planned.plan_cas(before, Known::Observed(&change.private.cas));
@@ -123,14 +126,14 @@ impl HostResource for EtcdCluster {
         let mut found = check_connections(&Path::root("members"), Self::hosts(planned), client);
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(before, &cas));
-        found.extend(too_short::<Self>(before, &planned.timeouts));
+        found.extend(check_create_timeout::<Self>(before, &planned.timeouts));
         let version = before.map(|it| &it.version);
-        found.extend(forgeable(client, Project::Etcd, version, &planned.version));
+        found.extend(warn_of_unverified_download(client, Project::Etcd, version, &planned.version));
         let desired = match spec::desired(planned) {
             None => {
                 change.private.approved =
-                    all_may_go::<Self>(&[Kind::Remove, Kind::MoveAside], before);
-                found.extend(step_plan::early(before, planned).iter().map(spec::explain));
+                    approve_for_all_hosts::<Self>(&[Kind::Remove, Kind::MoveAside], before);
+                found.extend(step_plan::early_refusal(before, planned).iter().map(spec::explain));
                 return found;
             }
             Some(Err(errors)) => {
@@ -140,7 +143,7 @@ impl HostResource for EtcdCluster {
             Some(Ok(desired)) => desired,
         };
         let prior = change.prior.as_ref().map(|it| &it.state);
-        found.extend(restore::shrinks(prior, planned, &change.private));
+        found.extend(restore::check_generation(prior, planned, &change.private));
         if let Some((steps, errors)) =
             restore::plan(client, prior, planned, &desired, &mut change.private)
         {
@@ -150,44 +153,44 @@ impl HostResource for EtcdCluster {
             return found;
         }
         let step_plan = step_plan::step_plan(prior, planned, &desired, &change.private);
-        // Where nothing is to be done, nothing is refused.
+        // Report no refusal if the plan changes nothing.
         if prior != Some(&*planned) {
             found.extend(step_plan.refusal.iter().map(spec::explain));
         }
         if is_edited(prior, planned) {
-            found.extend(as_one(
+            found.extend(combined_warning(
                 "Reduced fault tolerance of the etcd cluster",
                 warnings(&desired, &step_plan.observed),
             ));
         }
         change.private.approved = step_plan.approved;
         cas.approve(&mut change.private.approved);
-        let steps = step_plan.steps.iter().map(ToString::to_string);
+        let steps = step_text::describe(&step_plan.steps, prior, planned, &desired);
         change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
         found
     }
 
-    fn layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
+    fn health_layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
         let (access, _) = etcd_access::open(&state.access, &Path::root("access"), client).ok()?;
         (!access.ca.is_empty()).then_some(Layer::Etcd(access))
     }
 
     async fn observe(
         fleet: &Fleet,
-        ready: Work<Self>,
+        inputs: InputsOf<Self>,
         state: &mut EtcdClusterModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        refresh(fleet, ready, state, private).await
+        refresh(fleet, inputs, state, private).await
     }
 
-    fn ready(
+    fn resolve(
         client: &Client,
         wanted: &EtcdClusterModel,
         prior: Option<&EtcdClusterModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<Ready<RunConfig, HostLayout, Option<RestoreRequest>>, Unresolved> {
+    ) -> Result<RunInputs<RunConfig, HostLayout, Option<RestoreRequest>>, Unresolved> {
         let desired = known::<Self, _>(spec::desired(wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<EtcdMemberModel>();
@@ -236,19 +239,22 @@ impl HostResource for EtcdCluster {
         };
         for (key, layout) in &layouts {
             run_config.leaves(layout, None).map_err(|err| {
-                let error = Diagnostic::error(format!("{key} cannot have certificates"), &err);
+                let error = Diagnostic::error(
+                    format!("Invalid certificate settings for the etcd member {key}"),
+                    &err,
+                );
                 Unresolved::Invalid(error.at(Path::root("certificates")))
             })?;
         }
-        // An observation restores nothing, and needs no store.
+        // A refresh restores nothing, so it must not require the object store.
         let is_change = prior.is_some() || is_new;
         let restores =
             is_change.then(|| restore::request(prior, wanted, prior.map(|_| id), client));
-        let more = restores.transpose()?.flatten();
-        Ok(Ready { run_config, layouts, targets, locations, more })
+        let extra = restores.transpose()?.flatten();
+        Ok(RunInputs { run_config, layouts, targets, locations, extra })
     }
 
-    fn own(run_config: &RunConfig) -> &OwnedResource {
+    fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
     }
 
@@ -259,8 +265,8 @@ impl HostResource for EtcdCluster {
     ) -> ApprovedChanges {
         let mut approved = private.approved.clone();
         if prior.is_none() {
-            // What a creation left that was never of use to anybody. A member that was never started, when the others have
-            // found each other already, joins again: no member knows whether it had data that is lost.
+            // A create may clean up after an earlier, failed create, whose data no client has used. If a member had not started when the
+            // others formed a quorum, it is removed and added again, because it is unknown whether it had data and lost it.
             for kind in [Kind::MoveAside, Kind::Remove] {
                 approved.add(kind, members(planned).map(|(key, _)| key.as_str()));
             }
@@ -268,21 +274,21 @@ impl HostResource for EtcdCluster {
         approved
     }
 
-    async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { client, run_config, layouts, more: restores, leaves, awaited, run } = job;
-        let (leaves, mut network) = (leaves.is_some(), None);
-        // Nothing new is put on hosts that are to be left.
-        if !leaves {
+    async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
+        let Job { client, run_config, layouts, extra: restores, destroyed, awaited, run } = job;
+        let (destroyed, mut network) = (destroyed.is_some(), None);
+        // A destroy installs nothing, so it skips the preflight and network checks.
+        if !destroyed {
             preflight(fleet, &layouts, &run_config).await?;
             let needs = network_needs(&run_config.desired);
             let of = (&run_config.own, &layouts);
             network = check_network(fleet, &needs, of, awaited).await?;
         }
         let desired = run_config.desired.clone();
-        let reach = |it: &Consumer| restore::reach(it, client);
-        let mut world = World::new(fleet, run_config, layouts, leaves).with_clients(&reach);
+        let reach = |it: &Consumer| restore::consumer_fleet(it, client);
+        let mut world = World::new(fleet, run_config, layouts, destroyed).with_clients(&reach);
         let mut unreadable = None;
-        if !leaves
+        if !destroyed
             && restores.is_none()
             && let Some(shared) = world.find_shared_ca(&reach).await
         {
@@ -292,7 +298,10 @@ impl HostResource for EtcdCluster {
             repair_cas(&mut world, run).await?;
             let mut restore = Restore::new(&mut world, request, &reach);
             let stopped = converge(&mut restore, run).await.stopped;
-            unreadable = as_one("Secrets of a snapshot cannot be decrypted", restore.unreadable());
+            unreadable = combined_warning(
+                "Secrets in the snapshot cannot be decrypted",
+                restore.unreadable(),
+            );
             if let Some(stopped) = stopped {
                 let warnings = network.into_iter().chain(unreadable).collect();
                 let observations = world.observations().clone();
@@ -301,11 +310,12 @@ impl HostResource for EtcdCluster {
             }
         }
         let converged = converge_with_rotation(&mut world, run).await;
-        let reported = converged.observed.iter().filter(|_| !leaves);
+        let reported = converged.observed.iter().filter(|_| !destroyed);
         let reported = reported.flat_map(|it| warnings(&desired, it));
-        // The plan has reported the others.
+        // Skip the warnings that the plan has already shown.
         let reported = reported.filter(|it| !it.is_planned());
-        let reported = as_one("The etcd cluster needs attention", reported);
+        let reported =
+            combined_warning("Problems remain in the etcd cluster after the apply", reported);
         let warnings = network.into_iter().chain(reported).chain(unreadable).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
@@ -347,31 +357,37 @@ impl HostResource for EtcdCluster {
         let begun = private.begun.parts::<EtcdMemberModel>();
         let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
         private.host_key_pins.retain(hosts);
-        // A host that a member had is of interest until the run has come to its end.
+        // Keep the entry of a member's former host until a run completes.
         let is_over = run_result.stopped.is_none();
         let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
         private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
         private
     }
 
-    fn joined(
+    fn update_hosts(
         state: &mut EtcdClusterModel,
         planned: &EtcdClusterModel,
         observed: Option<&Observed>,
     ) {
-        outcome::joined(state, planned, observed);
+        outcome::update_members(state, planned, observed);
     }
 
-    fn lacks_hosts(run_result: &RunResult, before: &EtcdClusterModel) -> bool {
-        lacks_hosts::<Self, _>(run_result, before, is_about_missing_host, HostObservation::is_blank)
+    fn stopped_by_unreachable_hosts(run_result: &RunResult, before: &EtcdClusterModel) -> bool {
+        stopped_by_unreachable_hosts::<Self, _>(
+            run_result,
+            before,
+            is_about_missing_host,
+            HostObservation::is_blank,
+        )
     }
 
-    fn found_on(stopped: &Stopped) -> Option<&str> {
-        let Refusal::Foreign { name, .. } = stopped.refusal()? else { return None };
+    fn existing_host(stopped: &Stopped) -> Option<&str> {
+        let refusal = stopped.refusal().or_else(|| restore::cluster_refusal(stopped));
+        let Refusal::Foreign { name, .. } = refusal? else { return None };
         Some(name.as_str())
     }
 
-    fn left(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {
-        outcome::left(state, observed)
+    fn destroy_warnings(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {
+        outcome::destroy_warnings(state, observed)
     }
 }

@@ -1,9 +1,9 @@
-//! What is written about a cluster.
+//! The schema of `ha_etcd_cluster`, and its computed attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::etcd::{ClusterName, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, Name, Version};
+use planner::etcd::{ClusterName, DirPath, MIN_QUOTA, MIN_STORED_QUOTA, Name, Version};
 use planner::pki::rotation::MAIN;
 use tfplugin::diagnostics::Diagnostic;
 use tfplugin::model;
@@ -11,136 +11,138 @@ use tfplugin::model::{Model as _, Timeouts, same_duration};
 use tfplugin::schema::{Change, Check};
 use tfplugin::value::{Datum, Number, Set, Value};
 
-use super::restore::{RestoreModel, shown};
-use crate::resources::cas::{self, CaModel, Cas, generation};
-use crate::resources::certificates::CertificatesModel;
-use crate::resources::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
-use crate::resources::host::HostModel;
-use crate::resources::hosts::written_address;
+use super::restore::{RestoreModel, access_generation};
+use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
+use crate::shared::certificates::CertificatesModel;
+use crate::shared::etcd_access::{EtcdAccessHostModel, EtcdAccessModel};
+use crate::shared::host::HostModel;
+use crate::shared::hosts::written_address;
 
 /// Refuses the quotas that only a stored state may have. The planner refuses still smaller ones, and names the likely unit.
 fn usable_quota() -> Check {
-    let too_small = Number::from(LEAST_STORED_QUOTA)..Number::from(LEAST_QUOTA);
-    let wanted = format!("at least {LEAST_QUOTA} bytes, such as 2147483648 for 2 GiB");
+    let too_small = Number::from(MIN_STORED_QUOTA)..Number::from(MIN_QUOTA);
+    let wanted = format!("at least {MIN_QUOTA} bytes, such as 2147483648 for 2 GiB");
     Check::new(wanted, move |it| !matches!(it, Datum::Number(bytes) if too_small.contains(bytes)))
 }
 
 model! {
-    /// An etcd cluster with TLS whose members run as services on hosts that exist already. It is created, scaled, reconfigured and
-    /// upgraded one member at a time, and never loses its quorum to a change.
+    /// An etcd cluster with TLS whose members run as services on existing hosts. The cluster is scaled, reconfigured and upgraded one
+    /// member at a time, so that a change never costs it its quorum.
     ///
-    /// Before a minor upgrade and before a member is removed, a verified snapshot is saved on the host of a member that stays, in
-    /// `/var/lib/ha/etcd-<name>/snapshots`; the newest two are kept. It is verified when its digest is right, every page that a
-    /// restore would read was read, and it is as new as the member was; otherwise the apply stops.
+    /// Before a minor upgrade and before a member is removed, a snapshot is saved in `/var/lib/ha/etcd-<name>/snapshots` on the host of
+    /// a remaining member. The newest two snapshots are kept. The apply stops unless the snapshot passes verification: its digest must
+    /// match, every page that a restore needs must be readable, and it must be as recent as the member's data.
     ///
-    /// A create that stops partway is not recorded; what was done is noted on the hosts, and an apply continues from
-    /// there. The keys of the cluster's CA never leave its hosts.
+    /// If a create fails partway, the resource is not saved in the state. Its progress is recorded on the hosts, and the next apply
+    /// continues from there. The private keys of the cluster's CA never leave its hosts.
     pub(crate) struct EtcdClusterModel {
-        /// Assigned at create, and kept on the hosts.
+        /// Unique id of the resource. It is assigned at creation and also stored on the hosts.
         id: Value<String> = computed(),
-        /// Part of the cluster's token, its unit `etcd-<name>` and its paths: lower-case letters, digits and `-`.
-        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, none at the ends", |it| it.parse::<ClusterName>().is_ok())),
-        /// Version of etcd, at least 3.5.33, 3.6.14 or 3.7.1. One minor at a time, and never lower.
+        /// Name of the cluster: lower-case letters, digits and `-`. It is used in the cluster token, the unit `etcd-<name>` and file
+        /// paths.
+        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
+        /// Version of etcd: at least 3.5.33, 3.6.14 or 3.7.1. An upgrade cannot skip a minor version, and downgrades are refused.
         version: Value<String> = required().restarts("etcd").check(text("a version such as `3.6.16`", |it| it.parse::<Version>().is_ok())),
-        /// Members by a stable name: 1, 3, 5 or 7 at create, and 7 at most.
-        members: Value<BTreeMap<String, EtcdMemberModel>> = required().changes("members join and leave in place, one at a time"),
-        /// Port for clients.
+        /// Members of the cluster, keyed by a stable name. A new cluster needs 1, 3, 5 or 7 members. The maximum is 7.
+        members: Value<BTreeMap<String, EtcdMemberModel>> = required().changes("members are added and removed one at a time, without replacing the cluster"),
+        /// Port for client connections.
         client_port: Value<u16> = optional().default(2379).refuses_change(),
-        /// Port for members.
+        /// Port for traffic between members.
         peer_port: Value<u16> = optional().default(2380).refuses_change(),
         /// Port for metrics, plain HTTP.
         metrics_port: Value<u16> = optional().default(2381).refuses_change(),
-        /// Where `metrics_port` is open: `loopback`, or `node` for the address of each member too. It serves `/metrics` and health
-        /// checks without authentication, and no data. A local host always uses its address. Default: `loopback`.
+        /// Addresses on which `metrics_port` listens: `loopback`, or `node` to also listen on each member's address. The port serves
+        /// `/metrics` and health checks without authentication, but no stored data. A local host always uses its own address. Default:
+        /// `loopback`.
         metrics: Value<String> = optional().restarts("etcd").check(one_of(&["loopback", "node"])),
-        /// Directory with the data. Default: `/var/lib/etcd/<name>`. systemd hides what is below `/home`, `/root` and `/tmp` from
-        /// etcd.
+        /// Data directory. Default: `/var/lib/etcd/<name>`. systemd hides paths below `/home`, `/root` and `/tmp` from etcd.
         data_dir: Value<String> = optional().refuses_change().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),
-        /// Directory with the log, for a disk of its own. Default: inside `data_dir`.
+        /// Directory for the write-ahead log, to put it on a separate disk. Default: inside `data_dir`.
         wal_dir: Value<String> = optional().refuses_change().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),
-        /// Time between two heartbeats of the leader.
+        /// Interval between the leader's heartbeats.
         heartbeat_interval: Value<Duration> = optional().default("100ms").same_when(same_duration).restarts("etcd"),
-        /// Time without a heartbeat until a new leader is elected; at least five heartbeats, at most `50s`.
+        /// Time without a heartbeat after which members elect a new leader: at least five times `heartbeat_interval`, and at most `50s`.
         election_timeout: Value<Duration> = optional().default("1s").same_when(same_duration).restarts("etcd"),
-        /// Limit of the size of the data, in bytes; at most 8 GiB. Once it is used up, etcd refuses writes until an apply frees
+        /// Maximum size of the database in bytes, up to 8 GiB. When the quota is exhausted, etcd refuses writes until an apply frees
         /// space.
         quota_backend_bytes: Value<u64> = optional().default(2_147_483_648_i64).restarts("etcd").check(usable_quota()),
-        /// How much history is kept. `0s`: clients compact, as API servers of Kubernetes do.
+        /// How long etcd keeps the history of keys before compacting it. `0s` leaves compaction to clients, such as Kubernetes API
+        /// servers.
         auto_compaction_retention: Value<Duration> = optional().default("0s").same_when(same_duration).restarts("etcd"),
-        /// More arguments, each `--flag=value`. What the provider sets itself is refused.
+        /// Additional arguments for etcd, each in the form `--flag=value`. Flags that the provider sets itself are refused.
         extra_args: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).restarts("etcd"),
-        /// Variables of the process, none of them etcd's own.
+        /// Environment variables for the etcd process. Names that begin with `ETCD_` are refused.
         environment: Value<BTreeMap<String, String>> = optional().default(Datum::Map(BTreeMap::new())).restarts("etcd"),
-        /// More variables, for secret values: they are not in the state, and on hosts only root can read them. Needs
-        /// `environment_wo_version`.
+        /// Additional environment variables with secret values. They are not stored in the state, and only root can read them on the
+        /// hosts. Requires `environment_wo_version`.
         environment_wo: Value<BTreeMap<String, String>> = optional().write_only(),
-        /// 1 or more. Raise it to send new values of `environment_wo`.
+        /// Version of `environment_wo`, starting at 1. Raise it to send new values to the hosts.
         environment_wo_version: Value<i64> = optional().restarts("etcd"),
-        /// How certificates are made. They are renewed when a third of their time is left.
+        /// Settings for the cluster's certificates. A certificate is renewed when a third of its lifetime remains.
         certificates: Value<CertificatesModel> = optional().default(Datum::Map(BTreeMap::new())),
-        /// A CA of your own, or one that the CA of your company signs. Default: the hosts make one.
-        ca: Value<CaModel> = optional().changes(cas::ROTATES),
-        /// Whether the previous CA stays valid after a new one has come. Set it to `false` when all clients have the new `ca_certificate`
-        /// and a new certificate of their own. Default: `true`.
-        trust_previous_ca: Value<bool> = optional().changes(cas::ENDS),
-        /// States that control planes which cannot be reached have the new CA, or no longer exist. Without it, a rotation does not end
-        /// until a node of each control plane that uses this cluster has confirmed that. Default: `false`.
+        /// Your own CA, or a CA that your organisation's CA signs. Default: the hosts generate a CA.
+        ca: Value<CaModel> = optional().changes(ca_settings::STARTS_ROTATION),
+        /// Whether the previous CA remains trusted after a rotation. Set it to `false` once all clients have the new `ca_certificate`
+        /// and a new client certificate. Default: `true`.
+        trust_previous_ca: Value<bool> = optional().changes(ca_settings::FINISHES_ROTATION),
+        /// Confirms that unreachable control planes already trust the new CA, or no longer exist. Otherwise a rotation cannot finish
+        /// until a node of each control plane that uses this cluster has confirmed that it has the new CA. Default: `false`.
         clients_trust_new_ca: Value<bool> = optional().records_change(),
-        /// Raise the number to replace the CA. The plan lists the phases.
-        rotations: Value<EtcdRotationsModel> = optional().changes(cas::ROTATES),
-        /// Replaces the data of all members with that of a snapshot. Also at create, on new hosts.
+        /// Key rotations. Raise `ca` to replace the CA. The plan lists the phases of the rotation.
+        rotations: Value<EtcdRotationsModel> = optional().changes(ca_settings::STARTS_ROTATION),
+        /// Replaces the data of all members with a snapshot. It can also be set when the cluster is created on new hosts.
         ///
-        /// The snapshot is verified before any member is stopped. The restored data is created next to the current data, which is
-        /// kept. Former members cannot rejoin, and revisions continue above the old ones, so clients that watch list everything
-        /// again.
-        restore: Value<RestoreModel> = optional().changes("a higher `generation` replaces the data; everything else is only recorded"),
-        /// Members whose machines are gone permanently: neither a destroy nor a restore waits for them.
+        /// The snapshot is verified before any member is stopped. The restored data is created next to the current data, which is kept.
+        /// Former members cannot rejoin. Revisions continue above the old ones, so watching clients list all keys again.
+        restore: Value<RestoreModel> = optional().changes("a higher `generation` replaces the data; any other change is only saved in the state"),
+        /// Names of members whose machines are permanently gone. A destroy or a restore does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
-        /// Refuses to destroy the cluster.
+        /// Whether destroying the cluster is refused.
         deletion_protection: Value<bool> = optional().default(true).records_change(),
-        /// What a destroy does with the data: `keep` renames it to `*.aside-*`, `purge` deletes it. What a restore has replaced is
-        /// kept in any case.
+        /// What a destroy does with the data: `keep` renames it to `*.aside-*`, and `purge` deletes it. Data that a restore replaced is
+        /// always kept.
         on_destroy: Value<String> = optional().default("keep").records_change().check(one_of(&["keep", "purge"])),
-        /// Id that etcd gave to the cluster, in hexadecimal digits.
+        /// Cluster id that etcd assigned, in hexadecimal.
         cluster_id: Value<String> = computed(),
-        /// URLs for clients, in the order of the names of the members.
+        /// Client URLs of the members, sorted by member name.
         endpoints: Value<Vec<Value<String>>> = computed(),
-        /// Certificate of the cluster's CA, in PEM. During a rotation, the new one and the previous one.
+        /// Certificate of the cluster's CA, in PEM format. During a rotation it contains both the new and the previous certificate.
         ca_certificate: Value<String> = computed(),
-        /// With a `ca` that has no key: a request in PEM for the next CA, whose key stays on the hosts. Otherwise null.
+        /// Certificate signing request for the next CA, in PEM format, if `ca` has no private key. The key stays on the hosts. Otherwise
+        /// null.
         ca_signing_request: Value<String> = computed(),
-        /// What an apply would repair, in sentences. Empty: all is as planned.
+        /// Differences between the hosts and the configuration that an apply would repair, one sentence each. Empty if there are none.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// What other resources need to use the cluster. It holds no secret.
+        /// Connection details that other resources need to use the cluster. They contain no secrets.
         access: Value<EtcdAccessModel> = computed(),
-        /// How long each operation may take.
+        /// Time limits for each operation.
         timeouts: Value<Timeouts> = timeouts(1200, 3600, 30, 600),
     }
 }
 
 model! {
-    /// A member.
+    /// A member of the cluster.
     pub(crate) struct EtcdMemberModel {
-        /// The machine that it runs on.
+        /// Machine that runs the member.
         host: Value<HostModel> = required(),
-        /// The address that the cluster uses. Default: `host.address`, which must be an IP address then.
+        /// IP address at which other members and clients reach this member. Default: `host.address`, which must then be an IP address.
         address: Value<String> = optional().changes("the other members get the new address, and the member restarts"),
     }
 }
 
-/// The members, as far as they are known.
+/// Iterates over the members. Yields nothing while `members` is unknown.
 pub(super) fn members(
     model: &EtcdClusterModel,
 ) -> impl Iterator<Item = (&String, &EtcdMemberModel)> {
     model.members.known().into_iter().flatten()
 }
 
-/// Their names.
+/// Returns the keys of `members`.
 pub(super) fn keys(model: &EtcdClusterModel) -> Vec<&str> {
     members(model).map(|(key, _)| key.as_str()).collect()
 }
 
-/// Everything computed that follows from what is configured and from what is known of the cluster.
+/// Computes `endpoints` and `access` from the other attributes.
 pub(super) fn complete(model: &mut EtcdClusterModel) {
     if model.members.is_unknown() {
         (model.endpoints, model.access) = (Value::Unknown, Value::Unknown);
@@ -150,7 +152,7 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
     let endpoint =
         |member: &EtcdMemberModel| match (written_address(&member.host, &member.address), &port) {
             (Value::Known(address), Value::Known(port)) => {
-                let ip = crate::resources::checks::ip(&address);
+                let ip = crate::shared::checks::ip(&address);
                 let at = ip.map(|it| std::net::SocketAddr::new(it, *port).to_string());
                 Value::Known(format!(
                     "https://{}",
@@ -161,11 +163,11 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
         };
     let endpoints: Vec<_> = members(model).map(|(_, it)| endpoint(it)).collect();
     let host = |it: &EtcdMemberModel| EtcdAccessHostModel {
-        host: it.host.known().map_or(Value::Unknown, |it| Value::Known(it.clone())),
+        host: it.host.known().map_or(Value::Unknown, |host| Value::Known(host.clone())),
         address: written_address(&it.host, &it.address),
     };
     let hosts: BTreeMap<_, _> = members(model).map(|(key, it)| (key.clone(), host(it))).collect();
-    let generation = shown(model);
+    let generation = access_generation(model);
     model.endpoints = Value::Known(endpoints.clone());
     model.access = Value::Known(EtcdAccessModel {
         id: model.id.clone(),
@@ -177,20 +179,20 @@ pub(super) fn complete(model: &mut EtcdClusterModel) {
     });
 }
 
-/// Whether etcd would be started with the same arguments, addresses and version aside.
+/// Returns true if both models start etcd with the same settings, ignoring the version and the members' addresses.
 pub(super) fn has_same_settings(one: &EtcdClusterModel, other: &EtcdClusterModel) -> bool {
     let mut it = EtcdClusterModel { version: other.version.clone(), ..one.clone() };
     it.take(other, |rules| !matches!(rules.change, Change::Restart(_)));
     it == *other
 }
 
-/// The name, which has passed its check in `hosts`.
+/// Parses a key of `members`. The `hosts` module reports invalid keys.
 pub(super) fn name(key: &str) -> Option<Name> {
     key.parse().ok()
 }
 
 model! {
-    /// Generations of keys.
+    /// Generation numbers of the cluster's keys.
     pub(crate) struct EtcdRotationsModel {
         /// Generation of the CA. Default: 1.
         ca: Value<i64> = optional().check(between(1, 1_000_000_000)),
@@ -198,8 +200,8 @@ model! {
 }
 
 impl EtcdClusterModel {
-    pub(super) fn cas(&self) -> Cas {
-        Cas {
+    pub(super) fn cas(&self) -> CaSettings {
+        CaSettings {
             what: "etcd cluster",
             generations: vec![(MAIN, generation(&self.rotations, |it| it.ca))],
             own: self.ca.clone(),
@@ -208,14 +210,22 @@ impl EtcdClusterModel {
     }
 
     /// Checks that clients would accept the certificates that `ca` signs.
-    pub(super) fn verify_ca(&self, prior: Option<&Self>, plan: &cas::CaPlan) -> Option<Diagnostic> {
+    pub(super) fn verify_ca(
+        &self,
+        prior: Option<&Self>,
+        plan: &ca_settings::CaPlan,
+    ) -> Option<Diagnostic> {
         self.ca.known()?;
         let profiles = super::spec::profiles;
         self.cas().verify(plan, &profiles(self), &profiles(prior.unwrap_or(self)))
     }
 
-    /// What a rotation changes becomes unknown.
-    pub(super) fn plan_cas(&mut self, prior: Option<&Self>, known: cas::Known<'_>) -> cas::CaPlan {
+    /// Plans the CA rotation, and marks the attributes that it changes as unknown.
+    pub(super) fn plan_cas(
+        &mut self,
+        prior: Option<&Self>,
+        known: ca_settings::Known<'_>,
+    ) -> ca_settings::CaPlan {
         let prior = prior.map(|it| (it.cas(), it.drift.or_default()));
         let plan = self.cas().plan(prior.as_ref().map(|it| (&it.0, &it.1[..])), known);
         if plan.changes_outputs {
@@ -237,7 +247,7 @@ mod tests {
 
     use super::*;
     use crate::resources::etcd_cluster::EtcdCluster;
-    use crate::resources::host_resource::HostResource as _;
+    use crate::shared::host_resource::HostResource as _;
 
     fn model(host: &Json, address: &Json, more: &Json) -> EtcdClusterModel {
         let members = json!({"a": {"host": host, "address": address}});

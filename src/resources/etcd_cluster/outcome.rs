@@ -1,14 +1,14 @@
-//! What remains of a cluster after a run that was stopped, and after a destroy.
+//! The members to store after an interrupted apply, and the warnings after a destroy.
 
 use planner::etcd::{Host, Observed, Warning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 
 use super::model::{EtcdClusterModel, name};
 use super::{EtcdCluster, spec};
-use crate::resources::host_resource::{join, left_behind};
+use crate::shared::host_resource::{join, uncleaned_host_warnings};
 
-/// Members that joined are in the state, and those that were to leave until they have.
-pub(super) fn joined(
+/// Adds the members that have joined to the state. Keeps each departing member until it is removed and its host is cleaned.
+pub(super) fn update_members(
     state: &mut EtcdClusterModel,
     planned: &EtcdClusterModel,
     observed: Option<&Observed>,
@@ -28,16 +28,20 @@ pub(super) fn joined(
     }
 }
 
-pub(super) fn left(state: &EtcdClusterModel, observed: Option<&Observed>) -> Diagnostics {
+pub(super) fn destroy_warnings(
+    state: &EtcdClusterModel,
+    observed: Option<&Observed>,
+) -> Diagnostics {
     let hosts = observed.into_iter().flat_map(|it| &it.hosts);
     let lost = hosts.filter(|it| it.1.seen().is_none());
     let mut reported: Diagnostics =
-        left_behind::<EtcdCluster>(lost.map(|it| Warning::LeftBehind(it.0.clone()))).collect();
+        uncleaned_host_warnings::<EtcdCluster>(lost.map(|it| Warning::LeftBehind(it.0.clone())))
+            .collect();
     if state.on_destroy.known().is_none_or(|it| it != "purge")
         && let Some(Ok(desired)) = spec::desired(state)
     {
         let detail = format!(
-            "On each host it is next to {}, or in it where a disk is mounted there, with `.aside-` and the id of its member.",
+            "On each host, the data was moved to a directory whose name contains `.aside-` and the member id. That directory is next to {}, or inside it if it is a mount point.",
             desired.data_dir
         );
         reported.push(Diagnostic::warning("The data of the etcd cluster was kept", detail));

@@ -1,4 +1,4 @@
-//! A configuration of which not all is known, made whole, so that the rest can be judged before anything is built.
+//! Placeholders for unknown values, so that the known parts of a configuration can be validated at plan time.
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -7,17 +7,17 @@ use planner::etcd::Arguments;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, EtcdMemberModel};
-use crate::resources::placeholders::Placeholders;
+use crate::shared::placeholders::Placeholders;
 
-/// A version of each minor, first the one that takes most arguments.
+/// One version of each minor release, starting with the one that accepts the most flags.
 const VERSIONS: [(u16, &str); 3] = [(6, "3.6.16"), (7, "3.7.3"), (5, "3.5.35")];
 
-/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
-/// reports whether all is known.
+/// Replaces omitted values with their defaults, and unknown values with placeholders that pass every check. Also returns true if all
+/// values were known.
 pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, bool) {
     let mut it = model.clone();
     let mut placeholders = Placeholders(true);
-    // What must fit to each other is judged together or not at all.
+    // Attributes that constrain each other are validated together or not at all.
     if it.data_dir.is_unknown() || it.wal_dir.is_unknown() {
         (it.data_dir, it.wal_dir) = (Value::Null, Value::Null);
         placeholders.0 = false;
@@ -34,7 +34,7 @@ pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, 
     if it.environment_wo_version.is_unknown() {
         placeholders.value(&mut it.environment_wo_version, 1);
     }
-    // They are judged on their own.
+    // The caller validates `certificates` separately.
     it.certificates = Value::Null;
     placeholders.defaults(&mut it);
     placeholders.text(&mut it.name, "x");
@@ -50,7 +50,7 @@ pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, 
     (it, placeholders.0)
 }
 
-/// A version that takes these arguments, if there is one.
+/// Returns a version that accepts these arguments, or the first of [`VERSIONS`] if none does.
 fn version_for(arguments: &Value<Vec<String>>) -> &'static str {
     let arguments = Arguments::new(arguments.or_default()).unwrap_or_default();
     let takes = |minor: u16| arguments.unknown_to(minor).is_empty();

@@ -7,29 +7,29 @@ use tfplugin::value::Value;
 use super::model::{EtcdClusterModel, keys, members};
 use super::{EtcdCluster, PrivateState, access, degraded, imported, remember};
 use crate::actions::etcd::{
-    HostObservation, ask_cluster, ask_damage, ask_health, drift, health_issues, is_full,
-    observe_all,
+    HostObservation, drift, find_damaged_members, health_issues, is_full, observe_all,
+    query_cluster, query_health,
 };
 use crate::actions::is_former;
 use crate::engine::Fleet;
-use crate::resources::fleet::Ready;
-use crate::resources::health::Refreshed;
-use crate::resources::host_resource::Work;
+use crate::shared::fleet::RunInputs;
+use crate::shared::health::Refreshed;
+use crate::shared::host_resource::InputsOf;
 
 pub(super) async fn refresh(
     fleet: &Fleet,
-    ready: Work<EtcdCluster>,
+    inputs: InputsOf<EtcdCluster>,
     state: &mut EtcdClusterModel,
     private: &mut PrivateState,
 ) -> Refreshed {
-    let Ready { run_config, mut layouts, locations, .. } = ready;
+    let RunInputs { run_config, mut layouts, locations, .. } = inputs;
     let access = access(state, private, &run_config, &layouts);
     let ((mut observations, mut unchecked), mut health, cluster) = tokio::join!(
         observe_all(fleet, &layouts, &run_config),
-        ask_health(fleet, &layouts, &run_config),
-        ask_cluster(fleet, &access)
+        query_health(fleet, &layouts, &run_config),
+        query_cluster(fleet, &access)
     );
-    let damaged = Box::pin(ask_damage(fleet, &access, &layouts, &observations)).await;
+    let damaged = Box::pin(find_damaged_members(fleet, &access, &layouts, &observations)).await;
     let rebuildable = damaged.iter().filter(|(_, refusal)| refusal.is_none());
     let rebuildable = rebuildable.map(|(key, _)| key.clone()).collect();
     remember(private, state, (&observations, &locations), (cluster.as_ref(), &rebuildable));
@@ -37,24 +37,22 @@ pub(super) async fn refresh(
     layouts.retain(|key, _| !is_former(key));
     unchecked.retain(|key, _| !is_former(key));
     health.retain(|key, _| !is_former(key));
-    private.has_quorum = health.values().flatten().any(|it| it.ailment().is_none());
+    private.has_quorum = health.values().flatten().any(|it| it.problem().is_none());
     private.is_full = is_full(&health);
     private.restored =
         observations.values().map(HostObservation::restored).fold(private.restored, u64::max);
 
     let (mut drifts, lost) = degraded::reported(&private.degraded, members(state).count());
-    drifts.extend(
-        private
-            .is_full
-            .then(|| "the quota is used up, and the cluster refuses writes (NOSPACE)".to_owned()),
-    );
+    drifts.extend(private.is_full.then(|| {
+        "the storage quota is exhausted, so the cluster refuses writes (NOSPACE)".to_owned()
+    }));
     let keys = keys(state);
     drifts.extend(private.listed.drift(&keys));
     drifts.extend(left);
     drifts.extend(drift(&run_config, &layouts, &observations));
     let conflicts = private.listed.conflicts(&keys);
     state.drift = Value::Known(drifts);
-    imported::learn(state, &observations);
+    imported::fill_from_hosts(state, &observations);
 
     let mut issues = health_issues(&run_config, &layouts, &observations, &health);
     // A corrupt member that an apply can replace is in `drift` already.
@@ -71,6 +69,6 @@ pub(super) async fn refresh(
     }
 }
 
-pub(in crate::resources) fn warning(issue: &HealthIssue) -> Diagnostic {
+pub(crate) fn warning(issue: &HealthIssue) -> Diagnostic {
     Diagnostic::warning(issue.headline(), format!("{issue}."))
 }

@@ -1,4 +1,4 @@
-//! `restore` of a cluster: what is written, what is wrong with it, and what it means.
+//! The `restore` attribute of `ha_etcd_cluster`: its schema, validation and plan.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use planner::Kind;
 use planner::etcd::Desired;
 use planner::etcd::restore::{
-    Clients, MOST_GENERATION, Observed, Refusal, Step, Subject, Wanted, next, predict,
+    Clients, MAX_GENERATION, Observed, Refusal, Step, Subject, Wanted, next, predict,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::model;
@@ -15,62 +15,66 @@ use tfplugin::path::Path;
 use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, members};
-use super::{PrivateState, step_plan};
+use super::{EtcdCluster, PrivateState, step_plan};
+use crate::actions::control_plane;
 use crate::actions::etcd::{Consumer, RestoreRequest, Source};
-use crate::actions::kubernetes;
-use crate::engine::{ApprovedChanges, Fleet, steps_of};
-use crate::resources::host::{HostModel, target};
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::refused;
+use crate::engine::{ApprovedChanges, Fleet, Stopped, plan_lines, steps_of};
+use crate::provider::{Client, Unresolved};
+use crate::shared::explain::refused;
+use crate::shared::host::{HostModel, target};
+use crate::shared::host_resource::HostResource as _;
+use crate::shared::import::import_command;
 
 model! {
-    /// A restore. It happens once for each generation, and the number is kept on the hosts: a state that was lost repeats none.
+    /// A restore of the cluster's data. Each generation is restored once. The hosts store the generation, so losing the Terraform state
+    /// does not repeat a restore.
     pub(crate) struct RestoreModel {
-        /// A number that may only grow. With a higher one than before, the data of the cluster is replaced.
-        generation: Value<i64> = required().check(between(1, MOST_GENERATION_HERE)),
-        /// `snapshot`, or `survivor`: the most recent data of the members that are left. What only the lost members had written is
-        /// lost.
+        /// Number of the restore. Raising it replaces the cluster's data. It cannot be lowered.
+        generation: Value<i64> = required().check(between(1, MAX_GENERATION_I64)),
+        /// Source of the data: `snapshot`, or `survivor` for the most recent data among the surviving members. With `survivor`, writes
+        /// that only the lost members had are lost.
         from: Value<String> = optional().default("snapshot").check(one_of(&["snapshot", "survivor"])),
-        /// Name in `object_stores` of the provider. The first host that reaches it downloads the snapshot, and gets the keys for that
-        /// alone. One of this, `file` and `directory`.
+        /// Name of an entry in the provider's `object_stores`. The first host that can reach the store downloads the snapshot, and
+        /// receives the credentials only for that download. Set exactly one of `store`, `file` and `directory`.
         store: Value<String> = optional(),
-        /// A snapshot on the machine that runs Terraform, with its manifest next to it: `NAME.db.zst` or `NAME.db`, and `NAME.json`.
+        /// Path of a snapshot on the machine that runs Terraform: `NAME.db.zst` or `NAME.db`. Its manifest `NAME.json` must be next to
+        /// it.
         file: Value<String> = optional(),
-        /// Directory of an `ha_etcd_backup` on the hosts.
+        /// Directory on the hosts in which an `ha_etcd_backup` stores its snapshots.
         directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
-        /// Name of a snapshot in `store` or `directory`, or `latest`: the newest that was verified.
+        /// Name of a snapshot in `store` or `directory`, or `latest` for the newest verified snapshot.
         snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
-        /// `cluster_resource` in the manifest of a snapshot that another cluster took. Without it, a restore accepts the snapshots of this
-        /// cluster and of the clusters that it was created from.
+        /// Allows a snapshot of another cluster: set it to `cluster_resource` from the snapshot's manifest. By default, a restore
+        /// accepts only snapshots of this cluster and of the clusters that it was created from.
         cluster_resource: Value<String> = optional().check(text("the `id` of an `ha_etcd_cluster`", |it| !it.is_empty())),
-        /// Gives up what was written since the snapshot. Required while the cluster has a quorum.
+        /// Confirms that all writes since the snapshot may be lost. Required while the cluster has a quorum.
         discard_current_data: Value<bool> = optional().default(false),
-        /// States that API servers which cannot be reached, or are not managed here, are stopped.
+        /// Confirms that you have stopped the API servers that the provider cannot reach or does not manage.
         clients_stopped: Value<bool> = optional().default(false),
     }
 }
 
-#[expect(clippy::cast_possible_wrap, reason = "it is far below")]
-const MOST_GENERATION_HERE: i64 = MOST_GENERATION as i64;
+#[expect(clippy::cast_possible_wrap, reason = "the value is far below `i64::MAX`")]
+const MAX_GENERATION_I64: i64 = MAX_GENERATION as i64;
 
 fn at(name: &'static str) -> Path {
     Path::root("restore").attribute(name)
 }
 
-/// What is wrong on its own, as far as it is known.
+/// Validates the known values of `restore`, without regard to the state.
 pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
     let Value::Known(restore) = &model.restore else { return Diagnostics::new() };
     let error = |name, detail: &str| {
-        Diagnostics::from(Diagnostic::error("Invalid `restore`", detail).at(at(name)))
+        Diagnostics::from(Diagnostic::error("Invalid restore source", detail).at(at(name)))
     };
     let sources =
         [("store", &restore.store), ("file", &restore.file), ("directory", &restore.directory)];
-    // What is not known yet may turn out to be left out.
+    // An unknown value may turn out to be null.
     let is_open = sources.iter().any(|it| it.1.is_unknown());
     let given: Vec<_> = sources.iter().filter(|it| it.1.is_known()).map(|it| it.0).collect();
     let is_latest = restore.snapshot.known().is_none_or(|it| it == "latest");
     let from = match &restore.from {
-        // Two sources are too many for either.
+        // Two sources are invalid for any value of `from`.
         Value::Unknown if given.len() < 2 => return Diagnostics::new(),
         Value::Unknown | Value::Null => None,
         Value::Known(from) => Some(from.as_str()),
@@ -78,23 +82,29 @@ pub(super) fn check(model: &EtcdClusterModel) -> Diagnostics {
     match (from, given[..].as_ref()) {
         (Some("survivor"), []) => Diagnostics::new(),
         (Some("survivor"), [one, ..]) => {
-            error(one, "With `from = \"survivor\"` the data comes from a member that is left.")
+            let detail = format!(
+                "With `from = \"survivor\"`, the data comes from a surviving member. Remove `{one}`."
+            );
+            error(one, &detail)
         }
         (_, []) if is_open => Diagnostics::new(),
-        (_, []) => error("directory", "None of `file`, `directory` and `store` is set."),
+        (_, []) => error(
+            "directory",
+            "None of `file`, `directory` and `store` is set. Set exactly one of them.",
+        ),
         (_, ["file"]) if !is_latest => {
-            let detail =
-                "`file` names the snapshot already; `snapshot` is for `store` and `directory`.";
+            let detail = "`file` already names the snapshot. Remove `snapshot`, which applies only to `store` and `directory`.";
             error("snapshot", detail)
         }
         (_, [_]) => Diagnostics::new(),
-        (_, [_, second, ..]) => {
-            error(second, "More than one of `file`, `directory` and `store` is set.")
-        }
+        (_, [_, second, ..]) => error(
+            second,
+            "More than one of `file`, `directory` and `store` is set. Set exactly one of them.",
+        ),
     }
 }
 
-/// The highest generation that the state knows of.
+/// Returns the highest generation in the state, or 0 if there is none.
 pub(super) fn last_generation(prior: Option<&EtcdClusterModel>) -> u64 {
     let shown = prior.and_then(|it| it.access.known()?.generation.known());
     let asked = prior.and_then(|it| it.restore.known()?.generation.known());
@@ -102,13 +112,13 @@ pub(super) fn last_generation(prior: Option<&EtcdClusterModel>) -> u64 {
     highest.and_then(|it| u64::try_from(*it).ok()).unwrap_or_default()
 }
 
-/// The number that a restore has.
+/// Returns the configured generation, or `None` while it is unknown.
 fn generation(restore: &RestoreModel) -> Option<u64> {
     u64::try_from(*restore.generation.known()?).ok()
 }
 
-/// What `access` is to show. Unknown while it is not known whether it grows.
-pub(super) fn shown(model: &EtcdClusterModel) -> Value<i64> {
+/// Returns the value for `access.generation`, which is unknown while the configured generation is unknown.
+pub(super) fn access_generation(model: &EtcdClusterModel) -> Value<i64> {
     let before = model.access.known().and_then(|it| it.generation.known()).copied();
     let before = before.unwrap_or_default();
     match &model.restore {
@@ -121,8 +131,11 @@ pub(super) fn shown(model: &EtcdClusterModel) -> Value<i64> {
     }
 }
 
-/// Whether a restore is specified that the state has not seen. None: that is not known yet.
-pub(super) fn grows(prior: Option<&EtcdClusterModel>, planned: &EtcdClusterModel) -> Option<bool> {
+/// Returns true if the configured generation is higher than the one in the state, or `None` if that is not known yet.
+pub(super) fn raises_generation(
+    prior: Option<&EtcdClusterModel>,
+    planned: &EtcdClusterModel,
+) -> Option<bool> {
     match &planned.restore {
         Value::Null => Some(false),
         Value::Unknown => None,
@@ -138,7 +151,7 @@ pub(super) fn adopt(
     private: &PrivateState,
 ) -> Option<String> {
     let restored = private.restored;
-    if grows(prior, planned) != Some(false) || restored <= last_generation(prior) {
+    if raises_generation(prior, planned) != Some(false) || restored <= last_generation(prior) {
         return None;
     }
     let Value::Known(access) = &mut planned.access else { return None };
@@ -146,8 +159,8 @@ pub(super) fn adopt(
     Some(format!("record the restore of generation {restored}, whose apply was interrupted"))
 }
 
-/// A number that was used before.
-pub(super) fn shrinks(
+/// Returns an error if the configured generation is lower than one that was already restored.
+pub(super) fn check_generation(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     private: &PrivateState,
@@ -156,28 +169,29 @@ pub(super) fn shrinks(
     let last_generation = last_generation(prior).max(private.restored);
     (generation < last_generation).then(|| {
         let detail = format!(
-            "Generation {last_generation} was restored already, and {generation} is lower."
+            "`restore.generation` is {generation}, but generation {last_generation} was already restored."
         );
-        let error =
-            Diagnostic::error("`generation` cannot be lowered", detail).at(at("generation"));
+        let error = Diagnostic::error("The restore generation is lower than before", detail)
+            .at(at("generation"));
         let next = last_generation + 1;
-        error.hint(&format!("Remove `restore`, or set it to {next} to restore once more."))
+        error.hint(&format!("Remove `restore`, or set `generation` to {next} to restore again."))
     })
 }
 
-/// What a plan needs to know of it. None: nothing is to be restored, or not all is known. `id`: of the cluster, once it has
-/// one.
+/// Returns the restore for the planner, or `None` if none is requested or a value is unknown. `id` is the cluster's Terraform id, which
+/// is `None` during a create.
 fn wanted(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     id: Option<&str>,
 ) -> Option<Wanted> {
-    let restore = planned.restore.known().filter(|_| grows(prior, planned) == Some(true))?;
-    let written = Written::of(restore)?;
+    let restore =
+        planned.restore.known().filter(|_| raises_generation(prior, planned) == Some(true))?;
+    let written = ConfiguredSource::of(restore)?;
     Some(Wanted {
         generation: generation(restore)?,
         source: written.to_string(),
-        is_of_survivor: matches!(written, Written::Survivor),
+        is_from_survivor: matches!(written, ConfiguredSource::Survivor),
         discards: *restore.discard_current_data.known()?,
         clients_stopped: *restore.clients_stopped.known()?,
         resource: match &restore.cluster_resource {
@@ -187,33 +201,33 @@ fn wanted(
     })
 }
 
-/// What a run is to do. None: nothing is to be restored.
+/// Returns the restore that an apply must perform, or `None` if none is requested.
 ///
 /// # Errors
-/// The provider has no such store, or it is not known yet.
+/// Fails if the object store is missing from the provider block, or is not known yet.
 pub(super) fn request(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     id: Option<&str>,
     client: &Client,
 ) -> Result<Option<RestoreRequest>, Unresolved> {
-    let written = || Written::of(planned.restore.known()?);
+    let written = || ConfiguredSource::of(planned.restore.known()?);
     let Some((wanted, written)) = wanted(prior, planned, id).zip(written()) else {
         return Ok(None);
     };
     Ok(Some(RestoreRequest { wanted, source: written.source(client)? }))
 }
 
-/// Where the data comes from, as it is written. Of several snapshots None is the newest that was verified.
-enum Written<'a> {
+/// The configured source of the data. A snapshot name of `None` selects the newest verified snapshot.
+enum ConfiguredSource<'a> {
     Survivor,
     File(&'a String),
     Store(&'a String, Option<&'a String>),
     Directory(&'a String, Option<&'a String>),
 }
 
-impl<'a> Written<'a> {
-    /// None: it is not known yet.
+impl<'a> ConfiguredSource<'a> {
+    /// Reads the source from `restore`. Returns `None` while it is unknown.
     fn of(restore: &'a RestoreModel) -> Option<Self> {
         if restore.from.known()? == "survivor" {
             return Some(Self::Survivor);
@@ -243,8 +257,8 @@ impl<'a> Written<'a> {
     }
 }
 
-/// A run that continues learns from it whether the same is specified.
-impl fmt::Display for Written<'_> {
+/// The hosts store this text, and a resumed restore compares it to detect a changed source. The wording must therefore not change.
+impl fmt::Display for ConfiguredSource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (placement, snapshot) = match self {
             Self::Survivor => return f.write_str("the data of a member that is left"),
@@ -259,16 +273,16 @@ impl fmt::Display for Written<'_> {
     }
 }
 
-/// A store that the provider block does not have. One that it may have later is none.
+/// Returns an error if the provider block lacks the object store. A store that is not known yet is not an error.
 fn missing_store(planned: &EtcdClusterModel, client: &Client) -> Option<Diagnostic> {
-    let written = Written::of(planned.restore.known()?)?;
+    let written = ConfiguredSource::of(planned.restore.known()?)?;
     match written.source(client) {
         Err(Unresolved::Invalid(error)) => Some(error),
         Err(Unresolved::Unknown(_)) | Ok(_) => None,
     }
 }
 
-/// What a plan reports a restore: its steps, and what is wrong with it. None: nothing is to be restored, or not all is known.
+/// Returns the steps and errors that a plan shows for a restore, or `None` if none is requested or a value is unknown.
 pub(super) fn plan(
     client: &Client,
     prior: Option<&EtcdClusterModel>,
@@ -282,11 +296,30 @@ pub(super) fn plan(
     let has_quorum = private.has_quorum && !is_begun;
     let (steps, approved, refusal) = step_plan(prior, planned, desired, &wanted, has_quorum);
     private.approved = approved;
-    let errors = missing_store(planned, client).into_iter().chain(refusal.as_ref().map(explain));
-    Some((steps.iter().map(ToString::to_string).collect(), errors.collect()))
+    let error = refusal.map(|it| match (&it, import_hint(planned)) {
+        (Refusal::NoSurvivor, Some(hint)) if prior.is_none() => explain(&it).hint(&hint),
+        _ => explain(&it),
+    });
+    let errors = missing_store(planned, client).into_iter().chain(error);
+    Some((plan_lines(&steps), errors.collect()))
 }
 
-/// The steps of a restore, what of them is announced, and why there are none.
+/// Returns the advice for a cluster that is planned as new although its hosts may still have it.
+fn import_hint(planned: &EtcdClusterModel) -> Option<String> {
+    let host = members(planned).find_map(|(_, it)| it.host.known())?;
+    let command = import_command(EtcdCluster::NAME, planned.name.known()?, host);
+    Some(format!(
+        "The state has no such cluster. If the state was lost, import the cluster with {command}."
+    ))
+}
+
+/// Returns the refusal that stopped a restore, if it concerns the hosts of the cluster.
+pub(super) fn cluster_refusal(stopped: &Stopped) -> Option<&planner::etcd::Refusal> {
+    let Refusal::Cluster(refusal) = stopped.refusal()? else { return None };
+    Some(refusal)
+}
+
+/// Predicts a restore. Returns its steps, the destructive changes that the plan approves, and the refusal, if any.
 fn step_plan(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
@@ -295,7 +328,7 @@ fn step_plan(
     has_quorum: bool,
 ) -> (Vec<Step>, ApprovedChanges, Option<Refusal>) {
     let mut etcd = step_plan::observed(prior, planned, desired);
-    if wanted.is_of_survivor {
+    if wanted.is_from_survivor {
         step_plan::assume_same_machines(&mut etcd);
     }
     if !has_quorum {
@@ -312,31 +345,32 @@ fn step_plan(
     let apply = |it: &mut Observed, step: &Step| predict(desired, wanted, it, step);
     let found = steps_of(observed, |it| next(desired, wanted, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
-    // Hosts that are not as the state has them stop and switch as well.
+    // Approve all hosts, because hosts that differ from the state must stop and switch too.
     approved.add(Kind::Restore, members(planned).map(|(key, _)| key.as_str()));
     approved.add(Kind::Restore, former.iter().map(String::as_str));
     approved.add(Kind::MoveAside, former.iter().map(String::as_str));
     (found.steps, approved, found.end.refusal())
 }
 
-/// The hosts of a control plane, as those of the cluster remember them. None: the provider block leads to none of them.
-pub(super) fn reach(consumer: &Consumer, client: &Client) -> Option<Fleet> {
+/// Returns the fleet of a control plane's hosts, as recorded on the etcd hosts. Returns `None` if the provider configuration cannot
+/// resolve one of them.
+pub(super) fn consumer_fleet(consumer: &Consumer, client: &Client) -> Option<Fleet> {
     let transport = |(key, transport): (&String, &serde_json::Value)| {
         let model = configured::<HostModel>(transport).ok()?;
         let transport = target(&model, key, &Path::root("restore"), client, None).ok()?;
         Some((key.clone(), transport))
     };
     let targets = consumer.hosts.iter().map(transport).collect::<Option<BTreeMap<_, _>>>()?;
-    let lock = format!("{}-{}", kubernetes::KIND, consumer.name);
+    let lock = format!("{}-{}", control_plane::KIND, consumer.name);
     Some(Fleet::new(std::sync::Arc::clone(&client.hosts), targets, &lock))
 }
 
-/// A refusal as an error at what is at fault.
+/// Converts a refusal into an error at the attribute that it concerns.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
     let path = match refusal.subject() {
         Subject::Cluster(subject) => super::spec::path(&subject),
         Subject::Restore(None) => Some(Path::root("restore")),
         Subject::Restore(Some(name)) => Some(at(name)),
     };
-    refused("etcd cluster", path, refusal)
+    refused(refusal.title(), path, refusal)
 }

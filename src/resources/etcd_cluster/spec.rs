@@ -1,4 +1,4 @@
-//! From what is written to what it means.
+//! Conversion of the resource's attributes into the planner's spec, and of the planner's refusals into diagnostics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use tfplugin::value::Value;
 use super::model::{EtcdClusterModel, members, name};
 use super::placeholders::with_placeholders;
 use crate::actions::etcd;
-use crate::resources::certificates;
-use crate::resources::host::HostModel;
-use crate::resources::hosts::cluster_address;
-use crate::resources::provider::Unresolved;
-use crate::resources::refused;
-use crate::resources::secrets::{WriteOnly, secrets};
+use crate::provider::Unresolved;
+use crate::shared::certificates;
+use crate::shared::explain::refused;
+use crate::shared::host::HostModel;
+use crate::shared::hosts::cluster_address;
+use crate::shared::secret_environment::{WriteOnly, secrets};
 
-/// The spec. None while a part of it is not known, and nothing is wrong with the others.
+/// Returns the validated spec, or the errors in it. Returns `None` if some values are unknown and the known ones are valid.
 pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
-    let (with_placeholders, is_whole) = with_placeholders(model);
+    let (with_placeholders, is_all_known) = with_placeholders(model);
     let mut read = read(&with_placeholders)?;
     let errors = certificates::errors(&model.certificates);
     if !errors.is_empty() {
@@ -33,10 +33,10 @@ pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagno
         all.extend(errors);
         read = Err(all);
     }
-    (is_whole || read.is_err()).then_some(read)
+    (is_all_known || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema reports.
+/// Builds and validates the spec. Returns `None` if a value is unknown or malformed. The schema checks report malformed values.
 fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
     let mut errors = Diagnostics::new();
     let mut locations = BTreeMap::new();
@@ -44,7 +44,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         match placement(key, member.host.known()?, &member.address) {
             Ok(placement) => match name(key) {
                 Some(name) => drop(locations.insert(name, placement)),
-                None => errors.push(no_name(key)),
+                None => errors.push(invalid_name(key)),
             },
             Err(Unresolved::Invalid(error)) => errors.push(error),
             Err(Unresolved::Unknown(_)) => return None,
@@ -87,7 +87,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
     }
     let auto_compaction = *model.auto_compaction_retention.known()?;
     let spec = Spec {
-        // All of these have passed their checks.
+        // The schema has already validated the strings that are parsed here.
         name: model.name.known()?.parse().ok()?,
         version: model.version.known()?.parse().ok()?,
         members: locations,
@@ -122,7 +122,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
     })
 }
 
-/// Where the member of this key is to be.
+/// Returns the cluster address of the member with this key, and whether its host is local.
 pub(super) fn placement(
     key: &str,
     host: &HostModel,
@@ -133,18 +133,18 @@ pub(super) fn placement(
     Ok(Placement { address, is_local: host.is_local() == Some(true) })
 }
 
-fn no_name(key: &str) -> Diagnostic {
+fn invalid_name(key: &str) -> Diagnostic {
     let summary = format!("{key:?} is not a valid member name");
-    let detail = "A member is named with 1 to 63 letters, digits, `-`, `_` and `.`.";
+    let detail = "A member name must consist of 1 to 63 letters, digits, `-`, `_` and `.`.";
     Diagnostic::error(summary, detail).at(Path::root("members").key(key))
 }
 
-/// A refusal as an error at what is at fault.
+/// Converts a refusal into an error at the attribute that it concerns.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
-    refused("etcd cluster", path(&refusal.subject()), refusal)
+    refused(refusal.title(), path(&refusal.subject()), refusal)
 }
 
-/// Where the subject of a refusal is written.
+/// Returns the attribute path of a refusal's subject, or `None` for the cluster as a whole.
 pub(super) fn path(subject: &Subject) -> Option<Path> {
     let members = || Path::root("members");
     Some(match subject {

@@ -1,4 +1,4 @@
-//! What an apply would do, from the configuration and the state alone.
+//! Prediction of the steps of an apply from the configuration and the state, without contacting any host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +14,11 @@ use super::model::{EtcdClusterModel, EtcdMemberModel, has_same_settings, members
 use super::spec::placement;
 use super::{EtcdCluster, PrivateState};
 use crate::engine::{ApprovedChanges, End, steps_of};
-use crate::resources::host::HostModel;
-use crate::resources::host_resource::{PlannedSteps, may_be_others};
+use crate::shared::host::HostModel;
+use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
 
-/// As if every host answered and every member served, but for what the last observation found.
+/// Predicts the steps of an apply. Assumes that all hosts are reachable and all members are healthy, except for the problems that the
+/// last refresh recorded.
 pub(super) fn step_plan(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
@@ -26,19 +27,20 @@ pub(super) fn step_plan(
 ) -> PlannedSteps<Step, Refusal, Observed> {
     let degraded = &private.degraded;
     let begun = private.begun.parts();
-    let observed = as_left(observed(prior, planned, desired), desired, private, &begun);
+    let observed = with_leftovers(observed(prior, planned, desired), desired, private, &begun);
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
-    let predict_steps = |it: Observed| steps_of(it, |it| next(desired, it), apply);
-    let mut found = predict_steps(observed.clone());
-    let mut others = may_be_others::<EtcdCluster>(prior, planned);
+    let predict_steps = |start: Observed| steps_of(start, |it| next(desired, it), apply);
+    let mut start = observed.clone();
+    let mut found = predict_steps(start.clone());
+    let mut others = possibly_replaced_hosts::<EtcdCluster>(prior, planned);
     if !degraded.is_empty()
         && degraded::are_repairable(degraded, prior.map_or(0, |it| members(it).count()))
     {
         let (worse, keys) = with_degraded(observed.clone(), degraded);
-        let worse = predict_steps(worse);
-        // What would stop it is reported by the apply, which sees whether they are ill still.
-        if !matches!(worse.end, End::Refused(_)) {
-            found = worse;
+        let repair = predict_steps(worse.clone());
+        // Leave a refusal to the apply, which can check whether these members are still degraded.
+        if !matches!(repair.end, End::Refused(_)) {
+            (start, found) = (worse, repair);
         }
         others.extend(keys);
     }
@@ -49,18 +51,45 @@ pub(super) fn step_plan(
             approved.add(kind, [key.as_str()]);
         }
     }
-    PlannedSteps { steps: found.steps, approved, refusal: found.end.refusal(), observed }
+    // Restarts that repair drift are only listed. They affect neither the approved changes nor the refusal.
+    let with_drift = prior.and_then(|it| with_drifted_units(start, it, private)).map(predict_steps);
+    let steps = with_drift.filter(|it| it.end == End::Done).map_or(found.steps, |it| it.steps);
+    PlannedSteps { steps, approved, refusal: found.end.refusal(), observed }
 }
 
-/// The same with what an apply that was stopped has left, and with a quota that is used up.
-fn as_left(
+/// Marks the members that the last refresh found running with other settings than the state has. Returns `None` if there are none.
+fn with_drifted_units(
+    mut observed: Observed,
+    prior: &EtcdClusterModel,
+    private: &PrivateState,
+) -> Option<Observed> {
+    if prior.drift.known().is_none_or(Vec::is_empty) {
+        return None;
+    }
+    let mut has_drifted = false;
+    for (name, host) in &mut observed.hosts {
+        if let Host::Seen(facts) = host
+            && let Some(running) = &mut facts.running
+            && let Some(last) = private.last.get(name.as_str())
+            && !last.is_current
+            && prior.version.known() == Some(&last.version)
+        {
+            running.is_current = false;
+            has_drifted = true;
+        }
+    }
+    has_drifted.then_some(observed)
+}
+
+/// Adds the leftovers of an interrupted apply to `observed`, and the NOSPACE alarm if the quota is exhausted.
+fn with_leftovers(
     mut observed: Observed,
     desired: &Desired,
     private: &PrivateState,
     begun: &BTreeMap<String, EtcdMemberModel>,
 ) -> Observed {
-    let running = |it: &Observed| {
-        let all = it.hosts.values().filter_map(Host::seen).filter_map(|it| it.running);
+    let running = |observed: &Observed| {
+        let all = observed.hosts.values().filter_map(Host::seen).filter_map(|it| it.running);
         all.map(|it| it.version).min().unwrap_or(desired.version)
     };
     let version = running(&observed);
@@ -71,7 +100,7 @@ fn as_left(
         let machine = host.machine();
         let mut wanted = observed.hosts.iter();
         if let Some((name, _)) =
-            wanted.find(|it| it.1.seen().is_some_and(|it| it.machine == machine))
+            wanted.find(|it| it.1.seen().is_some_and(|facts| facts.machine == machine))
         {
             again.push((name.clone(), placement));
             continue;
@@ -96,8 +125,8 @@ fn as_left(
     observed
 }
 
-/// What can be refused while it is not known where all members are to be.
-pub(super) fn early(
+/// Returns a refusal that can be determined while the members' hosts or addresses are still unknown.
+pub(super) fn early_refusal(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
 ) -> Option<Refusal> {
@@ -112,7 +141,7 @@ pub(super) fn early(
     error.map(Refusal::Version).or(even)
 }
 
-/// The same with members whose data is gone or differs, and their keys.
+/// Marks the members whose data is missing, corrupt or damaged in `observed`. Also returns their keys.
 fn with_degraded(
     mut observed: Observed,
     degraded: &degraded::Found,
@@ -122,7 +151,7 @@ fn with_degraded(
     for (key, degraded) in degraded {
         let Some(member) = cluster.members.iter_mut().find(|it| it.name == *key) else { continue };
         let id = member.id;
-        // A key may have been renamed, or have left the map.
+        // Search the former hosts too, because the key may have been renamed or removed from `members`.
         let former = observed.former.iter_mut().map(|(name, it)| (name, &mut it.host));
         let hosts = observed.hosts.iter_mut().chain(former);
         for (name, host) in hosts {
@@ -164,7 +193,8 @@ pub(super) fn observed(
         .filter_map(|((_, it), id)| Some((it.host.known()?.machine(), data(id))))
         .collect();
     let is_same = prior.is_some_and(|it| has_same_settings(it, planned));
-    let sans = |it: &EtcdClusterModel| it.certificates.known().map(|it| it.extra_sans.clone());
+    let sans =
+        |model: &EtcdClusterModel| model.certificates.known().map(|it| it.extra_sans.clone());
     let has_same_sans = prior.is_some_and(|it| sans(it) == sans(planned));
     let was = |id: MachineId| {
         let mut all = prior.into_iter().flat_map(members);
@@ -198,7 +228,7 @@ pub(super) fn observed(
     let now: BTreeMap<_, _> = members(planned).collect();
     let former = prior.into_iter().flat_map(members).filter_map(|(key, it)| {
         let host = it.host.known()?;
-        let stays = now.get(key).and_then(|it| it.host.known()).map(HostModel::machine);
+        let stays = now.get(key).and_then(|member| member.host.known()).map(HostModel::machine);
         if stays == Some(host.machine()) {
             return None;
         }
@@ -218,9 +248,9 @@ pub(super) fn observed(
     }
 }
 
-/// Where no host is one of before, they may be the same machines with new addresses. An apply sees whether they are.
+/// Assumes that the former machines only have new addresses, if no desired host is known to have data. The apply verifies this.
 pub(super) fn assume_same_machines(observed: &mut Observed) {
-    let has_data = |it: &Host| it.seen().is_some_and(|it| it.data.is_some());
+    let has_data = |host: &Host| host.seen().is_some_and(|it| it.data.is_some());
     if observed.hosts.values().any(has_data) {
         return;
     }
@@ -231,7 +261,7 @@ pub(super) fn assume_same_machines(observed: &mut Observed) {
     }
 }
 
-/// A host whose member serves with these settings.
+/// Sets `facts` to those of a host whose member is healthy and runs with these settings.
 fn serve(facts: &mut Facts, data: Data, settings: Settings) {
     facts.owner = Owner::Ours { is_current: true };
     facts.is_formed = true;
@@ -247,7 +277,7 @@ fn data(id: u64) -> Data {
     Data { cluster: ClusterId(0), member: MemberId(id) }
 }
 
-/// All members serve, and the first one leads.
+/// Returns the cluster that the state describes, with all members healthy and the first as the leader.
 fn cluster(prior: &EtcdClusterModel, desired: &Desired) -> Cluster {
     let version = prior.version.known().and_then(|it| it.parse().ok());
     let member = |((key, it), id): ((&String, &EtcdMemberModel), u64)| {

@@ -1,10 +1,11 @@
-//! The whole of it on hosts in memory: whatever change fails, and however, and whatever change is the last of a provider,
-//! the next run comes to the same end, and nothing is tainted.
+//! Fault injection tests of the load balancer on in-memory hosts. Whichever change fails or is the last before the provider is killed,
+//! the next run must reach the same final state, and the resource must not be tainted.
 //!
-//! A provider is killed before each change, which is after the one before it too. And each change fails in a run that
-//! no test kills, in three ways, in turn: the connection is lost before it, or after it, or it is refused.
+//! The provider is killed before each change, which also covers a kill after the previous change. In a separate run, each change fails
+//! in one of three ways, taken in turn: the connection is lost before the change, it is lost after the change, or the host rejects the
+//! change.
 //!
-//! That takes minutes. So only some of the changes are tried at each run of the tests, and all with `SWEEP=every`.
+//! Testing every change takes minutes, so a normal test run samples only a few. Set `SWEEP=every` to test all of them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,19 +15,19 @@ use testkit::hosts::{Failure, FakeHost};
 use tfplugin::api::erase_resource;
 
 use super::LoadBalancer;
-use crate::actions::balancer::fake::Machines;
-use crate::resources::fake_engine::{
-    SimulatedHosts, Terraform, agents, same_end, some, without_chance,
+use crate::actions::load_balancer::fake::Machines;
+use crate::shared::host_resource::OnHosts;
+use crate::tests::fake_engine::{
+    SimulatedHosts, Terraform, agents, assert_same_state, mask_random_values, some,
 };
-use crate::resources::host_resource::OnHosts;
 
-/// So many changes of each scenario are tried at each run of the tests.
+/// The number of changes per scenario that a normal test run samples.
 const CHANGES: usize = 3;
 
-/// What keepalived asks whether the proxy next to it is alive.
+/// The path of the agent that keepalived runs to check that the local proxy is alive.
 const PROBE: &str = "/usr/local/lib/ha/probe/ha-agent";
 
-/// How the provider reaches each host.
+/// The addresses of the hosts.
 const HOSTS: [&str; 3] = ["192.0.2.11", "192.0.2.12", "192.0.2.13"];
 
 impl SimulatedHosts for Machines {
@@ -35,19 +36,19 @@ impl SimulatedHosts for Machines {
     }
 }
 
-/// What happens in the end, and to what.
+/// An initial state, and the apply or destroy into which faults are injected.
 struct Scenario {
-    /// A spec that was fulfilled before.
+    /// The configuration that was applied earlier, if any.
     before: Option<Json>,
-    /// What happened to the hosts since then, behind the back of the provider.
+    /// A change made to the hosts outside Terraform after that apply.
     event: fn(&Machines),
-    /// The state was lost since then, and was brought back by one of the hosts.
+    /// True if the state was then lost and imported from one of the hosts.
     is_imported: bool,
-    /// None: the end of the load balancer.
+    /// The configuration to apply. `None` destroys the load balancer.
     last: Option<Json>,
 }
 
-/// A spec for nodes as in "1 2", by their hosts, and backends likewise. A client of the third never leaves.
+/// Builds a configuration from lists of node and backend numbers, such as "1 2". Backend 3 always has an open connection.
 fn spec(nodes: &str, backends: &str, more: &Json) -> Json {
     let node = |it: &str| {
         let address = HOSTS[it.parse::<usize>().unwrap() - 1];
@@ -113,10 +114,10 @@ impl Scenario {
                 () = killed.cancelled() => {}
             }
             machines.forget_the_kill();
-            // What a killed provider knew is lost.
+            // A killed provider saves no state.
             let mut engine = before.clone();
-            let reported = format!("killed before {change:?}");
-            self.again(&reported, &machines, &mut engine, &expected).await;
+            let context = format!("killed before {change:?}");
+            self.again(&context, &machines, &mut engine, &expected).await;
 
             let failure = match round % 3 {
                 0 => Failure::LostBefore,
@@ -127,49 +128,49 @@ impl Scenario {
             machines.fails_at(*number, failure.clone());
             let done =
                 engine.resume(&machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
-            let reported = format!("{failure:?} at {change:?}, then {done:?}");
-            self.again(&reported, &machines, &mut engine, &expected).await;
+            let context = format!("{failure:?} at {change:?}, then {done:?}");
+            self.again(&context, &machines, &mut engine, &expected).await;
         }
     }
 
-    /// The next run brings it to its end.
+    /// Applies again without faults, and checks that the final state is the expected one.
     async fn again(
         &self,
-        reported: &str,
+        context: &str,
         machines: &Arc<Machines>,
         engine: &mut Terraform,
         expected: &[String],
     ) {
         let done = engine.resume(machines, self.last.as_ref(), ("ha_load_balancer", &id())).await;
-        done.unwrap_or_else(|why| panic!("{reported}, then {why}\n{}", history(machines)));
-        let found = self.end(reported, machines, engine).await;
-        same_end(reported, &found, expected, &history(machines));
+        done.unwrap_or_else(|why| panic!("{context}, then {why}\n{}", history(machines)));
+        let found = self.end(context, machines, engine).await;
+        assert_same_state(context, &found, expected, &history(machines));
     }
 
-    /// All that there is, without what chance has chosen.
+    /// Checks the invariants, and returns the final state of the hosts and of Terraform with random values removed.
     async fn end(
         &self,
-        reported: &str,
+        context: &str,
         machines: &Arc<Machines>,
         engine: &mut Terraform,
     ) -> Vec<String> {
         let mut violations = machines.violations();
-        // At the end of a load balancer no node is to serve.
+        // During a destroy, it is expected that no node serves.
         violations.retain(|_| self.last.is_some());
-        assert_eq!(violations, [""; 0], "{reported}\n{}", history(machines));
-        let is_content = engine.is_content(machines, self.last.as_ref()).await;
-        assert!(is_content, "{reported}: the plan is not empty\n{}", history(machines));
+        assert_eq!(violations, [""; 0], "{context}\n{}", history(machines));
+        let has_empty_plan = engine.has_empty_plan(machines, self.last.as_ref()).await;
+        assert!(has_empty_plan, "{context}: the plan is not empty\n{}", history(machines));
         let on_hosts = HOSTS.iter().flat_map(|at| {
             let contents = machines.host(at).contents().into_iter();
-            contents.map(move |it| format!("{at} {}", without_chance(&it)))
+            contents.map(move |it| format!("{at} {}", mask_random_values(&it)))
         });
         let mut end: Vec<String> = on_hosts.chain(machines.running()).collect();
-        end.extend(engine.in_words());
+        end.extend(engine.describe_state());
         end
     }
 }
 
-/// By which the load balancer is imported.
+/// Returns the import ID of the load balancer.
 fn id() -> String {
     format!("api@{}", HOSTS[0])
 }
@@ -234,7 +235,7 @@ async fn changes_virtual_ip() {
     Scenario::new(plain("1 2", "1 2"), spec("1 2", "1 2", &virtual_ip)).inject_faults().await;
 }
 
-/// Each node is interrupted for it, and the other one still has the address before.
+/// Each node must restart Nginx, while the other node still holds the previous address.
 #[tokio::test(start_paused = true)]
 async fn changes_virtual_ip_of_nginx() {
     let nginx = |address: &str, router_id: u8| {
@@ -273,7 +274,7 @@ async fn repairs_stopped_and_edited_node() {
         .await;
 }
 
-/// Providers that placed it after the files may have been killed between the two.
+/// Earlier provider versions installed the probe after the files, and may have been killed in between.
 #[tokio::test(start_paused = true)]
 async fn places_missing_probe() {
     let event = |it: &Machines| {
@@ -336,7 +337,7 @@ async fn keeps_foreign_files() {
             let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
             let mut engine = engine.with_agents(agents.path().to_owned());
             let refused = engine.apply(&machines, Some(&config)).await.unwrap_err();
-            assert!(refused.contains(&format!("{path} on lb1 exists already")), "{refused}");
+            assert!(refused.contains(&format!("{path} on lb1 already exists")), "{refused}");
             assert_eq!(machines.changes(), [""; 0]);
         }
     }
@@ -352,7 +353,7 @@ async fn keeps_foreign_unit_of_new_engine() {
     machines.host(HOSTS[0]).edit(path, b"# mine");
     let nginx = spec("1 2", "1 2", &json!({"engine": "nginx"}));
     let refused = engine.apply(&machines, Some(&nginx)).await.unwrap_err();
-    assert!(refused.contains(&format!("{path} on lb1 exists already")), "{refused}");
+    assert!(refused.contains(&format!("{path} on lb1 already exists")), "{refused}");
     engine.apply(&machines, None).await.unwrap();
     assert_eq!(machines.host(HOSTS[0]).file(path), Some(b"# mine".to_vec()));
 }
@@ -365,7 +366,7 @@ async fn removes_only_own_files() {
         (engine.with_agents(agents.path().to_owned()), Machines::new(&HOSTS));
     engine.apply(&machines, Some(&plain("1 2", "1 2"))).await.unwrap();
     for host in &HOSTS[..2] {
-        // Of a health check that had another CA, and of a person.
+        // A CA bundle left by an earlier health check, and a file that an administrator created.
         machines.host(host).edit("/etc/balancer-api/ca-874cdb61.crt", b"old");
         machines.host(host).edit("/etc/balancer-api/notes.txt", b"mine");
     }
@@ -373,7 +374,7 @@ async fn removes_only_own_files() {
         let all = machines.host(host).contents().into_iter();
         all.filter(|it| it.starts_with("/etc/balancer-api")).collect()
     };
-    // The directory, and what is in it.
+    // Only the directory and the administrator's file remain.
     let expected = ["/etc/balancer-api 755 \"\"", "/etc/balancer-api/notes.txt 644 \"mine\""];
     engine.apply(&machines, Some(&plain("2 3", "1 2"))).await.unwrap();
     assert_eq!(left(HOSTS[0]), expected);

@@ -1,15 +1,15 @@
-//! A load balancer whose state was lost: what its hosts remember.
+//! Import of a load balancer from the record on one of its hosts.
 
 use tfplugin::diagnostics::Diagnostics;
 
 use super::model::{LoadBalancerModel, complete, nodes};
 use crate::engine::record::Record;
-use crate::resources::recorded;
+use crate::shared::recorded_config;
 
-/// The state that the record of a host reports.
+/// Rebuilds the Terraform state from a host's record.
 pub(super) fn restored(record: &Record) -> Result<LoadBalancerModel, Diagnostics> {
     let has_any = |it: &LoadBalancerModel| nodes(it).next().is_some();
-    let mut state = recorded::restored(record, "balancer", "nodes", has_any)?;
+    let mut state = recorded_config::restored(record, "load balancer", "nodes", has_any)?;
     state.id = record.id.as_str().into();
     complete(&mut state);
     Ok(state)
@@ -70,7 +70,7 @@ mod tests {
         let refused = |it: Json| {
             restored(&record(it)).unwrap_err().iter().next().unwrap().detail().to_owned()
         };
-        assert!(refused(json!({})).contains("it has no nodes"));
+        assert!(refused(json!({})).contains("the record lists no nodes"));
         assert!(refused(json!({"nodes": "x"})).contains("\"api\": "));
     }
 }

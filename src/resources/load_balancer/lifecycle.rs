@@ -1,9 +1,9 @@
-//! One run over the nodes of a load balancer, and what is kept of it.
+//! The `HostResource` implementation of the load balancer, and the warnings of an apply.
 
 use std::collections::BTreeMap;
 
 use planner::Kind;
-use planner::balancer::{Facts, Node, Observed, Refusal};
+use planner::load_balancer::{Facts, Node, Observed, Refusal};
 use planner::name::{List, Name};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -12,37 +12,37 @@ use tfplugin::value::Value;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
 use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
-use crate::actions::balancer::{
+use crate::actions::health::Layer;
+use crate::actions::load_balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
 };
-use crate::actions::health::Layer;
 use crate::actions::{OwnedResource, is_former};
 use crate::engine::record::Record;
-use crate::engine::{ApprovedChanges, Fleet, Stopped, converge};
-use crate::resources::fleet::{HostSet, Ready};
-use crate::resources::health::Refreshed;
-use crate::resources::host_key_pins::Locations;
-use crate::resources::host_resource::{
-    End, HostResource, Job, OnHosts, Work, all_may_go, join, known, too_short,
+use crate::engine::{ApprovedChanges, Fleet, Stopped, converge, plan_lines};
+use crate::provider::{Client, Unresolved};
+use crate::shared::fleet::{HostSet, RunInputs};
+use crate::shared::health::Refreshed;
+use crate::shared::host_key_pins::Locations;
+use crate::shared::host_resource::{
+    HostResource, InputsOf, Job, OnHosts, ResultOf, approve_for_all_hosts, check_create_timeout,
+    join, known,
 };
-use crate::resources::hosts::{HostConfig, check_connections};
-use crate::resources::import::ImportTarget;
-use crate::resources::network::check_network;
-use crate::resources::provider::{Client, Unresolved};
+use crate::shared::hosts::{HostConfig, check_connections};
+use crate::shared::import::ImportTarget;
+use crate::shared::network::check_network;
 
-/// The end of a run.
-type RunResult = End<LoadBalancer>;
+type RunResult = ResultOf<LoadBalancer>;
 
 impl HostResource for LoadBalancer {
     const NAME: &'static str = "ha_load_balancer";
     const KIND: &'static str = KIND;
-    const WHAT: &'static str = "load balancer";
-    const REMAINS: &'static str = "the units `haproxy-<name>`, `nginx-<name>`, `backend-checks-<name>`, `keepalived-<name>` and `address-change-<name>`, /etc/balancer-<name> and the record of the load balancer in /var/lib/ha-agent/records on each host";
+    const DISPLAY_NAME: &'static str = "load balancer";
+    const CREATE_LEFTOVERS: &'static str = "the units `haproxy-<name>`, `nginx-<name>`, `backend-checks-<name>`, `keepalived-<name>` and `address-change-<name>`, the directory /etc/balancer-<name>, and the load balancer's record in /var/lib/ha-agent/records on each host";
     type Model = LoadBalancerModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostLayout;
-    type More = ();
+    type Extra = ();
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -75,10 +75,10 @@ impl HostResource for LoadBalancer {
         complete(planned);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
         let prior = change.prior.as_ref().map(|it| &it.state);
-        found.extend(too_short::<Self>(prior, &planned.timeouts));
+        found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));
         let desired = match spec::desired(planned) {
             None => {
-                change.private.approved = all_may_go::<Self>(&[Kind::Remove], prior);
+                change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
                 return found;
             }
             Some(Err(errors)) => {
@@ -91,21 +91,21 @@ impl HostResource for LoadBalancer {
         let step_plan = step_plan::step_plan(prior, planned, &desired, &begun);
         found.extend(step_plan.refusal.iter().map(spec::explain));
         change.private.approved = step_plan.approved;
-        change.steps = step_plan.steps.iter().map(ToString::to_string).collect();
+        change.steps = plan_lines(&step_plan.steps);
         found
     }
 
-    fn layer(_: &Client, state: &LoadBalancerModel) -> Option<Layer> {
+    fn health_layer(_: &Client, state: &LoadBalancerModel) -> Option<Layer> {
         state.name.known()?.parse().ok().map(Layer::LoadBalancer)
     }
 
     async fn observe(
         fleet: &Fleet,
-        ready: Work<Self>,
+        inputs: InputsOf<Self>,
         state: &mut LoadBalancerModel,
         private: &mut PrivateState,
     ) -> Refreshed {
-        let Ready { run_config, layouts, locations, .. } = ready;
+        let RunInputs { run_config, layouts, locations, .. } = inputs;
         let (mut observations, mut unreachable) = observe_all(fleet, &layouts, &run_config).await;
         let left = private.begun.drift(&mut observations);
         unreachable.retain(|key, _| !is_former(key));
@@ -113,17 +113,17 @@ impl HostResource for LoadBalancer {
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let drift = seen.flat_map(|(layout, observation)| observation.drift(layout));
         state.drift = Value::Known(left.into_iter().chain(drift).collect());
-        remember(private, &observations, &locations);
+        remember_observations(private, &observations, &locations);
         Refreshed { unchecked: unreachable, ..Refreshed::default() }
     }
 
-    fn ready(
+    fn resolve(
         client: &Client,
         wanted: &LoadBalancerModel,
         prior: Option<&LoadBalancerModel>,
         private: &PrivateState,
         id: &str,
-    ) -> Result<Ready<RunConfig, HostLayout>, Unresolved> {
+    ) -> Result<RunInputs<RunConfig, HostLayout>, Unresolved> {
         let desired = known::<Self, _>(spec::desired(wanted))?;
         let all = [Some(wanted), prior].into_iter().flatten();
         let begun = private.begun.parts::<BalancerNodeModel>();
@@ -142,7 +142,7 @@ impl HostResource for LoadBalancer {
                 Ok(layout.installed_in(&resolved.transport.binaries()))
             },
         )?;
-        // With another spec, no node that was seen before runs it.
+        // If the spec has changed, earlier observations no longer show that a node is up to date.
         let is_same = prior.is_none_or(|it| spec::applied(it) == spec::applied(wanted));
         let last = private.last.iter().map(|(key, it)| (key.clone(), *it && is_same));
         let is_new = prior.is_none() && wanted.id.known().is_none();
@@ -158,10 +158,10 @@ impl HostResource for LoadBalancer {
             last: last.collect(),
             desired,
         };
-        Ok(Ready { run_config, layouts, targets, locations, more: () })
+        Ok(RunInputs { run_config, layouts, targets, locations, extra: () })
     }
 
-    fn own(run_config: &RunConfig) -> &OwnedResource {
+    fn owner(run_config: &RunConfig) -> &OwnedResource {
         &run_config.own
     }
 
@@ -173,24 +173,26 @@ impl HostResource for LoadBalancer {
         private.approved.clone()
     }
 
-    async fn work(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
-        let Job { run_config, layouts, leaves, awaited, run, .. } = job;
-        let (leaves, mut network) = (leaves.is_some(), None);
-        // What others have there does not matter where a node has been before.
-        if !leaves {
+    async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<RunResult, Stopped> {
+        let Job { run_config, layouts, destroyed, awaited, run, .. } = job;
+        let (destroyed, mut network) = (destroyed.is_some(), None);
+        // A destroy skips the preflight and network checks.
+        if !destroyed {
             let needed = async |key: String, host| needs(&host, &layouts[&key], &run_config).await;
             fleet.preflight(awaited, needed).await?;
             let needs = network_needs(&run_config.desired);
             let of = (&run_config.own, &layouts);
             network = check_network(fleet, &needs, of, awaited).await?;
         }
-        let mut world = Balancer::new(fleet, run_config, layouts, leaves);
+        let mut world = Balancer::new(fleet, run_config, layouts, destroyed);
         let converged = converge(&mut world, run).await;
         let mut warnings: Diagnostics = network.into_iter().collect();
-        if !leaves {
-            warnings.extend(world.without_backends().into_iter().map(no_backend));
+        if !destroyed {
+            warnings.extend(
+                world.nodes_without_healthy_backend().into_iter().map(no_healthy_backend_warning),
+            );
             warnings.extend(converged.observed.iter().flat_map(unreachable));
-            warnings.extend(shared(world.observations()));
+            warnings.extend(multiple_holders(world.observations()));
         }
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
@@ -205,7 +207,7 @@ impl HostResource for LoadBalancer {
         states: &[&LoadBalancerModel],
     ) -> PrivateState {
         private.host_key_pins.take(&run_result.locations, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.locations);
+        remember_observations(&mut private, &run_result.observations, &run_result.locations);
         let parts: Vec<_> = states.iter().map(|it| spec::applied_nodes(it)).collect();
         private.begun.after(&parts, &run_result.locations, &run_result.observations);
         let all = || states.iter().flat_map(|it| nodes(it));
@@ -215,7 +217,7 @@ impl HostResource for LoadBalancer {
         private
     }
 
-    fn joined(
+    fn update_hosts(
         state: &mut LoadBalancerModel,
         planned: &LoadBalancerModel,
         observed: Option<&Observed>,
@@ -235,17 +237,20 @@ impl HostResource for LoadBalancer {
         complete(state);
     }
 
-    fn found_on(stopped: &Stopped) -> Option<&str> {
+    fn existing_host(stopped: &Stopped) -> Option<&str> {
         let Refusal::Foreign { name, .. } = stopped.refusal()? else { return None };
         Some(name.as_str())
     }
 
-    fn restored(record: &Record, _: &ImportTarget) -> Result<LoadBalancerModel, Diagnostics> {
+    fn state_from_record(
+        record: &Record,
+        _: &ImportTarget,
+    ) -> Result<LoadBalancerModel, Diagnostics> {
         imported::restored(record)
     }
 }
 
-pub(super) fn remember(
+pub(super) fn remember_observations(
     private: &mut PrivateState,
     observations: &BTreeMap<String, HostObservation>,
     locations: &Locations,
@@ -256,30 +261,33 @@ pub(super) fn remember(
     }
 }
 
-pub(super) fn no_backend(key: &str) -> Diagnostic {
-    let detail = format!("The proxy on {key} serves, and the checks of all backends fail.");
+pub(super) fn no_healthy_backend_warning(key: &str) -> Diagnostic {
+    let detail =
+        format!("The proxy on {key} is running, but all backends fail their health checks.");
     Diagnostic::warning("No backend of the load balancer is healthy", detail)
-        .hint("`ha_load_balancer` checks `health_check.path` with `health_check.ca_certificate`: see the log of its unit on that host.")
+        .hint("Check `health_check.path` and `health_check.ca_certificate`, and read the log of the proxy's unit on that host.")
 }
 
-/// Two nodes have what only one is to have.
-pub(super) fn shared(observations: &BTreeMap<String, HostObservation>) -> Option<Diagnostic> {
+/// Returns a warning if more than one node holds the virtual IP.
+pub(super) fn multiple_holders(
+    observations: &BTreeMap<String, HostObservation>,
+) -> Option<Diagnostic> {
     let holders: Vec<_> = observations.iter().filter(|it| it.1.holds()).map(|it| it.0).collect();
-    (1 < holders.len()).then(|| shared_by(&holders))
+    (1 < holders.len()).then(|| multiple_holders_warning(&holders))
 }
 
-pub(super) fn shared_by(holders: &[&String]) -> Diagnostic {
-    let detail = format!("{} have it at the same time.", List(holders));
+pub(super) fn multiple_holders_warning(holders: &[&String]) -> Diagnostic {
+    let detail = format!("Nodes {} hold the virtual IP at the same time.", List(holders));
     Diagnostic::warning("The virtual IP is on more than one node", detail)
-        .hint("They do not hear each other: let VRRP (protocol 112 of IP) through between their addresses. Then all but one give it up on their own.")
+        .hint("The nodes do not receive each other's VRRP advertisements. Allow IP protocol 112 between their addresses; all nodes but one then release the virtual IP automatically.")
 }
 
 pub(super) fn unreachable(observed: &Observed) -> impl Iterator<Item = Diagnostic> {
     let unreachable =
         observed.nodes.iter().filter(|(_, it)| matches!(it, Node::Unreachable { .. }));
     unreachable.map(|(key, _)| {
-        let detail = format!("{key} does not answer and is left unchanged.");
-        Diagnostic::warning("A node of the load balancer does not answer", detail)
-            .hint("Wait for it, or remove it from `nodes`.")
+        let detail = format!("{key} is unreachable and was left unchanged.");
+        Diagnostic::warning("A load balancer node is unreachable", detail)
+            .hint("Wait for the node to come back, or remove it from `nodes`.")
     })
 }

@@ -1,222 +1,229 @@
-//! What is written about a load balancer.
+//! The schema of `ha_load_balancer`, and the derivation of its computed attributes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use planner::artifacts::Digest;
-use planner::balancer::{Interface, Network, ServerName, UriPath};
-use planner::kubernetes::Cidr;
+use planner::control_plane::Cidr;
+use planner::load_balancer::{Interface, Network, ServerName, UriPath};
 use planner::name::ClusterName;
 use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
 
-use crate::resources::checks::between_of;
-use crate::resources::host::HostModel;
-use crate::resources::hosts::written_address;
+use crate::shared::checks::between_of;
+use crate::shared::host::HostModel;
+use crate::shared::hosts::written_address;
 
 model! {
-    /// A load balancer in front of API servers: HAProxy or Nginx on hosts that exist already, and, with `virtual_ip`, an address
-    /// that keepalived moves between them. TLS goes through to the API servers, whose health is checked at `/readyz`.
+    /// A load balancer for Kubernetes API servers: HAProxy or Nginx on existing hosts and, with `virtual_ip`, an address that keepalived
+    /// moves between those hosts. TLS is passed through to the API servers, whose health is checked at `/readyz`.
     ///
-    /// HAProxy adds and removes backends while it runs; any other change is a reload, which cuts no connection. Each configuration is
-    /// checked by HAProxy or Nginx itself, applied to one node at a time, and rolled back if the node does not become ready. Files of
-    /// others are never overwritten.
+    /// HAProxy adds and removes backends at runtime. Other changes are applied by a reload, which drops no connections. HAProxy or Nginx
+    /// validates each configuration first. The configuration is then applied to one node at a time, and rolled back if the node does not
+    /// become ready. Files that the provider did not write are never overwritten.
     ///
-    /// Before keepalived is started, the apply checks whether another machine in the network uses the virtual IP or its router id,
-    /// and at the end whether another one holds the virtual IP, too. While VRRP (IP protocol 112) is blocked between nodes, each of
-    /// them holds the virtual IP, and clients reach one or the other; a warning reports it. Once VRRP passes, only one keeps it after
-    /// a second, and all clients reach that one within 5 seconds.
+    /// Before it starts keepalived, the apply checks that no other machine on the network uses the virtual IP or its router ID. At the
+    /// end, it checks again that no other machine holds the virtual IP. While VRRP (IP protocol 112) is blocked between nodes, each of
+    /// them holds the virtual IP, clients may reach any of them, and the apply reports a warning. Once VRRP is unblocked, all nodes but
+    /// one release the address within a second, and all clients reach the remaining node within 5 seconds.
     ///
-    /// A create that stops partway is not recorded; what was done is noted on the hosts, and an apply continues from there.
+    /// If creation stops partway, nothing is saved in the Terraform state. The progress is recorded on the hosts, and the next apply
+    /// resumes from there.
     pub(crate) struct LoadBalancerModel {
-        /// Assigned at create, and kept on the hosts.
+        /// Unique ID, assigned at creation and stored on the hosts.
         id: Value<String> = computed(),
-        /// Part of the units `haproxy-<name>` or `nginx-<name>`, and `keepalived-<name>`, and of paths: lower-case letters, digits and `-`.
-        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, none at the ends", |it| it.parse::<ClusterName>().is_ok())),
-        /// Load balancer software: `haproxy`, or `nginx` with its stream module, of the package of the distribution. With Nginx, the
-        /// agent on each node checks the backends, and `metrics_port` cannot be set.
-        engine: Value<String> = optional().default("haproxy").changes("one takes the place of the other host by host").check(one_of(&["haproxy", "nginx"])),
-        /// Nodes by a stable name; two at least with `virtual_ip`.
-        nodes: Value<BTreeMap<String, BalancerNodeModel>> = required().changes("nodes join and leave in place, one at a time"),
-        /// Port for clients.
+        /// Name of the load balancer, used in paths and in the unit names `haproxy-<name>` or `nginx-<name>`, and `keepalived-<name>`.
+        /// Consists of lower-case letters, digits and `-`.
+        name: Value<String> = required().refuses_change().check(text("1 to 40 lower-case letters, digits and `-`, with no `-` at either end", |it| it.parse::<ClusterName>().is_ok())),
+        /// Load balancer software, from the distribution's packages: `haproxy`, or `nginx` with its stream module. With Nginx, the agent
+        /// on each node checks the backends, and `metrics_port` cannot be set.
+        engine: Value<String> = optional().default("haproxy").changes("the new engine replaces the old one, one host at a time").check(one_of(&["haproxy", "nginx"])),
+        /// Load balancer nodes, keyed by a stable name. `virtual_ip` requires at least two.
+        nodes: Value<BTreeMap<String, BalancerNodeModel>> = required().changes("nodes are added and removed in place, one at a time"),
+        /// Port that clients connect to.
         port: Value<u16> = required().changes_online(),
-        /// Where clients connect. Default: the virtual IP, otherwise the address of each node.
+        /// Address to listen on. Default: the virtual IP if there is one, otherwise each node's own address.
         bind_address: Value<String> = optional().changes_online(),
-        /// API servers by a stable name, each `address:port`: `api_servers` of an `ha_control_plane`.
+        /// API servers, keyed by a stable name, each as `address:port`. Use the `api_servers` attribute of an `ha_control_plane`.
         backends: Value<BTreeMap<String, String>> = required().from_resource().changes_online(),
-        /// Which backend the next connection goes to: `leastconn`, `roundrobin` or `source`.
+        /// Algorithm that chooses the backend for a new connection: `leastconn`, `roundrobin` or `source`.
         balance: Value<String> = optional().default("leastconn").changes_online().check(one_of(&["leastconn", "roundrobin", "source"])),
-        /// How backends are checked.
+        /// Health check of the backends.
         health_check: Value<HealthCheckModel> = required().from_resource().changes_online(),
-        /// How long things may take.
+        /// Timeouts of proxied connections.
         proxy_timeouts: Value<ProxyTimeoutsModel> = optional().default(Datum::Map(BTreeMap::new())).changes_online(),
-        /// Limit of simultaneous connections. Each takes two file descriptors, which the system grants when a process starts: a
-        /// larger number restarts the proxy, one node at a time, with the virtual IP elsewhere.
+        /// Maximum number of concurrent connections. Each connection needs two file descriptors, and a process gets its open-file limit
+        /// when it starts. Raising this value therefore restarts the proxy, one node at a time, while another node holds the virtual IP.
         max_connections: Value<i64> = optional().default(8000).changes_online().check(between_of(1, 1_000_000, "connections")),
-        /// An address that one of the nodes has.
-        virtual_ip: Value<VirtualIpModel> = optional().changes("the address moves host by host"),
-        /// Addresses that are always on the node that holds the virtual IP, by a name of your choice, such as one of the other family.
-        /// The load balancer listens on them, too. Whether other machines have them is not checked.
+        /// Virtual IP: an address that one node holds at a time, and that another node takes over on failure.
+        virtual_ip: Value<VirtualIpModel> = optional().changes("the new address is configured one host at a time"),
+        /// Further addresses that move together with the virtual IP, keyed by a name of your choice, such as an IPv6 address next to an
+        /// IPv4 one. The load balancer also listens on them. The provider does not check whether other machines use these addresses.
         additional_virtual_ips: Value<BTreeMap<String, AdditionalVirtualIpModel>> = optional().changes_online(),
-        /// Port for metrics, plain HTTP on the address of each node. Default: none.
+        /// Port on which each node serves metrics, over plain HTTP at its own address. Default: no metrics.
         metrics_port: Value<u16> = optional().changes_online(),
-        /// Who may read from `metrics_port`; others get status 403. Default: every client.
+        /// Restrictions on access to `metrics_port`. Rejected clients get status 403. Default: any client is allowed.
         metrics_access: Value<MetricsAccessModel> = optional().changes_online(),
-        /// `package` installs the packages of the distribution, `never` expects them. Local hosts always expect them.
+        /// Source of the software: `package` installs the distribution's packages, `never` requires them to be installed already. On
+        /// local hosts nothing is ever installed.
         install: Value<String> = optional().default("package").changes_online().check(one_of(&["package", "never"])),
-        /// Nodes whose machines are gone permanently: neither a destroy nor an update waits for them.
+        /// Names of nodes whose machines are permanently lost. Updates and destroys do not wait for these nodes.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
-        /// Where clients find the load balancer: the virtual IP without its prefix, otherwise the address of every node, in
-        /// the order of the names.
+        /// Addresses that clients connect to: the virtual IP without its prefix length if there is one, otherwise every node's address,
+        /// ordered by node name.
         addresses: Value<Vec<Value<String>>> = computed(),
-        /// What an apply would repair, in sentences. Empty: all is as planned.
+        /// Differences from the configuration that an apply would repair, one sentence each. Empty if there are none.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// What other resources need to find the load balancer. It holds no secret.
+        /// Connection details that other resources need to reach the load balancer's hosts. Contains no secrets.
         access: Value<BalancerAccessModel> = computed(),
-        /// How long each operation may take.
+        /// Timeouts of the Terraform operations.
         timeouts: Value<Timeouts> = timeouts(600, 1200, 30, 600),
     }
 }
 
 model! {
-    /// What a client of the metrics must have: all that is set here.
+    /// Restrictions on access to the metrics. A client must meet every condition that is set.
     pub(crate) struct MetricsAccessModel {
-        /// An address in one of these ranges.
-        cidrs: Value<Vec<String>> = optional().changes_online().check(Check::new("one or more ranges, each from its first address, such as `10.0.0.0/24` or `10.0.0.5/32`", are_ranges)),
-        /// A bearer token, of which this is the digest: `sha256(token)`. The token itself is neither in the state nor on hosts.
-        token_sha256: Value<String> = optional().changes_online().check(text("64 hexadecimal digits, as `sha256(token)` gives them", |it| it.parse::<Digest>().is_ok())),
+        /// Address ranges from which clients may connect.
+        cidrs: Value<Vec<String>> = optional().changes_online().check(Check::new("one or more ranges in CIDR notation with no host bits set, such as `10.0.0.0/24` or `10.0.0.5/32`", are_ranges)),
+        /// SHA-256 digest of the bearer token that clients must send: `sha256(token)`. The token itself is stored neither in the state
+        /// nor on the hosts.
+        token_sha256: Value<String> = optional().changes_online().check(text("64 hexadecimal digits, as returned by `sha256(token)`", |it| it.parse::<Digest>().is_ok())),
     }
 }
 
 fn are_ranges(list: &Datum) -> bool {
-    let is_range = |it: &Datum| {
-        matches!(it, Datum::Unknown(_)) || it.as_str().is_some_and(|it| it.parse::<Cidr>().is_ok())
+    let is_range = |item: &Datum| {
+        matches!(item, Datum::Unknown(_))
+            || item.as_str().is_some_and(|it| it.parse::<Cidr>().is_ok())
     };
     list.items().is_some_and(|all| !all.is_empty() && all.iter().all(is_range))
 }
 
 model! {
-    /// A node.
+    /// A load balancer node.
     pub(crate) struct BalancerNodeModel {
-        /// The machine that it runs on.
+        /// Host that the node runs on.
         host: Value<HostModel> = required(),
-        /// The address that it binds to, and where the other nodes reach it. Default: `host.address`, which must be
-        /// an IP address then.
+        /// Address that the node binds to, and at which the other nodes reach it. Default: `host.address`, which must then be an IP
+        /// address.
         address: Value<String> = optional().changes_online(),
-        /// Interface for the virtual IP. Default: the one that has the address of the node.
+        /// Network interface for the virtual IP. Default: `virtual_ip.interface`, otherwise the interface that has the node's address.
         interface: Value<String> = optional().changes_online().check(text("1 to 15 letters, digits, `-`, `_` and `.`", |it| it.parse::<Interface>().is_ok())),
-        /// The node with the highest priority gets the virtual IP first. Default: by the order of the names.
+        /// VRRP priority. The node with the highest priority gets the virtual IP first. Default: descending in the order of the node
+        /// names.
         priority: Value<i64> = optional().changes_online().check(between(1, 254)),
     }
 }
 
 model! {
-    /// How backends are checked.
+    /// Health check of the backends.
     pub(crate) struct HealthCheckModel {
-        /// `https` requests `path` and verifies the certificate, `tcp` only connects.
+        /// Type of check: `https` requests `path` and verifies the certificate, `tcp` only opens a connection.
         protocol: Value<String> = optional().default("https").changes_online().check(one_of(&["https", "tcp"])),
         /// CA certificate of the backends, in PEM. Required with `https`.
-        ca_certificate: Value<String> = optional().changes_online().check(crate::resources::checks::document_size()),
-        /// The name in the certificate of every backend.
-        server_name: Value<String> = optional().default("kubernetes").changes_online().check(text("a DNS name of letters, digits, `-` and `.`, and no IP address", |it| it.parse::<ServerName>().is_ok())),
+        ca_certificate: Value<String> = optional().changes_online().check(crate::shared::checks::document_size()),
+        /// DNS name that every backend's certificate must contain.
+        server_name: Value<String> = optional().default("kubernetes").changes_online().check(text("a DNS name of letters, digits, `-` and `.`, not an IP address", |it| it.parse::<ServerName>().is_ok())),
         /// Path that a healthy backend answers with status 200.
-        path: Value<String> = optional().default("/readyz").changes_online().check(text("a path that begins with `/`, of letters, digits and `-._~/?=&`", |it| it.parse::<UriPath>().is_ok())),
+        path: Value<String> = optional().default("/readyz").changes_online().check(text("a path that begins with `/` and contains only letters, digits and `-._~/?=&`", |it| it.parse::<UriPath>().is_ok())),
         /// Time between two checks.
         interval: Value<Duration> = optional().default("500ms").same_when(same_duration).changes_online(),
-        /// Time between two checks after a change of the result, until `fall` or `rise` is reached.
+        /// Time between two checks after the result has changed, until `fall` or `rise` is reached.
         fast_interval: Value<Duration> = optional().default("250ms").same_when(same_duration).changes_online(),
-        /// Time limit for an answer.
+        /// Time to wait for the response to a check.
         timeout: Value<Duration> = optional().default("300ms").same_when(same_duration).changes_online(),
-        /// Failed checks in a row after which a backend is down.
+        /// Number of consecutive failed checks that marks a backend as down.
         fall: Value<i64> = optional().default(2).changes_online().check(between(1, 255)),
-        /// Successful checks in a row after which it is up.
+        /// Number of consecutive successful checks that marks a backend as up.
         rise: Value<i64> = optional().default(2).changes_online().check(between(1, 255)),
     }
 }
 
 model! {
-    /// How long things may take.
+    /// Timeouts of proxied connections.
     pub(crate) struct ProxyTimeoutsModel {
-        /// Time limit for a connection to a backend.
+        /// Time allowed for connecting to a backend.
         connect: Value<Duration> = optional().default("300ms").same_when(same_duration).changes_online(),
-        /// Idle time after which a new connection is closed, until both sides have sent data. Nginx has only `tunnel`.
+        /// Idle timeout of a new connection, until both sides have sent data. Nginx uses only `tunnel`.
         idle: Value<Duration> = optional().default("1h").same_when(same_duration).changes_online(),
-        /// Idle time after which a connection is closed once both sides have sent data. Kubernetes watches can be idle for long.
+        /// Idle timeout of a connection after both sides have sent data. Kubernetes watches can be idle for a long time.
         tunnel: Value<Duration> = optional().default("4h").same_when(same_duration).changes_online(),
-        /// How long an old process keeps its connections after a reload.
+        /// Time for which an old proxy process keeps its connections after a reload.
         drain: Value<Duration> = optional().default("1h").same_when(same_duration).changes_online(),
     }
 }
 
 model! {
-    /// An address that one of the nodes has.
+    /// An address that one node holds at a time.
     pub(crate) struct VirtualIpModel {
-        /// With the length of its prefix, such as `10.0.0.100/24`.
-        address: Value<String> = required().changes("the address moves host by host").check(text("an address with the length of its prefix, such as `10.0.0.100/24`", |it| it.parse::<Network>().is_ok())),
-        /// Number of the virtual router (VRID). No other VRRP router in the network may use it.
+        /// Address with its prefix length, such as `10.0.0.100/24`.
+        address: Value<String> = required().changes("the new address is configured one host at a time").check(text("an address with a prefix length, such as `10.0.0.100/24`", |it| it.parse::<Network>().is_ok())),
+        /// Virtual router ID (VRID). No other VRRP router on the network may use it.
         router_id: Value<i64> = required().changes_online().check(between(1, 255)),
-        /// Interface for the address, on nodes that name none. Default: the one that has the address of the node.
+        /// Network interface for the address, on nodes that do not set their own `interface`. Default: the interface that has the node's
+        /// address.
         interface: Value<String> = optional().changes_online().check(text("1 to 15 letters, digits, `-`, `_` and `.`", |it| it.parse::<Interface>().is_ok())),
-        /// Time between two VRRP advertisements. Another node takes over after a little more than three times as long.
+        /// Time between two VRRP advertisements. Another node takes over after slightly more than three intervals without one.
         advertise_interval: Value<Duration> = optional().default("300ms").same_when(same_duration).changes_online(),
-        /// Command for the node that holds the virtual IP after a failover, such as for a cloud that has to learn where the address
-        /// is.
+        /// Command to run on the node that holds the virtual IP after a failover, for example to tell a cloud provider where to route
+        /// the address.
         on_change: Value<OnChangeModel> = optional().changes_online(),
     }
 }
 
 model! {
-    /// What runs on a node that has taken over.
+    /// Command to run on a node that has taken over the virtual IP.
     pub(crate) struct OnChangeModel {
-        /// Path of a binary or script on each node, and its arguments, in which `{address}` is replaced with the virtual IP and
-        /// `{host}` with the name of the node. It runs as root, and is repeated until it succeeds, while the node holds the address;
-        /// also when it is configured, after a boot, and every minute, so it should change nothing that is right already. The failover
-        /// never waits for it. Arguments are visible to all users of the node: put no secrets there.
+        /// Path of a binary or script on each node, followed by its arguments. `{address}` is replaced with the virtual IP and `{host}`
+        /// with the node's name. The command runs as root, and is retried until it succeeds for as long as the node holds the address.
+        /// It also runs when it is first configured, after a boot and every minute, so it should be idempotent. A failover never waits
+        /// for the command. Arguments are visible to all users of the node, so do not put secrets in them.
         command: Value<Vec<String>> = required().changes_online(),
     }
 }
 
 model! {
-    /// An address that is always where the virtual IP is.
+    /// An address that moves together with the virtual IP.
     pub(crate) struct AdditionalVirtualIpModel {
-        /// With the length of its prefix, such as `fd00::100/64`.
-        address: Value<String> = required().changes_online().check(text("an address with the length of its prefix, such as `10.0.0.100/24`", |it| it.parse::<Network>().is_ok())),
-        /// Interface for the address. Default: that of the virtual IP.
+        /// Address with its prefix length, such as `fd00::100/64`.
+        address: Value<String> = required().changes_online().check(text("an address with a prefix length, such as `10.0.0.100/24`", |it| it.parse::<Network>().is_ok())),
+        /// Network interface for the address. Default: the interface of the virtual IP.
         interface: Value<String> = optional().changes_online().check(text("1 to 15 letters, digits, `-`, `_` and `.`", |it| it.parse::<Interface>().is_ok())),
     }
 }
 
 model! {
-    /// What other resources need to find a load balancer. It holds no secret.
+    /// Connection details that other resources need to reach a load balancer's hosts. Contains no secrets.
     pub(crate) struct BalancerAccessModel {
-        /// Of the resource.
+        /// ID of the load balancer.
         id: Value<String> = required(),
-        /// Of the load balancer.
+        /// Name of the load balancer.
         name: Value<String> = required(),
-        /// Hosts of the nodes, by name.
+        /// Hosts of the nodes, by node name.
         hosts: Value<BTreeMap<String, BalancerAccessHostModel>> = required(),
     }
 }
 
 model! {
-    /// A host and its address.
+    /// A node's host and address.
     pub(crate) struct BalancerAccessHostModel {
-        /// The machine.
+        /// Host that the node runs on.
         host: Value<HostModel> = required(),
-        /// The address that it binds to.
+        /// Address that the node binds to.
         address: Value<String> = required(),
     }
 }
 
-/// The nodes, as far as they are known.
+/// Returns the nodes, or nothing if `nodes` is unknown.
 pub(super) fn nodes(
     model: &LoadBalancerModel,
 ) -> impl Iterator<Item = (&String, &BalancerNodeModel)> {
     model.nodes.known().into_iter().flatten()
 }
 
-/// Everything computed that follows from what is configured.
+/// Fills in `addresses` and `access`, the computed attributes that derive from the configuration.
 pub(super) fn complete(model: &mut LoadBalancerModel) {
     let without_prefix = |it: &String| it.split('/').next().unwrap_or_default().to_owned();
     model.addresses = match &model.virtual_ip {
@@ -234,16 +241,16 @@ pub(super) fn complete(model: &mut LoadBalancerModel) {
         model.access = Value::Unknown;
         return;
     }
-    let host = |it: &BalancerNodeModel| BalancerAccessHostModel {
-        host: it.host.known().map_or(Value::Unknown, |it| Value::Known(it.clone())),
-        address: written_address(&it.host, &it.address),
+    let host = |node: &BalancerNodeModel| BalancerAccessHostModel {
+        host: node.host.known().map_or(Value::Unknown, |it| Value::Known(it.clone())),
+        address: written_address(&node.host, &node.address),
     };
     let hosts: BTreeMap<_, _> = nodes(model).map(|(key, it)| (key.clone(), host(it))).collect();
     let (id, name) = (model.id.clone(), model.name.clone());
     model.access = Value::Known(BalancerAccessModel { id, name, hosts: Value::Known(hosts) });
 }
 
-/// The second with what is only recorded of the first.
+/// Returns `of` with the state-only attributes copied from `from`.
 pub(super) fn with_recorded(from: &LoadBalancerModel, of: LoadBalancerModel) -> LoadBalancerModel {
     LoadBalancerModel { lost_hosts: from.lost_hosts.clone(), timeouts: from.timeouts.clone(), ..of }
 }

@@ -1,4 +1,4 @@
-//! A configuration of which not all is known, made whole, so that the rest can be judged before anything is built.
+//! Placeholders for unknown values, so that the known part of a configuration can be validated at plan time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,35 +10,35 @@ use super::model::{
     BalancerNodeModel, HealthCheckModel, LoadBalancerModel, ProxyTimeoutsModel, VirtualIpModel,
     nodes,
 };
-use crate::resources::checks::ip;
-use crate::resources::hosts::written_address;
-use crate::resources::placeholders::Placeholders;
+use crate::shared::checks::ip;
+use crate::shared::hosts::written_address;
+use crate::shared::placeholders::Placeholders;
 
-/// Addresses that nothing else has: of the network 0, which is no place for hosts, and of the discard prefix of version 6
-/// (RFC 6666).
-struct Free {
+/// Placeholder addresses that cannot collide with real ones. They come from 0.0.0.0/8, which has no hosts, or from next to the IPv6
+/// discard prefix (RFC 6666).
+struct UnusedAddresses {
     virtual_ip: &'static str,
     bind_address: &'static str,
     backend: &'static str,
     node: fn(u16) -> IpAddr,
 }
 
-const V4: Free = Free {
+const V4: UnusedAddresses = UnusedAddresses {
     virtual_ip: "0.1.0.1/16",
     bind_address: "0.2.0.1",
     backend: "0.3.0.1:1",
     node: |at| IpAddr::V4(Ipv4Addr::from(u32::from(at))),
 };
 
-const V6: Free = Free {
+const V6: UnusedAddresses = UnusedAddresses {
     virtual_ip: "100:0:0:1::1/64",
     bind_address: "100:0:0:2::1",
     backend: "[100:0:0:3::1]:1",
     node: |at| IpAddr::V6(Ipv6Addr::new(0x100, 0, 0, 4, 0, 0, 0, at)),
 };
 
-/// In place of what was left out stands its default, and in place of what is not known what no check refuses. The second
-/// reports whether all is known.
+/// Replaces omitted values with their defaults, and unknown values with placeholders that pass every check. Also returns true if all
+/// values were known.
 pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel, bool) {
     let mut it = model.clone();
     let free = if is_v6(model) { V6 } else { V4 };
@@ -68,7 +68,7 @@ pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel
     placeholders.omit(&mut it.virtual_ip);
     placeholders.omit(&mut it.additional_virtual_ips);
     if let Value::Known(all) = &mut it.additional_virtual_ips {
-        // What is not known is judged once it is.
+        // Entries with unknown values are validated later, once they are known.
         let before = all.len();
         all.retain(|_, it| it.address.is_known() && !it.interface.is_unknown());
         placeholders.0 &= all.len() == before;
@@ -104,9 +104,9 @@ pub(super) fn with_placeholders(model: &LoadBalancerModel) -> (LoadBalancerModel
     placeholders.value(&mut it.nodes, BTreeMap::from(two));
     if let Value::Known(nodes) = &mut it.nodes {
         for (node, at) in nodes.values_mut().zip(1..) {
-            let is_open = node.host.known().is_none_or(|it| it.is_local().is_none());
+            let is_transport_unknown = node.host.known().is_none_or(|it| it.is_local().is_none());
             placeholders.placement(&mut node.host, &mut node.address, (free.node)(at));
-            if is_open
+            if is_transport_unknown
                 && it.virtual_ip.is_known()
                 && let Value::Known(host) = &mut node.host
             {
@@ -138,7 +138,7 @@ fn health_check(check: &mut Value<HealthCheckModel>, placeholders: &mut Placehol
     placeholders.value(&mut it.rise, 2);
 }
 
-/// Neither that of a backend, which may be on a node, nor that of metrics.
+/// Returns a port that is used neither by the metrics nor by a backend, which may run on a node.
 fn free_port(model: &LoadBalancerModel) -> u16 {
     let backends = model.backends.known().into_iter().flatten();
     let backends = backends.filter_map(|(_, it)| Some(it.parse::<SocketAddr>().ok()?.port()));
@@ -146,7 +146,7 @@ fn free_port(model: &LoadBalancerModel) -> u16 {
     (1..u16::MAX).find(|it| !taken.contains(it)).unwrap_or(u16::MAX)
 }
 
-/// The family of what is known: the virtual IP and the nodes have the same.
+/// Returns true if the known addresses are IPv6. The virtual IP and the nodes must use the same IP version.
 fn is_v6(model: &LoadBalancerModel) -> bool {
     if let Some(address) = model.virtual_ip.known().and_then(|it| it.address.known()) {
         return address.contains(':');

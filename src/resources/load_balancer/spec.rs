@@ -1,10 +1,10 @@
-//! From what is written to what it means.
+//! Conversion of the Terraform configuration into the planner's spec and into the record on the hosts.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use planner::balancer::{
+use planner::load_balancer::{
     AdditionalIp, Advertisement, Balance, CaBundle, Check, Command, Desired, Engine, Install,
     MetricsAccess, Placement, Protocol, Refusal, Spec, Subject, TextError, Time, Timeouts,
     VirtualIp,
@@ -20,31 +20,28 @@ use super::model::{
     MetricsAccessModel, ProxyTimeoutsModel, VirtualIpModel, nodes,
 };
 use super::placeholders::with_placeholders;
-use crate::resources::checks::ip;
-use crate::resources::host::HostModel;
-use crate::resources::hosts::cluster_address;
-use crate::resources::provider::Unresolved;
-use crate::resources::recorded::{self, duration};
-use crate::resources::refused;
+use crate::provider::Unresolved;
+use crate::shared::checks::ip;
+use crate::shared::explain::refused;
+use crate::shared::host::HostModel;
+use crate::shared::hosts::cluster_address;
+use crate::shared::recorded_config::{self, duration};
 
-const WHAT: &str = "load balancer";
-const SUMMARY: &str = "Invalid load balancer configuration";
-
-/// The spec. None while a part of it is not known, and nothing is wrong with the others.
+/// Returns the validated spec or its errors. Returns `None` if some values are unknown and the known ones are valid.
 pub(super) fn desired(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
-    let (with_placeholders, is_whole) = with_placeholders(model);
+    let (with_placeholders, is_all_known) = with_placeholders(model);
     let read = read(&with_placeholders)?;
-    (is_whole || read.is_err()).then_some(read)
+    (is_all_known || read.is_err()).then_some(read)
 }
 
-/// None: a text is malformed, which the schema reports.
+/// Parses a configuration without unknown values. Returns `None` if a value fails a schema check, which reports the error itself.
 fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
     let mut errors = Diagnostics::new();
     model.nodes.known()?;
-    let mut locations = BTreeMap::new();
+    let mut placements = BTreeMap::new();
     for (key, node) in nodes(model) {
         match placement(key, node.host.known()?, node) {
-            Ok(placement) => drop(locations.insert(key.parse().ok()?, placement)),
+            Ok(placement) => drop(placements.insert(key.parse().ok()?, placement)),
             Err(Unresolved::Invalid(error)) => errors.push(error),
             Err(Unresolved::Unknown(_)) => return None,
         }
@@ -54,15 +51,17 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
         let at = || Path::root("backends").key(key);
         match (key.parse::<Name>(), text.parse::<SocketAddr>()) {
             (Ok(key), Ok(endpoint)) => drop(backends.insert(key, endpoint)),
-            (Err(error), _) => errors.push(Diagnostic::error(SUMMARY, &error).at(at())),
-            (_, Err(_)) => errors.push(wrong(TextError::Endpoint, at())),
+            (Err(error), _) => errors.push(refused("Invalid backend name", Some(at()), &error)),
+            (_, Err(_)) => errors.push(invalid_value(TextError::Endpoint, at())),
         }
     }
     let bind_address = model.bind_address.known().and_then(|text| {
         let found = ip(text);
         if found.is_none() {
             let detail = format!("{text:?} is not an IP address.");
-            errors.push(Diagnostic::error(SUMMARY, detail).at(Path::root("bind_address")));
+            errors.push(
+                Diagnostic::error("Invalid bind address", detail).at(Path::root("bind_address")),
+            );
         }
         found
     });
@@ -73,22 +72,23 @@ fn read(model: &LoadBalancerModel) -> Option<Result<Desired, Diagnostics>> {
         None => None,
     };
     if virtual_ip.is_none() && model.additional_virtual_ips.is_known() {
-        let detail = "They are where the virtual IP is, and there is none.";
+        let detail =
+            "Additional addresses move together with the virtual IP, but `virtual_ip` is not set.";
         let error = Diagnostic::error("`additional_virtual_ips` needs `virtual_ip`", detail);
-        let hint = "Set `virtual_ip` to one of them, or remove them.";
+        let hint = "Move one of the addresses to `virtual_ip`, or remove `additional_virtual_ips`.";
         errors.push(error.at(Path::root("additional_virtual_ips")).hint(hint));
     }
     if errors.has_errors() {
         return Some(Err(errors));
     }
     let spec = Spec {
-        // All of these have passed their checks.
+        // The schema has already validated these values.
         name: model.name.known()?.parse().ok()?,
         engine: match model.engine.known()?.as_str() {
             "nginx" => Engine::Nginx,
             _ => Engine::Haproxy,
         },
-        nodes: locations,
+        nodes: placements,
         port: *model.port.known()?,
         bind_address,
         backends,
@@ -119,7 +119,7 @@ fn metrics_access(model: &MetricsAccessModel) -> Option<MetricsAccess> {
     })
 }
 
-/// Where the node of this key is to be.
+/// Returns the network settings of the node `key`.
 pub(super) fn placement(
     key: &str,
     host: &HostModel,
@@ -127,8 +127,8 @@ pub(super) fn placement(
 ) -> Result<Placement, Unresolved> {
     let at = Path::root("nodes").key(key);
     let address = cluster_address(host, &node.address, &at)?;
-    let interface = crate::resources::host::known(&node.interface, &at, "interface")?;
-    let priority = crate::resources::host::known(&node.priority, &at, "priority")?;
+    let interface = crate::shared::host::known(&node.interface, &at, "interface")?;
+    let priority = crate::shared::host::known(&node.priority, &at, "priority")?;
     Ok(Placement {
         address,
         is_local: host.is_local() == Some(true),
@@ -137,7 +137,7 @@ pub(super) fn placement(
     })
 }
 
-/// What is wrong is reported, and something stands in for it.
+/// Parses the health check. An invalid value is added to `errors` and replaced with a placeholder.
 fn check(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Check> {
     let at = |name: &str| Path::root("health_check").attribute(name);
     let mut time = |name: &str, value: &Value<Duration>| time(value, at(name), errors);
@@ -157,20 +157,21 @@ fn protocol(model: &HealthCheckModel, errors: &mut Diagnostics) -> Option<Protoc
     let at = || Path::root("health_check").attribute("ca_certificate");
     let ca = match model.ca_certificate.known() {
         None => {
-            let detail = "With `https` the certificate of a backend is verified.";
+            let detail = "An `https` health check needs a CA certificate to verify the backends.";
             let error = Diagnostic::error("`health_check` has no `ca_certificate`", detail);
-            let hint = "Set it to `ca_certificate` of the control plane, or `protocol` to \"tcp\".";
+            let hint =
+                "Set it to the control plane's `ca_certificate`, or set `protocol` to \"tcp\".";
             errors.push(error.at(at()).hint(hint));
             return Some(Protocol::Tcp);
         }
-        Some(pem) => CaBundle::new(&crate::resources::pem::readable(pem)),
+        Some(pem) => CaBundle::new(&crate::shared::pem::readable(pem)),
     };
     let (server_name, path) = (model.server_name.known()?, model.path.known()?);
     let (server_name, path) = (server_name.parse().ok()?, path.parse().ok()?);
     Some(match ca {
         Ok(ca) => Protocol::Https { ca, server_name, path },
         Err(error) => {
-            let error = Diagnostic::error("Invalid `ca_certificate` of `health_check`", &error);
+            let error = Diagnostic::error("Invalid CA certificate in `health_check`", &error);
             errors.push(error.at(at()));
             Protocol::Tcp
         }
@@ -198,13 +199,13 @@ fn virtual_ip(
     let advertisement = Advertisement::new(*model.advertise_interval.known()?);
     let advertisement = advertisement.unwrap_or_else(|error| {
         let at = Path::root("virtual_ip").attribute("advertise_interval");
-        errors.push(wrong(error, at));
+        errors.push(invalid_value(error, at));
         Advertisement::default()
     });
     let on_change = match model.on_change.known() {
         Some(it) => Command::new(it.command.known()?).map_err(|error| {
             let at = Path::root("virtual_ip").attribute("on_change").attribute("command");
-            errors.push(wrong(error, at));
+            errors.push(invalid_value(error, at));
         }),
         None => Err(()),
     };
@@ -217,11 +218,13 @@ fn virtual_ip(
                 let interface = it.interface.known().and_then(|it| it.parse().ok());
                 additional.insert(name, AdditionalIp { address, interface });
             }
-            Err(error) => errors.push(Diagnostic::error(SUMMARY, &error).at(at)),
+            Err(error) => {
+                errors.push(refused("Invalid name in `additional_virtual_ips`", Some(at), &error));
+            }
         }
     }
     Some(VirtualIp {
-        // These have passed their checks.
+        // The schema has already validated these values.
         address: model.address.known()?.parse().ok()?,
         router_id: u8::try_from(*model.router_id.known()?).ok()?.try_into().ok()?,
         interface,
@@ -233,21 +236,21 @@ fn virtual_ip(
 
 fn time(value: &Value<Duration>, at: Path, errors: &mut Diagnostics) -> Option<Time> {
     Some(Time::new(*value.known()?).unwrap_or_else(|error| {
-        errors.push(wrong(error, at));
+        errors.push(invalid_value(error, at));
         Time::default()
     }))
 }
 
-fn wrong(error: TextError, at: Path) -> Diagnostic {
-    refused(WHAT, Some(at), &error)
+fn invalid_value(error: TextError, at: Path) -> Diagnostic {
+    refused(error.title(), Some(at), &error)
 }
 
-/// A refusal as an error at what is at fault.
+/// Converts a refusal into an error at the attribute that causes it.
 pub(super) fn explain(refusal: &Refusal) -> Diagnostic {
-    refused(WHAT, Some(path(&refusal.subject())), refusal)
+    refused(refusal.title(), Some(path(&refusal.subject())), refusal)
 }
 
-/// Where the subject of a refusal is written.
+/// Returns the attribute path of a refusal's subject.
 fn path(subject: &Subject) -> Path {
     let node = |key: &Name| Path::root("nodes").key(key.as_str());
     match subject {
@@ -272,11 +275,11 @@ fn path(subject: &Subject) -> Path {
     }
 }
 
-/// The nodes for the record on the hosts.
+/// Returns the nodes as the record on the hosts stores them.
 pub(super) fn applied_nodes(model: &LoadBalancerModel) -> Json {
     let node = |(key, it): (&String, &BalancerNodeModel)| {
         let node = json!({
-            "host": recorded::host(&it.host), "address": it.address.known(),
+            "host": recorded_config::host(&it.host), "address": it.address.known(),
             "interface": it.interface.known(), "priority": it.priority.known(),
         });
         (key.clone(), node)
@@ -284,11 +287,11 @@ pub(super) fn applied_nodes(model: &LoadBalancerModel) -> Json {
     nodes(model).map(node).collect::<Map<_, _>>().into()
 }
 
-/// The configuration for the record on the hosts. It has no secret.
+/// Returns the configuration as the record on the hosts stores it. It contains no secrets.
 pub(super) fn applied(model: &LoadBalancerModel) -> Map<String, Json> {
     let check = model.health_check.known().cloned().unwrap_or_default();
     let proxy = model.proxy_timeouts.known().cloned().unwrap_or_default();
-    let mut applied = recorded::object(json!({
+    let mut applied = recorded_config::object(json!({
         "engine": model.engine.known(),
         "nodes": applied_nodes(model),
         "port": model.port.known(),
@@ -311,9 +314,9 @@ pub(super) fn applied(model: &LoadBalancerModel) -> Map<String, Json> {
         "metrics_port": model.metrics_port.known(),
         "install": model.install.known(),
         "lost_hosts": model.lost_hosts.known(),
-        "timeouts": recorded::timeouts(&model.timeouts),
+        "timeouts": recorded_config::timeouts(&model.timeouts),
     }));
-    // Without them, a record is as earlier versions wrote it.
+    // Omit these keys when unset, so that the record stays identical to one that an earlier version wrote.
     if let Some(all) = model.additional_virtual_ips.known() {
         let one = |(key, it): (&String, &AdditionalVirtualIpModel)| {
             let it = json!({"address": it.address.known(), "interface": it.interface.known()});
@@ -323,7 +326,7 @@ pub(super) fn applied(model: &LoadBalancerModel) -> Map<String, Json> {
         applied.insert("additional_virtual_ips".to_owned(), all.into());
     }
     if let Some(it) = model.metrics_access.known() {
-        applied.insert("metrics_access".to_owned(), recorded::applied(it).into());
+        applied.insert("metrics_access".to_owned(), recorded_config::applied(it).into());
     }
     applied
 }

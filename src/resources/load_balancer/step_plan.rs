@@ -1,28 +1,28 @@
-//! What an apply would do, from the configuration and the state alone.
+//! Prediction of an apply's steps from the configuration and the state, without contacting any host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use planner::Kind;
-use planner::balancer::{
-    Backend, Desired, Engine, Facts, FileState, Keepalived, Node, Observed, Predecessor, Process,
-    Refusal, Running, Step, Versions, next, predict, proxy,
-};
 use planner::host::{MachineId, Owner};
+use planner::load_balancer::{
+    Backend, Desired, Engine, Facts, FileState, Keepalived, Node, Observed, Predecessor, Process,
+    Reason, Refusal, Running, Step, Versions, next, predict, proxy,
+};
 use planner::name::Name;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, nodes};
 use super::spec::desired as specified;
 use crate::engine::{ApprovedChanges, End, steps_of};
-use crate::resources::host::HostModel;
+use crate::shared::host::HostModel;
 
-/// The steps, what of them is announced, and why there are no more.
+/// The predicted steps, the destructive ones that the plan approves, and the refusal that ends the prediction, if any.
 pub(super) struct StepPlan {
     pub(super) steps: Vec<Step>,
     pub(super) approved: ApprovedChanges,
     pub(super) refusal: Option<Refusal>,
 }
 
-/// As if every host answered and every backend served.
+/// Predicts the steps, assuming that every host is reachable and every backend is healthy.
 pub(super) fn step_plan(
     prior: Option<&LoadBalancerModel>,
     planned: &LoadBalancerModel,
@@ -44,7 +44,7 @@ pub(super) fn step_plan(
     StepPlan { approved, steps: found.steps, refusal }
 }
 
-/// Hosts on which an apply that was stopped has begun a node, unless they are wanted again.
+/// Adds the hosts that an interrupted apply started to set up as former nodes, unless the configuration uses them again.
 fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, BalancerNodeModel>) {
     for (key, node) in begun {
         let (Ok(name), Some(host)) = (key.parse::<Name>(), node.host.known()) else { continue };
@@ -56,7 +56,7 @@ fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, BalancerNodeModel
     }
 }
 
-/// Stands for a machine: the words that lead to it.
+/// Derives a stand-in machine ID from the host's address, port and root directory.
 fn machine(host: &HostModel) -> MachineId {
     MachineId(format!("{:?} {:?} {:?}", host.address, host.port, host.root))
 }
@@ -74,7 +74,7 @@ fn observed(
     let old = prior.map(&hosts).unwrap_or_default();
     let facts = |machine: MachineId| match (&before, old.iter().position(|it| it.1 == machine)) {
         (Some(before), Some(at)) => {
-            // Who holds the virtual IP is not known: the first one, most likely.
+            // The holder of the virtual IP is unknown at plan time. The first node is the most likely one.
             serving(fresh(machine), before, desired, &old[at].0, at == 0)
         }
         _ => fresh(machine),
@@ -91,7 +91,7 @@ fn observed(
         is_known: prior.is_some(),
         tried: BTreeSet::new(),
         failed: BTreeMap::new(),
-        is_early: false,
+        in_grace_period: false,
         before: None,
         after: None,
         faults: BTreeMap::new(),
@@ -105,7 +105,7 @@ fn fresh(machine: MachineId) -> Facts {
         foreign: None,
         has_programs: false,
         versions: Versions::default(),
-        most_files: u64::MAX,
+        max_open_files: u64::MAX,
         has_network: true,
         on_disk: FileState::Nothing,
         good: FileState::Nothing,
@@ -116,31 +116,34 @@ fn fresh(machine: MachineId) -> Facts {
     }
 }
 
-/// A node as the state has it.
+/// Returns the facts of a node that runs the spec `before`, compared with `desired`.
 fn serving(fresh: Facts, before: &Desired, desired: &Desired, key: &Name, is_first: bool) -> Facts {
     let is_same = before == desired;
     let backend = |(name, endpoint): (&Name, &std::net::SocketAddr)| {
         let backend = Backend { endpoint: *endpoint, is_up: true, is_drained: false, sessions: 0 };
         (name.clone(), backend)
     };
-    // What the process was started with, but for its backends.
+    // Compare the digests of the old and new proxy configurations. HAProxy's digest ignores the backends.
     let matches_spec = {
-        let files = |it: &Desired| planner::balancer::Files::new(&it.name, "", false).ok();
+        let files = |it: &Desired| planner::load_balancer::Files::new(&it.name, "", false).ok();
         let digest = |it: &Desired| {
             let placement = it.nodes.get(key)?;
             Some(proxy(it, placement, Versions::default(), &files(it)?).digest)
         };
         digest(before).is_some_and(|it| Some(it) == digest(desired))
     };
-    // Nginx gets the socket of a virtual IP when it starts.
+    // Nginx inherits the virtual IP's socket at startup, so a reload cannot change it.
     let listens = |it: &Desired| Some(it.binds(it.nodes.get(key)?));
-    let is_given = desired.engine == Engine::Nginx && desired.virtual_ip.is_some();
-    let is_cramped = before.open_files() < desired.open_files()
-        || is_given && listens(before) != listens(desired);
+    let inherits_sockets = desired.engine == Engine::Nginx && desired.virtual_ip.is_some();
+    let restart_reason = if before.open_files() < desired.open_files() {
+        Some(Reason::OpenFileLimit)
+    } else {
+        (inherits_sockets && listens(before) != listens(desired)).then_some(Reason::ListenAddresses)
+    };
     let backends = before.backends.iter().map(backend).collect();
     let is_same_engine = before.engine == desired.engine;
     let (proxy, predecessor, other) = if is_same_engine {
-        let running = Running { matches_spec, is_cramped, backends };
+        let running = Running { matches_spec, restart_reason, backends };
         (Process::Running(running), Predecessor::Absent, FileState::Other)
     } else {
         (Process::Absent, Predecessor::Serving, FileState::Nothing)

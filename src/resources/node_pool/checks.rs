@@ -1,27 +1,27 @@
-//! What Kubernetes would refuse of a pool, or the pool cannot work with.
+//! Validation of a node pool's configuration.
 
 use planner::artifacts::Digest;
-use planner::pool::{InvalidQuantity, RESERVED_FIELDS, check_quantities};
+use planner::node_pool::{InvalidQuantity, RESERVED_FIELDS, check_quantities};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
 use super::model::{KubeletModel, NodePoolModel, nodes};
 use super::spec::{kubelet_fields, typed_fields};
-use crate::resources::explain::refused;
+use crate::shared::explain::refused;
 
-/// A common name has 64 characters, and begins with `system:node:`.
-const LONGEST_NAME: usize = 52;
+/// Maximum length of a node name. A certificate's common name has at most 64 characters, including the prefix `system:node:`.
+const MAX_NODE_NAME_LENGTH: usize = 52;
 
-fn is_word(text: &str, signs: &str) -> bool {
+fn is_word(text: &str, punctuation: &str) -> bool {
     let is_plain = |it: char| it.is_ascii_alphanumeric();
     text.starts_with(is_plain)
         && text.ends_with(is_plain)
-        && text.chars().all(|it| is_plain(it) || signs.contains(it))
+        && text.chars().all(|it| is_plain(it) || punctuation.contains(it))
 }
 
-fn is_domain(text: &str, longest: usize) -> bool {
-    text.len() <= longest
+fn is_domain(text: &str, max_length: usize) -> bool {
+    text.len() <= max_length
         && !text.contains(char::is_uppercase)
         && text.split('.').all(|it| is_word(it, "-"))
 }
@@ -39,31 +39,39 @@ pub(super) fn is_registry(text: &str) -> bool {
     text.split('/').all(|it| is_word(it, "-_.:"))
 }
 
-/// As far as it is known.
+/// Reports settings that Kubernetes would reject or that the pool cannot work with. Unknown values are skipped.
 pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
     let mut errors = Diagnostics::new();
-    let mut require = |holds: bool, at: Path, why: &str| {
+    let mut require = |holds: bool, title: &str, at: Path, why: &str| {
         if !holds {
-            errors.push(refused("node pool", Some(at), why));
+            errors.push(refused(title, Some(at), why));
         }
     };
     for (key, node) in nodes(model) {
         let at = Path::root("nodes").key(key);
-        let why = "A kubelet needs a machine of its own, with systemd. Name a host that is reached by SSH.";
+        let why =
+            "A kubelet needs its own machine with systemd. Use a host that is reached by SSH.";
         require(
             node.host.or_default().transport != "local".into(),
+            "A local host cannot be a node",
             at.attribute("host").attribute("transport"),
             why,
         );
         require(
-            is_domain(key, LONGEST_NAME),
+            is_domain(key, MAX_NODE_NAME_LENGTH),
+            "Invalid node name",
             at,
-            "Name a node with up to 52 lower-case letters, digits, `-` and `.`.",
+            "Use a name of up to 52 lower-case letters, digits, `-` and `.`.",
         );
     }
     for (key, value) in model.labels.or_default() {
-        let why = "Name and value of a label have up to 63 letters, digits, `-`, `_` and `.`; a domain and `/` may stand before the name.";
-        require(is_label_key(&key) && is_label_value(&value), Path::root("labels").key(&key), why);
+        let why = "A label's name and value each consist of up to 63 letters, digits, `-`, `_` and `.`. The name may be prefixed with a domain and `/`.";
+        require(
+            is_label_key(&key) && is_label_value(&value),
+            "Invalid node label",
+            Path::root("labels").key(&key),
+            why,
+        );
     }
     let taints = model.taints.or_default();
     for (at, it) in
@@ -73,36 +81,45 @@ pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
             !taints[..at].iter().any(|other| (&other.key, &other.effect) == (&it.key, &it.effect));
         require(
             is_first,
+            "Duplicate taint",
             Path::root("taints").index(at),
-            "An earlier taint has the same key and effect. Remove one.",
+            "An earlier taint has the same key and effect. Remove one of them.",
         );
     }
     for (path, digest) in model.image_archives.or_default() {
         require(
             digest.parse::<Digest>().is_ok(),
+            "Invalid image archive checksum",
             Path::root("image_archives").key(&path),
-            "The value is the SHA-256 of the archive: write `filesha256(…)` with its path.",
+            "The value must be the SHA-256 of the archive. Use `filesha256(…)` with the archive's path.",
         );
     }
     let kubelet = model.kubelet.or_default();
     if let Value::Known(Datum::Dynamic(config)) = &kubelet.config {
         let (at, config, typed) =
             (Path::root("kubelet").attribute("config"), &config.1, typed_fields(&kubelet));
-        let why = "It is an object, such as `{ failSwapOn = false }`. For a file, write `yamldecode(file(…))`.";
-        require(matches!(config, Datum::Map(_) | Datum::Null | Datum::Unknown(_)), at.clone(), why);
+        let why = "Set `kubelet.config` to an object, such as `{ failSwapOn = false }`. To read it from a file, write `yamldecode(file(…))`.";
+        let is_object = matches!(config, Datum::Map(_) | Datum::Null | Datum::Unknown(_));
+        require(is_object, "The kubelet configuration is not an object", at.clone(), why);
         for field in config.entries().into_iter().flat_map(|it| it.keys()) {
             let why = format!(
-                "`{field}` is set by the pool or by another attribute of `kubelet`. Remove it here."
+                "`{field}` is set by the pool or by another attribute of `kubelet`. Remove it from `kubelet.config`."
             );
             require(
                 !RESERVED_FIELDS.contains(&field.as_str()) && !typed.contains_key(field),
+                "Conflicting field in the kubelet configuration",
                 at.clone(),
                 &why,
             );
             let why = format!(
-                "The kubelet would ignore `{field}`. Write its fields as Kubernetes does, such as `failSwapOn`."
+                "The kubelet would ignore `{field}`. Spell field names as Kubernetes does, such as `failSwapOn`."
             );
-            require(field.starts_with(char::is_lowercase) && is_word(field, ""), at.clone(), &why);
+            require(
+                field.starts_with(char::is_lowercase) && is_word(field, ""),
+                "Invalid field name in the kubelet configuration",
+                at.clone(),
+                &why,
+            );
         }
     }
     let invalid = check_quantities(&kubelet_fields(&kubelet));
@@ -123,7 +140,7 @@ fn explain_quantity(invalid: &InvalidQuantity, kubelet: &KubeletModel) -> Diagno
     if let Some(key) = &invalid.key {
         at = at.key(key);
     }
-    refused("node pool", Some(at), &invalid.error)
+    refused(invalid.error.title(), Some(at), &invalid.error)
 }
 
 #[cfg(test)]
@@ -131,7 +148,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::resources::planned::expect;
+    use crate::tests::plans::expect;
 
     #[test]
     fn names_attribute_of_invalid_quantity() {

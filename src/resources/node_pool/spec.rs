@@ -1,21 +1,21 @@
-//! What the configuration of a pool means.
+//! Conversion of a node pool's configuration into the inputs of the planner and the actions.
 
 use planner::artifacts::Project;
-use planner::pool::node::Registration;
-use planner::pool::{Desired, Runtime, Settings};
+use planner::node_pool::node::Registration;
+use planner::node_pool::{Desired, Runtime, Settings};
 use serde_json::{Map, Value as Json, json};
 
 use super::NodePool;
 use super::model::{KubeletModel, NodePoolModel, TaintModel};
 use crate::actions::OwnedResource;
-use crate::actions::pool::RunConfig;
-use crate::resources::control_plane_access::session;
-use crate::resources::host_resource::unknown;
-use crate::resources::programs::programs;
-use crate::resources::provider::{Client, Unresolved};
-use crate::resources::recorded::{object, value_of};
+use crate::actions::node_pool::RunConfig;
+use crate::provider::{Client, Unresolved};
+use crate::shared::control_plane_access::session;
+use crate::shared::host_resource::unknown;
+use crate::shared::programs::programs;
+use crate::shared::recorded_config::{object, value_of};
 
-/// None while it is not known.
+/// Returns the planner's desired state, or `None` while a required value is unknown.
 pub(super) fn desired(model: &NodePoolModel) -> Option<Desired> {
     Some(Desired {
         version: model.version.known()?.parse().ok()?,
@@ -24,7 +24,7 @@ pub(super) fn desired(model: &NodePoolModel) -> Option<Desired> {
     })
 }
 
-/// The fields that attributes set.
+/// Returns the KubeletConfiguration fields that have their own attribute in `kubelet`.
 pub(super) fn typed_fields(kubelet: &KubeletModel) -> Map<String, Json> {
     let mut fields = object(json!({
         "maxPods": kubelet.max_pods.known(),

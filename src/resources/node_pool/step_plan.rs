@@ -1,18 +1,19 @@
-//! What an apply would do, from the configuration, the state and the last read.
+//! Prediction of a node pool's steps from the configuration, the state and the last refresh.
 
 use std::collections::BTreeMap;
 
 use planner::name::Name;
-use planner::pool::{
+use planner::node_pool::{
     Cluster, Facts, Files, Health, NodeFacts, Observed, Progress, Refusal, Step, next, predict,
 };
 
 use super::model::{NodePoolModel, nodes};
 use super::{Need, spec};
 use crate::engine::{StepPlan, steps_of};
-use crate::resources::hosts::written_address;
+use crate::shared::hosts::written_address;
 
-/// As if every host answered, and the control plane had the same version. None while too little is known.
+/// Predicts the steps, assuming that every host answers and that the control plane has the pool's version. Returns `None` while a
+/// required value is unknown.
 pub(super) fn step_plan(
     prior: Option<&NodePoolModel>,
     planned: &NodePoolModel,
@@ -22,7 +23,7 @@ pub(super) fn step_plan(
     let (nothing, mut observed) = (NodePoolModel::default(), Observed::default());
     let prior = prior.unwrap_or(&nothing);
     let [was, is] = [prior, planned].map(|it| it.control_plane.or_default());
-    // A restore brings back the objects of its snapshot.
+    // An etcd restore reverts the Kubernetes objects to those in the snapshot.
     let is_restored = was.etcd_generation != is.etcd_generation;
     let has_same_cluster = (was.endpoint, was.ca_certificate, &prior.registry)
         == (is.endpoint, is.ca_certificate, &planned.registry);

@@ -1,4 +1,4 @@
-//! What is on the disk: spoiled, left over, without space, in use.
+//! Installed artifacts on disk: modified files, leftovers, a full disk and versions in use.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -26,15 +26,19 @@ async fn verifies_installed_files() {
     for spoil in spoil {
         spoil();
         let refused = host.switch("3.6.16").await.unwrap_err();
-        assert!(refused.message().ends_with("/etcd/3.6.16/tool is not as it was installed"));
+        assert!(
+            refused
+                .message()
+                .ends_with("/etcd/3.6.16/tool was modified or removed after its installation")
+        );
         assert!(host.fetch(web.url("/file"), artifact.clone()).await.unwrap());
         assert_eq!(fs::read(&file).unwrap(), b"program");
         assert!(!host.fetch(web.url("/file"), artifact.clone()).await.unwrap());
     }
-    // Another artifact of the same name is another one.
+    // The agent refuses a version directory that it did not install.
     fs::create_dir(host.path("etcd/9")).unwrap();
     let refused = host.fetch(web.url("/file"), program("9", "tool", b"program")).await.unwrap_err();
-    assert!(refused.message().contains("it is not from here"), "{refused}");
+    assert!(refused.message().contains("so the provider did not install it"), "{refused}");
     assert!(!host.seen().await.versions[1].error.is_empty());
 }
 
@@ -101,7 +105,7 @@ struct Mounted(PathBuf);
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Lazily: the agent may still have it open.
+        // Unmounts lazily, because the agent may still have files open.
         let _ = std::process::Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
 }
@@ -126,7 +130,7 @@ async fn keeps_current_version() {
     });
     for round in 0..50 {
         assert!(host.switch(["2.0.0", "1.0.0"][round % 2]).await.unwrap());
-        // Another binary of the version that is in use does not disturb it either.
+        // Adding another binary to the current version does not disturb the reader either.
         let name = format!("tool-{round}");
         host.upload(program("1.0.0", &name, b"x"), 1, b"x").await.unwrap();
     }
@@ -146,7 +150,7 @@ async fn keeps_current_version() {
 
     fs::remove_file(host.path("etcd/current")).unwrap();
     std::os::unix::fs::symlink("/tmp", host.path("etcd/current")).unwrap();
-    assert!(host.seen().await.error.ends_with("leads to no version"));
+    assert!(host.seen().await.error.ends_with("does not point to a version"));
     host.remove("1.0.0").await.unwrap_err();
 }
 
@@ -157,7 +161,10 @@ async fn refuses_packages_on_local_host() {
     let request = EnsurePackagesRequest { claim, names: vec!["haproxy".to_owned()] };
     let refused = host.agent.client.ensure_packages(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert_eq!(refused.message(), "a host in a directory has no packages of its own");
+    assert_eq!(
+        refused.message(),
+        "packages cannot be installed on a local host that has a `root` directory"
+    );
     let packages = vec!["haproxy".to_owned()];
     let request = FactsRequest { packages, ..FactsRequest::default() };
     let facts = host.agent.client.facts(request).await.unwrap().into_inner();

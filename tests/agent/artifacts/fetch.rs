@@ -1,4 +1,4 @@
-//! By download: from the given source, and only what was expected.
+//! Downloads of artifacts, and their verification.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{Host, content, fetched, names, packed, program, until};
 use crate::agent::server::Server;
-use crate::agent::{Duration, Instant, LONG, Phase, ReadJournalRequest, Signal, timeout};
+use crate::agent::{Duration, Instant, Phase, ReadJournalRequest, Signal, TIMEOUT, timeout};
 
 #[tokio::test]
 async fn installs_versions_next_to_each_other() {
@@ -33,7 +33,7 @@ async fn installs_versions_next_to_each_other() {
     let mode = |path: &str| fs::metadata(host.path(path)).unwrap().permissions().mode() & 0o7777;
     assert_eq!((mode("etcd/3.6.16"), mode("etcd/3.6.16/tool")), (0o755, 0o755));
 
-    // Not even asked for again: there is nothing at this place.
+    // An installed artifact is not downloaded again: this URL would return 404.
     assert!(!host.fetch(web.url("/none"), artifact.clone()).await.unwrap());
     assert!(
         host.fetch(web.url("/unsized"), Artifact { version: "3.6.17".into(), ..artifact })
@@ -59,7 +59,7 @@ async fn installs_binaries_in_any_order() {
         let mut client = host.agent.client.clone();
         tokio::spawn(async move {
             let mut answers = client.fetch_artifact(request).await.unwrap().into_inner();
-            while timeout(LONG, answers.message()).await.unwrap().unwrap().is_some() {}
+            while timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().is_some() {}
         })
     });
     for task in tasks {
@@ -79,9 +79,9 @@ async fn refuses_unexpected_download() {
     let web = Server::start(whole.clone()).await;
     let wanted = program("3.6.16", "tool", &whole);
     let wrong = program("3.6.16", "tool", b"other");
-    let [is, expected] = [&wanted, &wrong]
-        .map(|it| it.digest.iter().map(|it| format!("{it:02x}")).collect::<Vec<_>>().concat());
-    let sums = format!("its 1000000 bytes have the SHA-256 {is}, not {expected}");
+    let [actual, expected] = [&wanted, &wrong]
+        .map(|it| it.digest.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat());
+    let sums = format!("its 1000000 bytes have the SHA-256 {actual}, not {expected}");
     for (path, artifact, code, text) in [
         ("/file", &wrong, Code::FailedPrecondition, sums.as_str()),
         (
@@ -98,7 +98,7 @@ async fn refuses_unexpected_download() {
             "its 500000 bytes have the SHA-256",
         ),
         ("/loop", &wanted, Code::Internal, "too many redirects"),
-        ("/huge", &wanted, Code::FailedPrecondition, "are more than an artifact may have"),
+        ("/huge", &wanted, Code::FailedPrecondition, "bytes, which exceeds the limit of"),
     ] {
         let refused = host.fetch(web.url(path), artifact.clone()).await.unwrap_err();
         assert_eq!(refused.code(), code, "{path}: {refused}");
@@ -108,12 +108,12 @@ async fn refuses_unexpected_download() {
         );
         assert_eq!(names(&host.path("etcd")), Vec::<OsString>::new(), "after {path}");
     }
-    // An archive that could be unpacked, and has all that is wanted.
+    // An archive with the wrong digest is refused, although it is well-formed and contains the requested file.
     let members = vec![Member { path: "v3/tool".to_owned(), name: "tool".to_owned() }];
     let packed = Artifact { members, ..program("3.6.16", "tool", &archive) };
     let mirror = Server::start(other).await;
     let refused = host.fetch(mirror.url("/file"), packed).await.unwrap_err();
-    assert!(refused.message().contains("is not what was expected"), "{refused}");
+    assert!(refused.message().contains("failed checksum verification"), "{refused}");
     assert_eq!(names(&host.path("etcd")), Vec::<OsString>::new());
     let refused = host.fetch("http://127.0.0.1:1/x".to_owned(), wanted.clone()).await.unwrap_err();
     assert_eq!(refused.code(), Code::Internal, "{refused}");
@@ -179,7 +179,7 @@ async fn ends_download_with_client() {
     let mut answers = host.agent.client.fetch_artifact(request).await.unwrap().into_inner();
     let half = Progress { done: 500_000, total: 1_000_000 };
     loop {
-        let answer = timeout(LONG, answers.message()).await.unwrap().unwrap().unwrap();
+        let answer = timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
         if answer.message == Some(Answer::Progress(half)) {
             break;
         }

@@ -1,4 +1,4 @@
-//! Artifacts come to a host by download and by upload, or not at all.
+//! Installation of artifacts on a host, by download and by upload.
 
 mod disk;
 mod fetch;
@@ -19,7 +19,7 @@ use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 
-use super::{Agent, Claim, Duration, FactsRequest, Instant, LONG, TempDir, iter, root, timeout};
+use super::{Agent, Claim, Duration, FactsRequest, Instant, TIMEOUT, TempDir, iter, root, timeout};
 
 /// A host, the agent on it, and its claim.
 struct Host {
@@ -101,7 +101,7 @@ async fn fetched(
 ) -> Result<(bool, Vec<Progress>), Status> {
     let mut answers = agent.client.fetch_artifact(request).await?.into_inner();
     let mut reported = Vec::new();
-    while let Some(answer) = timeout(LONG, answers.message()).await.unwrap()? {
+    while let Some(answer) = timeout(TIMEOUT, answers.message()).await.unwrap()? {
         match answer.message.unwrap() {
             Answer::Progress(progress) => reported.push(progress),
             Answer::Fetched(fetched) => return Ok((fetched.changed, reported)),
@@ -115,7 +115,7 @@ fn chunk(data: &[u8]) -> UploadArtifactRequest {
     UploadArtifactRequest { message }
 }
 
-/// A binary of a version.
+/// Returns an etcd artifact that consists of a single binary.
 fn program(version: &str, name: &str, content: &[u8]) -> Artifact {
     Artifact {
         project: "etcd".to_owned(),
@@ -132,8 +132,8 @@ fn names(dir: &Path) -> Vec<OsString> {
     names
 }
 
-/// Not to be compressed away. Made before the agent is started: it ends when its client answers no ping for seconds,
-/// as a test that computes does not.
+/// Generates incompressible data. Call this before starting the agent: the computation blocks the test's runtime, and the agent exits
+/// when its pings go unanswered for a few seconds.
 fn content(length: usize) -> Vec<u8> {
     let next = |it: &u64| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
     let noise = std::iter::successors(Some(1_u64), next).map(|it| it.to_be_bytes()[0]);
@@ -151,11 +151,11 @@ fn packed(entries: &[(&str, &[u8])]) -> Vec<u8> {
     builder.into_inner().unwrap().finish().unwrap()
 }
 
-/// Waits for a state of the host.
-async fn until(is_so: impl Fn() -> bool) {
+/// Waits until the condition holds.
+async fn until(condition: impl Fn() -> bool) {
     let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < LONG, "it did not come to that");
+    while !condition() {
+        assert!(began.elapsed() < TIMEOUT, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

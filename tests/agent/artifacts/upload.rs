@@ -1,4 +1,4 @@
-//! By upload.
+//! Uploads of artifacts.
 
 use std::fs;
 
@@ -14,10 +14,10 @@ async fn installs_complete_upload() {
     let artifact = program("3.6.16", "tool", &whole);
     let size = whole.len();
     for (size, data, text) in [
-        (size, &whole[..size / 2], "500000 bytes came, of 1000000"),
-        (size / 2, &whole[..], "or all more than stated"),
+        (size, &whole[..size / 2], "received 500000 of 1000000 bytes"),
+        (size / 2, &whole[..], "or the upload exceeds its declared size"),
         (size / 2, &whole[..size / 2], "its 500000 bytes have the SHA-256"),
-        (usize::MAX / 2, &whole[..1], "are more than an artifact may have"),
+        (usize::MAX / 2, &whole[..1], "bytes, which exceeds the limit of"),
     ] {
         let refused = host.upload(artifact.clone(), size, data).await.unwrap_err();
         assert!(refused.message().contains(text), "{refused}");
@@ -25,7 +25,7 @@ async fn installs_complete_upload() {
     }
     assert!(host.upload(artifact.clone(), size, &whole).await.unwrap());
     assert_eq!(fs::read(host.path("etcd/3.6.16/tool")).unwrap(), whole);
-    // Answered before all of it has come.
+    // The artifact is already installed, so the agent responds before it has received all data.
     assert!(!host.upload(artifact, size, &whole).await.unwrap());
 }
 

@@ -1,4 +1,4 @@
-//! Binaries that are another version than they are called.
+//! Binaries that report a different version than the requested one.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use super::{Host, names, packed, program};
 
-/// Prints what etcd of this version would.
+/// Returns a script that answers `--version` like the given version of etcd.
 fn etcd(version: &str) -> Vec<u8> {
     format!("#!/bin/sh\n[ \"$*\" = --version ] && echo 'etcd Version: {version}'\n").into_bytes()
 }
@@ -38,9 +38,8 @@ async fn refuses_binary_of_other_version() {
         );
         assert!(names(&host.path("etcd")).is_empty());
     }
-    let unreachable = b"#!/bin/sh\nexit 1\n";
-    let refused =
-        upload(&mut host, program("3.6.17", "etcd", unreachable), unreachable).await.unwrap_err();
+    let failing = b"#!/bin/sh\nexit 1\n";
+    let refused = upload(&mut host, program("3.6.17", "etcd", failing), failing).await.unwrap_err();
     assert!(refused.message().starts_with("etcd does not report its version: "), "{refused}");
     assert!(names(&host.path("etcd")).is_empty());
 }
@@ -49,7 +48,7 @@ async fn refuses_binary_of_other_version() {
 async fn replaces_mislabeled_version() {
     let mut host = Host::start().await;
     let (old, new) = (etcd("3.6.16"), etcd("3.6.17"));
-    // As agents left it that did not ask.
+    // Reproduces an installation by an older agent, which did not check the versions of binaries.
     let dir = host.path("etcd/3.6.17");
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("etcd"), &old).unwrap();

@@ -19,7 +19,7 @@ import (
 
 const thing = "probe_thing.a"
 
-// at is a path by its names.
+// at builds an attribute path from its names.
 func at(first string, rest ...string) tfjsonpath.Path {
 	path := tfjsonpath.New(first)
 	for _, name := range rest {
@@ -50,13 +50,13 @@ func planned(checks ...plancheck.PlanCheck) resource.ConfigPlanChecks {
 	return resource.ConfigPlanChecks{PreApply: checks}
 }
 
-// will expects what is to happen to probe_thing.a.
+// will expects the action that is planned for probe_thing.a.
 func will(action plancheck.ResourceActionType) plancheck.PlanCheck {
 	return plancheck.ExpectResourceAction(thing, action)
 }
 
-// was expects an attribute of probe_thing.a as it is before the plan is carried out: what an apply
-// that failed has left in the state.
+// was expects the value that an attribute of probe_thing.a has before the plan is applied. Tests use it to check the state that a failed
+// apply has saved.
 func was(name string, value any) plancheck.PlanCheck {
 	return planCheck(func(plan *tfjson.Plan) error {
 		for _, change := range plan.ResourceChanges {

@@ -92,8 +92,7 @@ func TestStateOfTheFirstVersionIsUpgraded(t *testing.T) {
 	}
 }
 
-// firstVersion rewrites a state as version 0 of the schema stored it: a title instead of a name, and
-// the size as text. It knew nothing of what came later.
+// firstVersion rewrites a state to schema version 0, which had a title instead of a name, the size as a string, and no identity.
 func firstVersion(t *testing.T, text []byte) string {
 	t.Helper()
 	var state map[string]any

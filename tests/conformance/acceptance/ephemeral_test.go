@@ -26,10 +26,10 @@ func TestEphemeralValueIsOpenedRenewedAndClosedAndLeavesNoTrace(t *testing.T) {
 
 	opened, renewed, closed := remote.count(t, "open t"), remote.count(t, "renew t"), remote.count(t, "close t")
 	if opened == 0 || opened != closed {
-		t.Errorf("opened %d and closed %d times, want as often", opened, closed)
+		t.Errorf("opened %d and closed %d times, want equal counts", opened, closed)
 	}
 	if renewed == 0 {
-		t.Errorf("never renewed within two lives: %q", remote.events(t))
+		t.Errorf("never renewed within twice its TTL: %q", remote.events(t))
 	}
 
 	entries, err := os.ReadDir(workspace.dir)
@@ -73,7 +73,7 @@ func TestEphemeralValueWithoutAnEndIsNotRenewed(t *testing.T) {
 		}`))
 	workspace.must(t, "apply", "-auto-approve")
 	if opened, closed := remote.count(t, "open t"), remote.count(t, "close t"); opened == 0 || opened != closed {
-		t.Errorf("opened %d and closed %d times, want as often", opened, closed)
+		t.Errorf("opened %d and closed %d times, want equal counts", opened, closed)
 	}
 	if renewed := remote.count(t, "renew t"); renewed != 0 {
 		t.Errorf("renewed %d times without being asked to", renewed)

@@ -145,7 +145,7 @@ func TestPanicIsAProblemOfOneThingAndNotACrash(t *testing.T) {
 		}`))
 	output := workspace.mustFail(t, "apply", "-auto-approve")
 	if !strings.Contains(output, "with probe_thing.a") {
-		t.Errorf("the problem does not show whose it is:\n%s", output)
+		t.Errorf("the error does not name its resource:\n%s", output)
 	}
 	for _, sign := range []string{"did not respond", "Plugin error", "plugin crashed", "probe_thing.b,"} {
 		if strings.Contains(output, sign) {
@@ -170,7 +170,7 @@ func TestCreateStopsWhenItsTimeIsOver(t *testing.T) {
 	}
 	thing, ok := workspace.thing(t)
 	if !ok || thing.Status != "tainted" {
-		t.Errorf("what was begun is not recorded as tainted: %+v\n%s", thing, output)
+		t.Errorf("the partly created thing is not recorded as tainted: %+v\n%s", thing, output)
 	}
 
 	workspace.configure(t, remote.thing(`name = "a"
@@ -228,7 +228,7 @@ func TestInterruptStopsAtTheNextStepAndKeepsWhatWasBegun(t *testing.T) {
 			t.Fatal("the creation never came to its third step")
 		}
 	}
-	// As Ctrl-C does, to the engine and the provider alike.
+	// Interrupts both the engine and the provider, as Ctrl-C does.
 	if err := syscall.Kill(-cmd.Process.Pid, syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +239,7 @@ func TestInterruptStopsAtTheNextStepAndKeepsWhatWasBegun(t *testing.T) {
 	}
 	thing, ok := workspace.thing(t)
 	if !ok || thing.Status != "tainted" || thing.Attributes["id"] != "thing-a" {
-		t.Errorf("what was begun is not recorded as tainted: %+v\n%s", thing, output)
+		t.Errorf("the partly created thing is not recorded as tainted: %+v\n%s", thing, output)
 	}
 	if strings.Contains(output.String(), "did not respond") {
 		t.Errorf("the provider did not survive the interrupt:\n%s", output)

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-testing/tfversion"
 )
 
-// importable is a thing all of which its file reports.
+// importable holds the arguments of a thing that an import can restore completely from its file.
 const importable = `name = "a"
 	note = "one"
 	size = 3`
@@ -53,7 +53,7 @@ func TestImportOfNothingIsRefused(t *testing.T) {
 	)
 }
 
-// identity skips with a reason where the engine stores none: it came with 1.12.
+// identity skips a test on engines before 1.12, which do not store resource identities.
 var identity = []tfversion.TerraformVersionCheck{tfversion.SkipBelow(tfversion.Version1_12_0)}
 
 func TestImportBlockByIdentity(t *testing.T) {

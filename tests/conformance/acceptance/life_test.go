@@ -100,7 +100,7 @@ func TestDefaultsAreShownInThePlan(t *testing.T) {
 				size = 5`),
 			ConfigStateChecks: []statecheck.StateCheck{has(at("size"), whole(5))},
 		},
-		// An argument taken away is back at its default.
+		// A removed argument returns to its default.
 		resource.TestStep{
 			Config:            remote.thing(`name = "a"`),
 			ConfigPlanChecks:  planned(will(plancheck.ResourceActionUpdate), plancheck.ExpectKnownValue(thing, at("size"), whole(1))),
@@ -165,7 +165,7 @@ func TestChangeOfKindIsRefusedByThePlanAtItsArgument(t *testing.T) {
 		resource.TestStep{
 			Config: remote.thing(`name = "a"
 				kind = "large"`),
-			// The engine quotes the line only if the problem has a path.
+			// The engine quotes the line only if the diagnostic has an attribute path.
 			ExpectError: regexp.MustCompile(`(?s)pre-apply plan.*kind\s*= "large"`),
 		},
 		resource.TestStep{
@@ -181,7 +181,7 @@ func TestWrongArgumentsAreRefusedWhereTheyAre(t *testing.T) {
 		"too big":  {"name = \"a\"\nsize = 11", `size\s*= 11`},
 		"fraction": {"name = \"a\"\nsize = 1.5", `size\s*= 1.5`},
 		"kind":     {"name = \"a\"\nkind = \"huge\"", `kind\s*= "huge"`},
-		// Of a path that leads into an object, the engine shows but the resource.
+		// For a path inside a nested object, the engine shows only the resource.
 		"timeout": {"name = \"a\"\ntimeouts = { create = \"soon\" }", `with probe_thing\.a`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -203,7 +203,7 @@ func TestMissingDirectoryIsAnErrorOfTheProvider(t *testing.T) {
 		}`)
 	output := workspace.mustFail(t, "plan")
 	if !regexp.MustCompile(`(?s)Error: .*provider "probe"`).MatchString(output) {
-		t.Errorf("the problem does not lead to the provider block:\n%s", output)
+		t.Errorf("the error does not point to the provider block:\n%s", output)
 	}
 }
 

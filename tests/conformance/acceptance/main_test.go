@@ -15,10 +15,10 @@ import (
 	"github.com/hashicorp/terraform-plugin-testing/terraform"
 )
 
-// source has no host, so that each engine looks below its own registry's name.
+// source has no host name, so that each engine uses its own default registry.
 const source = "terraform-ha/probe"
 
-// engine is the binary under whose hands the provider is.
+// engine is the path of the Terraform or OpenTofu binary.
 var engine string
 
 func TestMain(m *testing.M) {
@@ -53,7 +53,7 @@ func runWithMirror(m *testing.M) (int, error) {
 	}
 
 	for _, entry := range os.Environ() {
-		// Neither the caller's logging nor their habits are under test.
+		// The caller's log settings and other TF_ variables must not affect the tests.
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "TF_") && !strings.HasPrefix(name, "TF_ACC") {
 			os.Unsetenv(name)
 		}
@@ -66,8 +66,8 @@ func runWithMirror(m *testing.M) (int, error) {
 	return m.Run(), nil
 }
 
-// mirror lays the provider out as both engines expect it, and returns the configuration that specifies
-// so. Launching from a mirror is what a user's engine does; dev_overrides skips a part of it.
+// mirror installs the provider in a filesystem mirror for both engines, and returns the path of a CLI configuration that uses the
+// mirror. Unlike dev_overrides, a mirror exercises the same installation steps as on a user's machine.
 func mirror(dir, binary string) (string, error) {
 	for _, host := range []string{"registry.terraform.io", "registry.opentofu.org"} {
 		platform := runtime.GOOS + "_" + runtime.GOARCH
@@ -101,7 +101,7 @@ func install(binary, target string) error {
 	return to.Close()
 }
 
-// run applies the steps in their order; in the end everything must be gone.
+// run applies the steps in order, and checks that the final destroy leaves no objects.
 func run(t *testing.T, remote remote, steps ...resource.TestStep) {
 	t.Helper()
 	check(t, resource.TestCase{Steps: steps, CheckDestroy: func(*terraform.State) error {

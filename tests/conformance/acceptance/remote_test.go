@@ -11,12 +11,12 @@ import (
 	"testing"
 )
 
-// remote is the directory in which the probe keeps its objects: what really exists.
+// remote is the directory in which the probe stores its objects.
 type remote struct{ dir string }
 
 func newRemote(t *testing.T) remote { return remote{dir: t.TempDir()} }
 
-// config puts the provider before the rest of a configuration.
+// config prepends the provider block to a configuration.
 func (r remote) config(body string) string {
 	return fmt.Sprintf("provider \"probe\" {\n  directory = %q\n}\n%s", r.dir, body)
 }
@@ -28,7 +28,7 @@ func (r remote) thing(arguments string) string {
 
 func (r remote) path(name string) string { return filepath.Join(r.dir, name+".json") }
 
-// objects are the names of all that exists.
+// objects returns the names of all existing objects.
 func (r remote) objects(t *testing.T) []string {
 	t.Helper()
 	paths, err := filepath.Glob(r.path("*"))
@@ -50,7 +50,7 @@ func (r remote) expect(t *testing.T, names ...string) {
 	}
 }
 
-// edit marks an object as somebody's work by hand.
+// edit marks an object as changed outside of Terraform.
 func (r remote) edit(t *testing.T, name string) {
 	t.Helper()
 	text, err := os.ReadFile(r.path(name))
@@ -70,7 +70,7 @@ func (r remote) edit(t *testing.T, name string) {
 	}
 }
 
-// remove deletes an object behind the provider's back.
+// remove deletes an object outside of Terraform.
 func (r remote) remove(t *testing.T, name string) {
 	t.Helper()
 	if err := os.Remove(r.path(name)); err != nil {
@@ -78,7 +78,7 @@ func (r remote) remove(t *testing.T, name string) {
 	}
 }
 
-// events are the calls that the provider noted, all of its processes together.
+// events returns the operations that all provider processes have logged.
 func (r remote) events(t *testing.T) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(r.dir, "events.log"))
@@ -91,7 +91,7 @@ func (r remote) events(t *testing.T) []string {
 	return strings.Split(strings.TrimSpace(string(text)), "\n")
 }
 
-// count states how often an event was noted.
+// count returns how often an event was logged.
 func (r remote) count(t *testing.T, event string) int {
 	t.Helper()
 	count := 0

@@ -85,7 +85,7 @@ func TestNestedValuesOfEveryNesting(t *testing.T) {
 				statecheck.ExpectSensitiveValue(thing, at("members", "two", "host", "key")),
 			},
 		},
-		// Elements come, go and change; what is empty is not null.
+		// Elements are added, removed and changed. Empty collections do not become null.
 		resource.TestStep{
 			Config: remote.thing(`name = "a"
 				settings = {}
@@ -217,7 +217,7 @@ func TestWriteOnlyValueIsNeverStored(t *testing.T) {
 	checks := []statecheck.StateCheck{has(at("password"), knownvalue.Null()), lacks("correct horse")}
 	run(t, remote,
 		resource.TestStep{Config: config("correct horse", 1), ConfigStateChecks: checks},
-		// The value alone is nothing that a plan could see.
+		// A plan cannot detect a change of the write-only value alone.
 		resource.TestStep{
 			Config:           config("correct horse 2", 1),
 			ConfigPlanChecks: planned(will(plancheck.ResourceActionNoop)),
@@ -280,7 +280,7 @@ func TestUnknownValuesBecomeKnownWhenApplied(t *testing.T) {
 				statecheck.ExpectKnownValue(b, at("size"), whole(2)),
 			},
 		},
-		// The name stays known, so that an update is all it takes.
+		// The name stays known, so b is updated and not replaced.
 		resource.TestStep{
 			Config: config("two, and longer"),
 			ConfigPlanChecks: planned(

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// workspace is a directory in which the engine is run by hand.
+// workspace is a directory in which a test runs the engine directly, without the framework.
 type workspace struct{ dir string }
 
 func newWorkspace(t *testing.T, config string) workspace {
@@ -48,7 +48,7 @@ func (w workspace) command(args ...string) (*exec.Cmd, *bytes.Buffer) {
 	return cmd, &output
 }
 
-// run returns all that the engine printed, and its exit status.
+// run returns the engine's combined output and its exit status.
 func (w workspace) run(t *testing.T, args ...string) (string, int) {
 	t.Helper()
 	cmd, output := w.command(args...)
@@ -78,7 +78,7 @@ func (w workspace) mustFail(t *testing.T, args ...string) string {
 	return output
 }
 
-// mustPlanNothing demands an empty plan.
+// mustPlanNothing fails the test unless the plan is empty.
 func (w workspace) mustPlanNothing(t *testing.T) {
 	t.Helper()
 	if output, status := w.run(t, "plan", "-detailed-exitcode"); status != 0 {
@@ -86,7 +86,7 @@ func (w workspace) mustPlanNothing(t *testing.T) {
 	}
 }
 
-// stateFile is the state as it is on disk.
+// stateFile returns the content of the state file.
 func (w workspace) stateFile(t *testing.T) []byte {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(w.dir, "terraform.tfstate"))
@@ -96,7 +96,7 @@ func (w workspace) stateFile(t *testing.T) []byte {
 	return text
 }
 
-// stored is an object as it is in the state.
+// stored is a resource instance in the state file.
 type stored struct {
 	Status        string         `json:"status"`
 	SchemaVersion int            `json:"schema_version"`

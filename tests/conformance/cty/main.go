@@ -1,5 +1,5 @@
-// Command cty makes random values with go-cty, the library whose encodings Terraform uses, and
-// judges what others make of them.
+// Command cty generates random values with go-cty, the library whose encodings Terraform uses, and checks another implementation's
+// encodings of them.
 //
 //	cty write SEED COUNT   one value a line: type, msgpack, JSON, with tabs in between; the last
 //	                       two in base64, JSON empty where it cannot express the same
@@ -58,7 +58,7 @@ func write(values *source, count int, to io.Writer) error {
 			return err
 		}
 		var json []byte
-		// A double in JSON has its shortest decimals, which are another number.
+		// JSON has the shortest decimal form of a double, which is a different number when parsed exactly.
 		if it.value.IsWhollyKnown() && !it.inexact {
 			if json, err = ctyjson.Marshal(it.value, it.ty); err != nil {
 				return err

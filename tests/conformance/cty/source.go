@@ -11,17 +11,17 @@ import (
 	"github.com/zclconf/go-cty/cty/msgpack"
 )
 
-// typed is a value as it comes out of its own encoding. That is where it loses what no encoding
-// keeps: the type of a null inside a dynamic list, or the precision of a number.
+// typed is a value after one round trip through msgpack. The round trip drops the information that no encoding keeps, such as the type
+// of a null inside a dynamic list, or the precision of a number.
 type typed struct {
 	ty      cty.Type
 	value   cty.Value
 	msgpack []byte
-	// inexact: a double is in it whose shortest decimals are another number.
+	// inexact is set if the value contains a double whose shortest decimal form is not exact.
 	inexact bool
 }
 
-// source makes the same values from the same seed.
+// source generates random values, deterministically for a seed.
 type source struct {
 	*rand.Rand
 	inexact bool
@@ -76,8 +76,8 @@ func (s *source) typ(depth int) cty.Type {
 	return cty.Object(attributes)
 }
 
-// resolve decides what dynamic values will be. All elements of a collection must agree, so it is
-// decided before there are any. What stays dynamic will be null or unknown.
+// resolve chooses concrete types for the dynamic types in ty. All elements of a collection must have the same type, so the choice is
+// made before any value is generated. Values whose type stays dynamic will be null or unknown.
 func (s *source) resolve(ty cty.Type, depth int) cty.Type {
 	switch {
 	case ty == cty.DynamicPseudoType:
@@ -252,7 +252,7 @@ func (s *source) name() string {
 	return []string{"a", "b", "name", "address_v6", "ünï", "日本"}[s.Intn(6)]
 }
 
-// names are in order, as the order of a map would make other values of the same seed.
+// names returns the attribute names sorted, because Go's random map order would give different values for the same seed.
 func names(object cty.Type) []string {
 	return slices.Sorted(maps.Keys(object.AttributeTypes()))
 }

@@ -38,7 +38,7 @@ func TestProviderStartsAnswersAndEnds(t *testing.T) {
 		t.Errorf("the process took %v to end, want less than %v", took, mustEndWithin)
 	}
 	if log := run.events.String(); strings.Contains(log, "failed to exit gracefully") || strings.Contains(log, "[ERROR]") {
-		t.Errorf("the client is not content with the end of the process:\n%s", log)
+		t.Errorf("the client reports an unclean shutdown:\n%s", log)
 	}
 	if _, err := os.Stat(socket.String()); socket.Network() == "unix" && !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the socket %s is left behind (%v)", socket, err)
@@ -60,7 +60,7 @@ func TestProviderEndsBeforeAnyCall(t *testing.T) {
 func TestInterruptOfTheTerminalIsSurvived(t *testing.T) {
 	run := start(t, configure(t))
 	run.ping(t)
-	// Ctrl-C reaches the whole process group; it is the client who decides what ends.
+	// Ctrl-C reaches the whole process group, but only the client may decide to stop the provider.
 	for range 2 {
 		if err := syscall.Kill(run.config.Cmd.Process.Pid, syscall.SIGINT); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,7 @@ func TestClientOfAnOlderProtocolIsToldWhichOneIsSpoken(t *testing.T) {
 	t.Cleanup(client.Kill)
 	_, err := client.Start()
 	if err == nil || !strings.Contains(err.Error(), "Plugin version: 6, Client versions: [5]") {
-		t.Errorf("got %v, want the client's own words about versions", err)
+		t.Errorf("got %v, want the client's version mismatch error", err)
 	}
 }
 
@@ -100,7 +100,7 @@ func TestWrongCookieIsAnsweredWithAHint(t *testing.T) {
 				t.Errorf("the hint does not explain what this binary is: %q", output)
 			}
 			if strings.Contains(text, "panic") || strings.Contains(text, "|grpc|") {
-				t.Errorf("neither a crash nor a handshake is a hint: %q", output)
+				t.Errorf("got a panic or a handshake instead of a hint: %q", output)
 			}
 		})
 	}
@@ -147,7 +147,7 @@ func TestLargeValuePassesBothWays(t *testing.T) {
 	if errors := problems(response); errors != nil {
 		t.Fatalf("cannot plan: %v", errors)
 	}
-	// Unknown values are an extension type that this decoder need not know: look for the note alone.
+	// This decoder does not know the extension type of unknown values, so search the bytes for the note.
 	encoded, err := msgpack.Marshal(note)
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestDebuggedProviderIsAttachedToAndEndsOnInterrupt(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
 
-	// What go-plugin's server prints, under the provider's address.
+	// The reattach configuration in go-plugin's format, keyed by the provider's address.
 	var printed map[string]struct {
 		Protocol        plugin.Protocol
 		ProtocolVersion int

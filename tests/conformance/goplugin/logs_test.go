@@ -10,7 +10,7 @@ import (
 // A longer line is cut by the client and loses its level.
 const longestLine = 64 << 10
 
-// The client parses timestamps by this form alone; another makes the whole line untyped text.
+// The client parses only this timestamp format. With any other, it treats the whole line as plain text.
 var timestamp = regexp.MustCompile(`^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}(Z|[+-]\d\d:\d\d)$`)
 
 func TestEveryLogLineIsOneThatTheClientUnderstands(t *testing.T) {
@@ -20,7 +20,7 @@ func TestEveryLogLineIsOneThatTheClientUnderstands(t *testing.T) {
 	conn := run.dispense(t)
 	thing := schema(t, conn)
 
-	// A wrong name that is larger than a line may be, so that a log of the problem would be too.
+	// An invalid name that is longer than longestLine, so that logging it in full would exceed the limit.
 	wrong := object(t, thing.attributes, map[string]any{"name": strings.Repeat("Wrong \"Name\"\n", 20000)})
 	response := protocol.call(t, conn, "ValidateResourceConfig", fields{"type_name": thing.typeName, "config": wrong})
 	t.Logf("problems: %d", len(problems(response)))

@@ -21,7 +21,7 @@ var (
 	binary string
 	// protocol is the project's own description of protocol 6.
 	protocol *wire
-	// cookie is what Terraform sets so that a plugin knows who started it.
+	// cookie is the magic cookie by which a plugin recognises that Terraform started it.
 	cookie = plugin.HandshakeConfig{
 		MagicCookieKey:   "TF_PLUGIN_MAGIC_COOKIE",
 		MagicCookieValue: "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2",
@@ -38,14 +38,14 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "cannot compile the protocol:", err)
 		os.Exit(1)
 	}
-	// What the caller's shell logs is not what these tests log.
+	// The caller's log settings must not affect the tests.
 	for _, name := range []string{"TF_LOG", "TF_LOG_CORE", "TF_LOG_PROVIDER", "TF_LOG_SDK", "TF_LOG_SDK_PROTO"} {
 		os.Unsetenv(name)
 	}
 	os.Exit(m.Run())
 }
 
-// connection is what a dispensed provider is: the bare connection, to call by method name.
+// connection dispenses the raw gRPC connection, on which tests call methods by name.
 type connection struct{ plugin.NetRPCUnsupportedPlugin }
 
 func (connection) GRPCServer(*plugin.GRPCBroker, *grpc.Server) error { return nil }
@@ -54,18 +54,18 @@ func (connection) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, conn *grpc
 	return conn, nil
 }
 
-// started is a running provider and what its client saw of it.
+// started is a running provider, with its client and their logs.
 type started struct {
 	*plugin.Client
 	config *plugin.ClientConfig
 	// events is the client's own log, in which it reports how the process ended.
 	events *buffer
-	// stderr is what the provider wrote.
+	// stderr is the provider's standard error output.
 	stderr *buffer
 	took   time.Duration
 }
 
-// configure makes the configuration that Terraform uses, for a test to change.
+// configure returns the client configuration that Terraform uses, which a test may modify.
 func configure(t *testing.T) *plugin.ClientConfig {
 	t.Helper()
 	provider := plugin.PluginSet{"provider": connection{}}

@@ -18,7 +18,7 @@ import (
 // The client's half of an HTTP/2 connection's opening: preface and empty SETTINGS.
 const opening = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 
-// greet opens HTTP/2 and reports whether the provider opens it too.
+// greet sends the HTTP/2 preface, and returns an error unless the provider responds with a SETTINGS frame.
 func greet(conn net.Conn) error {
 	const settings = 4
 	if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
@@ -74,11 +74,11 @@ func TestOnlyTheClientsOwnCertificateIsLetIn(t *testing.T) {
 		}
 	})
 
-	// Whoever was refused did not disturb who was not.
+	// The refused clients did not disturb the accepted one.
 	run.ping(t)
 }
 
-// knock connects over TLS; an error shows that the provider did not let us in.
+// knock connects over TLS, and returns an error if the provider refuses the connection.
 func knock(t *testing.T, run started, version uint16, certificates []tls.Certificate) error {
 	t.Helper()
 	address := run.ReattachConfig().Addr
@@ -88,7 +88,7 @@ func knock(t *testing.T, run started, version uint16, certificates []tls.Certifi
 	}
 	defer raw.Close()
 	conn := tls.Client(raw, &tls.Config{
-		// Sent whether or not the provider's hints about its issuer fit.
+		// Sends the certificate even if its issuer is not among the CAs that the provider requests.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if len(certificates) == 0 {
 				return &tls.Certificate{}, nil

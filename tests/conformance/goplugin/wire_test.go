@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// wire speaks the provider protocol from its description: no generated code is needed.
+// wire calls the provider protocol dynamically from its .proto file, without generated code.
 type wire struct {
 	service protoreflect.ServiceDescriptor
 }
@@ -32,7 +32,7 @@ func compile(ctx context.Context) (*wire, error) {
 	return &wire{service: files[0].Services().ByName("Provider")}, nil
 }
 
-// fields is a message by its field names; a fields inside is a message inside.
+// fields is a message as a map from field names to values. A nested fields value is a nested message.
 type fields map[protoreflect.Name]any
 
 func (w *wire) call(t *testing.T, conn *grpc.ClientConn, method protoreflect.Name, request fields) protoreflect.Message {
@@ -60,7 +60,7 @@ func fill(message protoreflect.Message, values fields) {
 	}
 }
 
-// at walks down the named fields.
+// at returns the value at a path of field names.
 func at(message protoreflect.Message, names ...protoreflect.Name) protoreflect.Value {
 	var value protoreflect.Value
 	for i, name := range names {
@@ -139,5 +139,5 @@ func object(t *testing.T, attributes []string, known map[string]any) fields {
 
 func null() fields { return fields{"msgpack": []byte{0xc0}} }
 
-// size states how large a message is on the wire.
+// size returns the encoded size of a message in bytes.
 func size(message protoreflect.Message) int { return proto.Size(message.Interface()) }

@@ -1,4 +1,4 @@
-//! Access that must end or never exist, and node pools after a rotation or a restore.
+//! Tests of access that must be revoked or never granted, and of node pools after a rotation or a restore.
 
 use std::fs;
 use std::process::Command;

@@ -49,7 +49,7 @@ fn save_snapshots(on: &Local) -> PathBuf {
         fs::copy(it, &copy).unwrap();
         copy
     });
-    copies.filter(|it| it.extension().is_some_and(|it| it == "zst")).max().unwrap()
+    copies.filter(|path| path.extension().is_some_and(|it| it == "zst")).max().unwrap()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What stands behind a load balancer: servers with TLS that report who they are, and clients that stay.
+//! TLS backends for a load balancer, which answer with their name, and clients with persistent connections.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,20 +12,20 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
 
-/// Everything here takes milliseconds on a machine with nothing else to do.
-const LONG: Duration = Duration::from_secs(20);
+/// Timeout of each wait. On an idle machine they take milliseconds.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Whom a client trusts, who it is, and what it asks for.
+/// The settings of a client: trusted CAs, client certificate and request path.
 #[derive(Clone)]
 pub struct Caller {
     config: Arc<ClientConfig>,
     path: &'static str,
-    /// A connection that its server has ended before a request is replaced by a new one, as clients of Kubernetes do.
+    /// Replaces a connection that the server has closed before the next request, as Kubernetes clients do.
     pub reconnects: bool,
 }
 
 impl Caller {
-    /// A user of servers of others, by what is in PEM.
+    /// Creates the settings for an external server, such as an API server, from credentials in PEM.
     pub fn user(ca: &[u8], certificate: &[u8], key: &[u8], path: &'static str) -> Self {
         let certificate = CertificateDer::from_pem_slice(certificate).unwrap();
         let key = PrivateKeyDer::from_pem_slice(key).unwrap();
@@ -48,12 +48,12 @@ fn trusting(
     config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots)
 }
 
-/// One certificate for all, which vouches for itself.
+/// A self-signed certificate that all servers present and all clients trust.
 #[derive(Clone)]
 pub struct Trust {
-    /// The certificate of the CA.
+    /// The certificate in PEM, which is also the CA.
     pub pem: String,
-    /// Of the same, in PEM, for servers of others.
+    /// Its private key in PEM, for external servers.
     pub key: String,
     caller: Caller,
     server: Arc<ServerConfig>,
@@ -68,7 +68,7 @@ impl Deref for Trust {
 }
 
 impl Trust {
-    /// With a new CA.
+    /// Generates a new certificate.
     #[expect(clippy::new_without_default, reason = "no two are equal")]
     pub fn new() -> Self {
         let key = KeyPair::generate().unwrap();
@@ -89,15 +89,15 @@ impl Trust {
     }
 }
 
-/// Answers `/readyz` with 200 while it is ready, and everything else with its name. It ends with the process.
+/// A server that answers `/readyz` with 200 while it is ready, and other paths with its name. It runs until the process exits.
 pub struct Server {
-    /// Where it listens.
+    /// The listening address.
     pub address: SocketAddr,
     ready: Arc<AtomicBool>,
 }
 
 impl Server {
-    /// Listens, with a certificate of this CA.
+    /// Starts a server that presents the certificate of `trust`.
     pub fn start(name: &'static str, address: SocketAddr, trust: &Trust) -> Self {
         let listener = TcpListener::bind(address).unwrap();
         let ready = Arc::new(AtomicBool::new(true));
@@ -111,13 +111,13 @@ impl Server {
         Self { address, ready }
     }
 
-    /// Sets what its health check is answered.
+    /// Sets the result of the health check.
     pub fn set_ready(&self, is_ready: bool) {
         self.ready.store(is_ready, Ordering::SeqCst);
     }
 }
 
-/// Until the client is gone: a client may ask as often as it likes. The client that is no client of TLS is of no interest.
+/// Answers requests until the client disconnects. Ignores clients that do not speak TLS.
 fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, ready: &AtomicBool) {
     let connection = ServerConnection::new(config).unwrap();
     let mut stream = rustls::StreamOwned::new(connection, stream);
@@ -135,7 +135,7 @@ fn serve(name: &str, stream: TcpStream, config: Arc<ServerConfig>, ready: &Atomi
     }
 }
 
-/// Up to an empty line.
+/// Reads an HTTP head, up to the empty line.
 fn head(stream: &mut impl std::io::Read) -> Option<String> {
     let mut text = Vec::new();
     let mut byte = [0];
@@ -148,19 +148,19 @@ fn head(stream: &mut impl std::io::Read) -> Option<String> {
     String::from_utf8(text).ok()
 }
 
-/// A connection that stays.
+/// A persistent connection.
 pub struct Client {
     stream: rustls::StreamOwned<ClientConnection, TcpStream>,
     path: &'static str,
 }
 
 impl Client {
-    /// None if no connection is made in time.
+    /// Connects, or returns `None` if that fails or times out.
     pub fn connect(to: SocketAddr, caller: &Caller) -> Option<Self> {
-        Self::connect_within(LONG, to, caller)
+        Self::connect_within(TIMEOUT, to, caller)
     }
 
-    /// Nothing that it waits for may take longer.
+    /// Connects with `limit` as the timeout for connecting and for each read.
     pub fn connect_within(limit: Duration, to: SocketAddr, caller: &Caller) -> Option<Self> {
         let stream = TcpStream::connect_timeout(&to, limit).ok()?;
         stream.set_read_timeout(Some(limit)).unwrap();
@@ -171,7 +171,8 @@ impl Client {
         Some(Self { stream, path: caller.path })
     }
 
-    /// Who answers, or what. None: the connection is gone, or the answer is a refusal, which is reported.
+    /// Sends a request and returns the response body. Returns `None` if the connection is lost, or if the status is not 200; such a
+    /// response is printed.
     pub fn ask(&mut self) -> Option<String> {
         let question = format!("GET {} HTTP/1.1\r\nHost: kubernetes\r\n\r\n", self.path);
         self.stream.write_all(question.as_bytes()).ok()?;
@@ -188,7 +189,7 @@ impl Client {
         None
     }
 
-    /// Whether it was ended from the other side, as far as is known here. A server sends nothing else unasked.
+    /// Returns true if the server has closed the connection. Any readable data means that, because a server sends nothing else unasked.
     pub fn is_over(&self) -> bool {
         let stream = &self.stream.sock;
         stream.set_nonblocking(true).unwrap();
@@ -198,17 +199,17 @@ impl Client {
     }
 }
 
-/// Who answers there.
+/// Sends one request on a new connection, and returns the response body.
 pub fn ask(to: SocketAddr, caller: &Caller) -> Option<String> {
     Client::connect(to, caller)?.ask()
 }
 
-/// Asks again until it is so.
+/// Polls until the condition holds. Panics after a timeout.
 #[track_caller]
-pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < LONG, "not within {LONG:?}: {what}");
+    while !condition() {
+        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
         std::thread::yield_now();
     }
 }

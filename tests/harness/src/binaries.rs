@@ -6,10 +6,11 @@ use std::process::Command;
 
 use crate::paths;
 
-/// What runs on each node of a control plane.
+/// The components that run on each control plane node.
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// The directory with the binaries of a version. None: there are none, and that is reported; with CI in the environment it fails.
+/// Returns the directory with the binaries of a version. If they are unavailable, prints why and returns `None`, or panics if `CI` is
+/// set.
 pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
     let output = Command::new(paths::script("lab-binaries"))
         .args([name, version])

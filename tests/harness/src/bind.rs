@@ -16,36 +16,36 @@ use clients::dns::{
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-/// Long enough for a busy machine: a server that takes longer does not become ready.
+/// Timeout for the server to start, long enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Each has a key of its name next to `ha`, with the same secret, which may change the zone too.
+/// The TSIG algorithms. Each has a key of the same name, with the secret of the key `ha`, that may update the zone too.
 pub const ALGORITHMS: [&str; 5] =
     ["hmac-sha256", "hmac-sha384", "hmac-sha512", "hmac-sha1", "hmac-md5"];
 
 /// A running server.
 pub struct Bind {
-    /// Its address and key, as the client takes them.
+    /// The address and port, in the form that the DNS client takes.
     pub server: Server,
-    /// In base64, as `tsig-keygen` has made it.
+    /// The TSIG secret in base64, as `tsig-keygen` prints it.
     pub secret: String,
     settings: Settings,
     directory: TempDir,
     child: Child,
 }
 
-/// What is special about a server.
+/// Options that distinguish a server from a plain primary.
 #[derive(Clone, Copy, Default)]
 pub struct Special<'a> {
-    /// Gets the zone from this one.
+    /// The primary from which this server transfers the zone.
     pub primary: Option<&'a Bind>,
-    /// Where its secondary will be, which it reports changes.
+    /// The port of a secondary that this server notifies of changes.
     pub secondary: Option<u16>,
-    /// The file of its zone is not readable.
+    /// Makes the zone file invalid.
     pub is_broken: bool,
 }
 
-/// The binary, or why it is left out.
+/// Returns the path of `named`. If it is not installed, prints that and returns `None`, or panics if `CI` is set.
 fn named() -> Option<&'static Path> {
     let found = ["/usr/sbin/named", "/usr/local/sbin/named"].map(Path::new);
     let found = found.into_iter().find(|it| it.exists());
@@ -56,7 +56,7 @@ fn named() -> Option<&'static Path> {
     found
 }
 
-/// A port that no process uses at `address`, by UDP nor by TCP.
+/// Returns a port that is free at `address` for both UDP and TCP.
 pub fn free_port(address: IpAddr) -> u16 {
     (0..100)
         .find_map(|_| {
@@ -67,7 +67,7 @@ pub fn free_port(address: IpAddr) -> u16 {
         .expect("a port is free")
 }
 
-/// Whether there is a second address of this machine for a second name server.
+/// Returns true if `::1` is available as the address of a second name server.
 pub fn has_ipv6() -> bool {
     let has = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     if !has {
@@ -78,23 +78,23 @@ pub fn has_ipv6() -> bool {
 }
 
 impl Bind {
-    /// A primary of `example.test`, if BIND is installed.
+    /// Starts a primary for `example.test`. Returns `None` if BIND is not installed.
     pub fn start() -> Option<Self> {
         Self::with(Special::default())
     }
 
-    /// A server that is special, if BIND is installed. A secondary is at `::1`.
+    /// Starts a server with these options; a secondary listens on `::1`. Returns `None` if BIND is not installed.
     pub fn with(special: Special<'_>) -> Option<Self> {
         let address = match special.primary {
             Some(_) => IpAddr::from(Ipv6Addr::LOCALHOST),
             None => Ipv4Addr::LOCALHOST.into(),
         };
         named()?;
-        // Between the choice of a port and its use another process may have taken it: then BIND ends at once.
+        // Another process may take the port before BIND binds it. BIND then exits at once, and the next port is tried.
         (0..10).find_map(|_| Self::at(address, free_port(address), special))
     }
 
-    /// The same at a port. None also when it is taken.
+    /// Starts a server on the given port. Returns `None` if BIND is not installed or the port is in use.
     pub fn at(address: IpAddr, port: u16, special: Special<'_>) -> Option<Self> {
         let program = named()?;
         let directory = tempfile::tempdir().unwrap();
@@ -103,7 +103,7 @@ impl Bind {
         fs::write(directory.path().join("named.conf"), configuration).unwrap();
         fs::write(directory.path().join("zone"), zone(special.is_broken)).unwrap();
         let mut command = Command::new(program);
-        // Alone in the foreground, on one thread, with its log in its directory.
+        // Run in the foreground, on one thread, and log into the server's directory.
         command.args(["-f", "-n", "1", "-c", "named.conf", "-L", "log"]);
         command.current_dir(directory.path()).stdin(Stdio::null());
         command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -141,14 +141,14 @@ impl Bind {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
-    /// Asks for the records of a name and type.
+    /// Queries the records of a name and type.
     pub fn ask(&self, name: &str, ty: &str) -> Result<Answer, DnsError> {
-        let question = Question { name: whole(name), ty: ty.parse().unwrap() };
+        let question = Question { name: fully_qualified(name), ty: ty.parse().unwrap() };
         let by = tokio::time::Instant::now() + Duration::from_secs(2);
         block_on(ask(&self.server, &self.settings, &question, by))
     }
 
-    /// `30: 10.0.0.1 10.0.0.2`; `-` for none.
+    /// Returns the TTL and the records, such as `30: 10.0.0.1 10.0.0.2`, or `-` if there are none.
     #[track_caller]
     pub fn shows(&self, name: &str, ty: &str) -> String {
         let answer = self.ask(name, ty).unwrap();
@@ -158,13 +158,13 @@ impl Bind {
         format!("{ttl}: {}", data.join(" "))
     }
 
-    /// Another party puts these records in place of what there is; none remove it.
+    /// Replaces the records of a name and type, bypassing the provider. Empty `data` deletes them.
     #[track_caller]
     pub fn put(&self, name: &str, ty: &str, ttl: u32, data: &[&str]) {
         Self::put_with(&self.settings, name, ty, ttl, data);
     }
 
-    /// The same with another key of [`ALGORITHMS`].
+    /// Like [`Self::put`], but signs with the key of one of the [`ALGORITHMS`].
     #[track_caller]
     pub fn put_signed(&self, algorithm: &str, name: &str, ty: &str, data: &[&str]) {
         let raw = BASE64_STANDARD.decode(&self.secret).unwrap();
@@ -176,9 +176,9 @@ impl Bind {
     #[track_caller]
     fn put_with(settings: &Settings, name: &str, ty: &str, ttl: u32, data: &[&str]) {
         let record_type: RecordType = ty.parse().unwrap();
-        let mut changes = vec![Change::Remove(whole(name), record_type)];
+        let mut changes = vec![Change::Remove(fully_qualified(name), record_type)];
         let data = data.iter().map(|it| RData::try_from_str(record_type, it).unwrap());
-        changes.extend(data.map(|it| Change::Add(whole(name), ttl, it)));
+        changes.extend(data.map(|it| Change::Add(fully_qualified(name), ttl, it)));
         let zone = Name::from_ascii("example.test.").unwrap();
         let update = Update { zone, prerequisites: Vec::new(), changes };
         let by = tokio::time::Instant::now() + Duration::from_secs(5);
@@ -186,12 +186,12 @@ impl Bind {
         assert_eq!(updated.unwrap(), Updated::Done);
     }
 
-    /// Freezes it, so that it is there and sends nothing.
+    /// Stops the process with SIGSTOP, so that its ports stay open but nothing answers.
     pub fn freeze(&self) {
         kill_process(self.pid(), Signal::STOP).unwrap();
     }
 
-    /// Continues the process after it was stopped.
+    /// Resumes the process after [`Self::freeze`].
     pub fn thaw(&self) {
         kill_process(self.pid(), Signal::CONT).unwrap();
     }
@@ -203,24 +203,24 @@ impl Bind {
 
 impl Drop for Bind {
     fn drop(&mut self) {
-        // SIGKILL ends a frozen one too; there is nothing that is worth keeping.
+        // SIGKILL also ends a frozen process, and the server has no data to save.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Runs a future on a runtime of its own.
+/// Runs a future on a new runtime.
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-fn whole(name: &str) -> Name {
+fn fully_qualified(name: &str) -> Name {
     let text =
         if name == "@" { "example.test.".to_owned() } else { format!("{name}.example.test.") };
     Name::from_ascii(text).unwrap()
 }
 
-/// A new secret in base64.
+/// Generates a TSIG secret, in base64.
 pub fn keygen(name: &str) -> String {
     let output = Command::new("/usr/sbin/tsig-keygen").args(["-a", "hmac-sha256", name]).output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();

@@ -1,4 +1,4 @@
-//! HTTP/2 over a stream that is there already, as agents speak it.
+//! An HTTP/2 connection to an agent over an existing stream.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -16,7 +16,7 @@ use tonic::codegen::Service;
 pub struct Connection(http2::SendRequest<Body>);
 
 impl Connection {
-    /// A client of the agent at the other end.
+    /// Returns a client for the agent at the other end of the stream.
     pub async fn client<S>(stream: S) -> AgentClient<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

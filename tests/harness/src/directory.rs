@@ -11,68 +11,68 @@ use crate::engine::Engine;
 use crate::paths;
 use crate::run::Run;
 
-/// What the tests of every provider do in a directory; their workspaces are this and more.
+/// A temporary working directory of an engine. The workspaces of all test suites build on it.
 pub struct Directory {
-    /// What runs in it.
+    /// The engine that runs in the directory.
     pub engine: Engine,
-    /// In addition to what an engine needs on its own.
+    /// Additional environment variables for the engine.
     pub environment: Vec<(String, PathBuf)>,
     dir: TempDir,
 }
 
 impl Directory {
-    /// A directory with nothing in it. `providers` has to follow.
+    /// Creates an empty directory. The caller must then call [`Self::providers`].
     pub fn new(engine: Engine) -> Self {
         Self { engine, environment: Vec::new(), dir: tempfile::tempdir().unwrap() }
     }
 
-    /// The same with the provider that is shipped, for which there is no `init`.
+    /// Creates a directory that uses the built provider `ha` through `dev_overrides`, so that `init` is not needed.
     pub fn with_ha(engine: Engine) -> Self {
         let at = Self::new(engine);
         at.overrides(&paths::built());
         at
     }
 
-    /// The provider that is shipped is taken from this directory.
+    /// Makes the engine take the provider `ha` from the directory `provider`.
     pub fn overrides(&self, provider: &Path) {
         let ha = format!("\"terraform-ha/ha\" = \"{}\"", provider.display());
         self.providers(&format!("  dev_overrides {{ {ha} }}\n  direct {{}}"));
     }
 
-    /// Where providers are taken from.
+    /// Writes the content of `provider_installation` into the CLI configuration.
     pub fn providers(&self, hcl: &str) {
         fs::write(self.path("rc"), format!("provider_installation {{\n{hcl}\n}}")).unwrap();
     }
 
-    /// The path of a file in it.
+    /// Returns the path of a file in the directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    /// Replaces the file with the provider.
+    /// Replaces `provider.tf`.
     pub fn provider(&self, hcl: &str) {
         fs::write(self.path("provider.tf"), hcl).unwrap();
     }
 
-    /// Replaces the file with everything else.
+    /// Replaces `main.tf`.
     pub fn config(&self, hcl: &str) {
         fs::write(self.path("main.tf"), hcl).unwrap();
     }
 
-    /// The engine without arguments, not started.
+    /// Returns the engine's command, without arguments.
     pub fn bare(&self) -> Command {
         let mut command = self.engine.command();
         command.current_dir(self.dir.path()).env("TF_CLI_CONFIG_FILE", self.path("rc"));
-        // Not the one of who runs the tests: providers log there what they apply.
+        // Providers log their applies there. Keep those logs out of the developer's home.
         command.env("XDG_STATE_HOME", self.path("state-home"));
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }
 
-    /// The engine with its arguments, not started.
+    /// Returns the engine's command with these arguments.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let (verb, rest) = arguments.split_first().unwrap();
-        // Flags stand between the verb and what it is about.
+        // Flags go between the subcommand and its operands.
         let flags: &[&str] = match *verb {
             "providers" => &[],
             "init" | "plan" | "apply" | "destroy" | "import" => &["-no-color", "-input=false"],
@@ -83,23 +83,23 @@ impl Directory {
         command
     }
 
-    /// `what` is how its output is called.
+    /// Runs a command to completion. `what` labels its output in failure messages.
     pub fn output(&self, what: &str, mut command: Command) -> Run {
         Run::new(what, &command.output().unwrap_or_else(|err| self.engine.explain(&err)))
     }
 
-    /// Runs the engine to its end, whatever its exit status.
+    /// Runs the engine to completion, whatever its exit status.
     pub fn run(&self, arguments: &[&str]) -> Run {
         self.output(&arguments.join(" "), self.command(arguments))
     }
 
-    /// A plan that must succeed.
+    /// Runs a plan that must succeed.
     #[track_caller]
     pub fn plan(&self) -> Run {
         self.run(&["plan"]).succeeds()
     }
 
-    /// A plan that must fail.
+    /// Runs a plan that must fail.
     #[track_caller]
     pub fn plan_fails(&self) -> Run {
         self.run(&["plan"]).fails()
@@ -111,19 +111,19 @@ impl Directory {
         self.run(&["plan", "-detailed-exitcode"]).plans_nothing();
     }
 
-    /// An apply that must succeed.
+    /// Runs an apply that must succeed.
     #[track_caller]
     pub fn apply(&self) -> Run {
         self.run(&["apply", "-auto-approve"]).succeeds()
     }
 
-    /// An apply that must fail.
+    /// Runs an apply that must fail.
     #[track_caller]
     pub fn apply_fails(&self) -> Run {
         self.run(&["apply", "-auto-approve"]).fails()
     }
 
-    /// Applies; what there is then is what was asked for.
+    /// Applies, and asserts that the next plan is empty.
     #[track_caller]
     pub fn apply_until_clean(&self) -> Run {
         let run = self.apply();
@@ -131,25 +131,25 @@ impl Directory {
         run
     }
 
-    /// A destroy that must succeed.
+    /// Runs a destroy that must succeed.
     #[track_caller]
     pub fn destroy(&self) -> Run {
         self.run(&["destroy", "-auto-approve"]).succeeds()
     }
 
-    /// The whole state file as it is stored.
+    /// Returns the parsed state file.
     #[track_caller]
     pub fn state(&self) -> Value {
         let state = fs::read(self.path("terraform.tfstate")).unwrap();
         serde_json::from_slice(&state).unwrap()
     }
 
-    /// What is stored of a resource: attributes, private data, identity, status.
+    /// Returns a resource's instance in the state: attributes, private data, identity and status.
     #[track_caller]
     pub fn stored_of(&self, ty: &str, name: &str) -> Option<Value> {
         let state = self.state();
         let resources = state["resources"].as_array().unwrap();
-        let is_it = |it: &&Value| it["type"] == ty && it["name"] == name;
-        resources.iter().find(is_it)?["instances"].get(0).cloned()
+        let is_wanted = |it: &&Value| it["type"] == ty && it["name"] == name;
+        resources.iter().find(is_wanted)?["instances"].get(0).cloned()
     }
 }

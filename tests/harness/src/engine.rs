@@ -1,4 +1,4 @@
-//! The two engines, and what they can do.
+//! The two engines, Terraform and OpenTofu, and their capabilities.
 
 use std::env;
 use std::ffi::OsString;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-/// Who drives the provider.
+/// The program that drives the provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// HashiCorp Terraform.
@@ -17,7 +17,7 @@ pub enum Engine {
 }
 
 impl Engine {
-    /// The binary, by path or by name.
+    /// Returns the path or name of the binary.
     pub fn program(self) -> OsString {
         let (variable, name) = match self {
             Self::Terraform => ("TERRAFORM", "terraform"),
@@ -26,7 +26,7 @@ impl Engine {
         env::var_os(variable).unwrap_or_else(|| name.into())
     }
 
-    /// Where it looks for a provider without a host in its source address.
+    /// Returns the default registry, for source addresses without a host.
     pub fn registry(self) -> &'static str {
         match self {
             Self::Terraform => "registry.terraform.io",
@@ -34,12 +34,12 @@ impl Engine {
         }
     }
 
-    /// Whether objects have an identity, which `import` blocks may name.
+    /// Returns true if the engine supports resource identity, which `import` blocks can name.
     pub fn knows_identity(self) -> bool {
         (1, 12) <= self.version()
     }
 
-    /// Major and minor.
+    /// Returns the major and minor version.
     fn version(self) -> (u32, u32) {
         let mut asked = self.command();
         asked.args(["version", "-json"]).env("TF_CLI_CONFIG_FILE", "/dev/null");
@@ -50,7 +50,7 @@ impl Engine {
         (next(), next())
     }
 
-    /// The binary without what the environment of the test run would make it do.
+    /// Returns the engine's command, without the inherited environment variables that would affect it or the provider.
     pub fn command(self) -> Command {
         let mut command = Command::new(self.program());
         let ours = ["TF_", "TOFU_", "PROBE_", "HA_", "SSH_"];
@@ -63,7 +63,7 @@ impl Engine {
         command
     }
 
-    /// Why it could not be started, with the way out.
+    /// Panics with the reason why the engine could not be started, and the remedy.
     pub fn explain(self, err: &std::io::Error) -> ! {
         let program = self.program();
         let program = program.display();

@@ -1,5 +1,5 @@
-//! What tests and benchmarks start: Terraform and OpenTofu in a directory, real servers, and hosts, which are either directories of
-//! this machine (`local_*`) or machines with systemd ([`lab`]). It knows the provider as a binary only.
+//! The harness of tests and benchmarks: Terraform and OpenTofu in a directory, real servers, and hosts, which are either directories of
+//! this machine (`local_*`) or machines with systemd ([`lab`]). It uses the provider only as a binary.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -7,8 +7,6 @@
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    clippy::missing_panics_doc,
-    clippy::missing_errors_doc,
     clippy::return_self_not_must_use,
     reason = "a test drives processes, fails by panicking, and reports what it leaves out"
 )]

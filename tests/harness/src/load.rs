@@ -1,5 +1,4 @@
-//! Clients of a load balancer: fifty requests a second, on connections that stay and on new ones, and connections that are
-//! unreachable and must live on.
+//! Clients of a load balancer: fifty requests a second on persistent and on new connections, and idle connections that must survive.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -8,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use crate::backend::{Caller, Client};
 
-/// The client that waits longer has found the fault on its own: no check did.
+/// Timeout of a request. A client that waits this long has detected the fault before any health check did.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Clients with a connection that stays. One more has a new one for each request.
-const STAYING: usize = 4;
+/// Number of clients with a persistent connection. One more client opens a new connection for each request.
+const PERSISTENT_CLIENTS: usize = 4;
 
-/// Between two requests of one client.
+/// Interval between two requests of one client.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Asks until it is ended.
+/// Clients that send requests until this value is dropped.
 pub struct Load {
     shared: Arc<Mutex<Shared>>,
     workers: Vec<JoinHandle<()>>,
@@ -27,38 +26,38 @@ pub struct Load {
 struct Shared {
     is_ended: bool,
     answered: usize,
-    /// When each failure was noticed, and how long its request had taken by then.
+    /// The time at which each failure was noticed, and how long its request had taken.
     failed: Vec<(Instant, Duration)>,
     failed_again: usize,
     last: Option<Instant>,
     longest: Duration,
 }
 
-/// Since the lap before.
+/// The measurements since the last call of [`Load::begin`].
 #[derive(Debug)]
 pub struct Lap {
     /// Requests that were answered.
     pub answered: usize,
-    /// Requests that were not.
+    /// Requests that failed.
     pub failed: usize,
-    /// Those of them whose client had just failed: what a user of client-go would notice, which repeats a read that was cut.
+    /// Failed requests whose client had also failed just before. Only these would reach a user of client-go, which retries a read once.
     pub failed_again: usize,
-    /// From the beginning of the lap to the last failure.
+    /// The time from the beginning of the lap to the last failure.
     pub until: Duration,
-    /// What the slowest failure took to be noticed.
+    /// The duration of the slowest failed request.
     pub slowest: Duration,
     /// The longest time without any answer.
     pub outage: Duration,
 }
 
 impl Lap {
-    /// Whether a client had to give up on its own.
+    /// Returns true if a request ran into the client's timeout.
     pub fn has_waited(&self) -> bool {
         WAIT_LIMIT <= self.slowest
     }
 }
 
-/// Where the running lap began.
+/// The start time of the current lap.
 pub struct Beginning(Instant);
 
 impl Load {
@@ -67,13 +66,13 @@ impl Load {
         let shared = Arc::new(Mutex::new(Shared::default()));
         let worker = |number: usize| {
             let (shared, caller) = (Arc::clone(&shared), caller.clone());
-            thread::spawn(move || work(to, &caller, number < STAYING, &shared))
+            thread::spawn(move || work(to, &caller, number < PERSISTENT_CLIENTS, &shared))
         };
-        let workers = (0..=STAYING).map(worker).collect();
+        let workers = (0..=PERSISTENT_CLIENTS).map(worker).collect();
         Self { shared, workers }
     }
 
-    /// Forgets what was before.
+    /// Resets the measurements and begins a lap.
     pub fn begin(&self) -> Beginning {
         let mut shared = self.shared.lock().unwrap();
         let now = Instant::now();
@@ -83,7 +82,7 @@ impl Load {
         Beginning(now)
     }
 
-    /// What happened since.
+    /// Returns the measurements of the current lap.
     pub fn lap(&self, since: &Beginning) -> Lap {
         let shared = self.shared.lock().unwrap();
         let open = shared.last.map(|it| it.elapsed()).unwrap_or_default();
@@ -97,7 +96,7 @@ impl Load {
         }
     }
 
-    /// Until so many more were answered: whatever had begun before has ended.
+    /// Waits for 50 more answers, by which time all earlier requests have ended.
     pub fn runs_on(&self) {
         let now = || self.shared.lock().unwrap().answered;
         let before = now();
@@ -148,11 +147,11 @@ fn work(to: SocketAddr, caller: &Caller, stays: bool, shared: &Mutex<Shared>) {
     }
 }
 
-/// Connections that send nothing, as a watch of Kubernetes may for long.
+/// Idle connections, like those of Kubernetes watches without events.
 pub struct NoAnswer(Vec<Client>);
 
 impl NoAnswer {
-    /// Opens so many connections.
+    /// Opens `count` connections, and sends one request on each.
     pub fn open(to: SocketAddr, caller: &Caller, count: usize) -> Self {
         let open = |_| {
             let mut client = Client::connect(to, caller).unwrap();
@@ -162,7 +161,7 @@ impl NoAnswer {
         Self((0..count).map(open).collect())
     }
 
-    /// How many of them were cut.
+    /// Returns the number of connections that were cut since the last call.
     pub fn cut(&mut self) -> usize {
         let count = self.0.len();
         self.0.retain_mut(|it| it.ask().is_some());

@@ -1,4 +1,4 @@
-//! A directory with a configuration, directories that stand for hosts, and the binaries of etcd and Kubernetes.
+//! A test environment with local hosts and the binaries of etcd and Kubernetes.
 
 use std::fs;
 use std::ops::Deref;
@@ -24,7 +24,7 @@ pub const NODES: [&str; 3] = ["a", "b", "c"];
 /// The port of API servers.
 pub const PORT: u16 = 6443;
 
-/// Several API servers start at once, on few processors that have more to do.
+/// Timeout of waits. Several API servers start at once on a few busy cores.
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// [`LocalHosts`] with etcd and Kubernetes.
@@ -33,11 +33,11 @@ pub struct ControlPlaneEnv {
 }
 
 impl ControlPlaneEnv {
-    /// None: there are no binaries, and that is reported.
+    /// Creates the environment. If the binaries are unavailable, prints why and returns `None`.
     pub fn new(engine: Engine) -> Option<Self> {
         let (etcd, kubernetes) = (binaries("etcd", ETCD)?, binaries("kubernetes", VERSION)?);
         let at = Self { hosts: LocalHosts::new(engine, 192) };
-        // One directory has it all, as a mirror without a network would.
+        // Put all binaries into one directory, as an offline mirror has them.
         fs::create_dir(at.path("programs")).unwrap();
         for entry in [etcd, kubernetes].iter().flat_map(|it| fs::read_dir(it).unwrap()) {
             let entry = entry.unwrap();
@@ -52,13 +52,14 @@ impl ControlPlaneEnv {
         Some(at)
     }
 
-    /// Of a node, or of the one member of etcd.
+    /// Returns the address of a node, or for any other name that of the single etcd member.
     pub fn address(&self, node: &str) -> String {
         let number = NODES.iter().zip(20..).find(|it| *it.0 == node).map_or(10, |it| it.1);
         self.number(number).to_string()
     }
 
-    /// A control plane of these nodes on one member of etcd; `more` are arguments of it, `rest` is the rest of the file.
+    /// Configures a control plane of these nodes on one etcd member. `more` has further arguments of the control plane, and `rest` is
+    /// appended to the file.
     pub fn spec(&self, nodes: &[&str], more: &str, rest: &str) {
         let element = |it: &str| self.element(it, self.address(it));
         let nodes: String = nodes.iter().map(|it| element(it)).collect();
@@ -77,12 +78,12 @@ impl ControlPlaneEnv {
         ));
     }
 
-    /// The stored attributes of the control plane.
+    /// Returns the attributes of the control plane in the state.
     pub fn attributes(&self) -> Value {
         self.stored_of("ha_control_plane", "this").unwrap()["attributes"].clone()
     }
 
-    /// The state knows it no more.
+    /// Removes a resource from the state.
     #[track_caller]
     pub fn forget(&self, address: &str) {
         let mut command = self.bare();
@@ -90,7 +91,7 @@ impl ControlPlaneEnv {
         self.output("state rm", command).succeeds();
     }
 
-    /// A destroy that must succeed and remove the kubeconfig.
+    /// Runs a destroy that must succeed and remove the kubeconfig.
     #[track_caller]
     pub fn destroy_all(&self) -> Run {
         let run = self.destroy();
@@ -98,12 +99,12 @@ impl ControlPlaneEnv {
         run
     }
 
-    /// What `kubectl` prints to what it is asked through the API server of a node.
+    /// Runs `kubectl` against the API server of a node.
     pub fn ask(&self, node: &str, arguments: &[&str]) -> Output {
         self.ask_by("kubeconfig", node, arguments)
     }
 
-    /// The same with the credentials of another file.
+    /// Like [`Self::ask`], with the kubeconfig `file`.
     pub fn ask_by(&self, file: &str, node: &str, arguments: &[&str]) -> Output {
         Command::new(self.path("programs/kubectl"))
             .arg(format!("--kubeconfig={}", self.path(file).display()))
@@ -116,7 +117,7 @@ impl ControlPlaneEnv {
             .unwrap()
     }
 
-    /// What `kubectl` prints when it asks a node; it must succeed.
+    /// Runs `kubectl` against the API server of a node, and returns its output. It must succeed.
     #[track_caller]
     pub fn kubectl(&self, node: &str, arguments: &[&str]) -> String {
         let output = self.ask(node, arguments);
@@ -124,7 +125,7 @@ impl ControlPlaneEnv {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
-    /// Waits until `kubectl` prints this.
+    /// Waits until `kubectl` prints exactly `printed`.
     #[track_caller]
     pub fn until_kubectl(&self, node: &str, arguments: &[&str], printed: &str) {
         let what = format!("{arguments:?} through {node} prints {printed:?}");
@@ -136,7 +137,7 @@ impl ControlPlaneEnv {
         until_within(LIMIT, &what, asked);
     }
 
-    /// The status of what an API server answers to no matter who it is.
+    /// Returns the HTTP status of an anonymous request to an API server.
     pub fn status(&self, node: &str, path: &str) -> String {
         let output = Command::new("curl")
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
@@ -147,7 +148,7 @@ impl ControlPlaneEnv {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// What is in etcd as it is there.
+    /// Returns the value of a key as etcd stores it.
     pub fn raw(&self, key: &str) -> Vec<u8> {
         let keys = self.root("etcd").join("etc/etcd-store");
         let output = Command::new(self.path("programs/etcdctl"))
@@ -162,18 +163,18 @@ impl ControlPlaneEnv {
         output.stdout
     }
 
-    /// Processes of a node whose binary has this name.
+    /// Returns the processes of a node whose binary's name begins with `program`.
     pub fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
         let root = format!("{}/", self.root(node).display());
         let all = processes_of(&root).into_iter();
-        let is_it = |it: &(Pid, String)| {
-            let path = it.1.split(' ').next().unwrap_or_default();
+        let runs_program = |process: &(Pid, String)| {
+            let path = process.1.split(' ').next().unwrap_or_default();
             path.trim_end_matches('/').rsplit('/').next().is_some_and(|it| it.starts_with(program))
         };
-        all.filter(is_it).map(|(pid, _)| pid).collect()
+        all.filter(runs_program).map(|(pid, _)| pid).collect()
     }
 
-    /// The process of each component of a node.
+    /// Returns the process of each of the [`COMPONENTS`] on a node.
     #[track_caller]
     pub fn components(&self, node: &str) -> [Pid; 3] {
         COMPONENTS.map(|program| match self.processes(node, program)[..] {
@@ -182,18 +183,18 @@ impl ControlPlaneEnv {
         })
     }
 
-    /// As a power cut does it: the supervisor that would start them again goes with them.
+    /// Kills the components of a node and the supervisors that would restart them, as a power loss does.
     pub fn end(&self, node: &str) {
         for program in ["ha-agent", "kube-"] {
             for pid in self.processes(node, program) {
-                // It may have gone with its supervisor.
+                // The process may have exited with its supervisor.
                 let _ = kill_process(pid, Signal::KILL);
             }
         }
     }
 }
 
-/// These arguments of a control plane, with [`gogc`] for each component that they leave alone.
+/// Adds [`gogc`] to the arguments of a control plane, for each component that they do not configure.
 fn with_gogc(arguments: &str) -> String {
     let Some(percent) = gogc() else { return arguments.to_owned() };
     let components = ["api_server", "controller_manager", "scheduler"].into_iter();

@@ -1,4 +1,4 @@
-//! A directory with a configuration, directories that stand for hosts, and the binaries of etcd.
+//! A test environment with local hosts and the binaries of etcd.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub struct Local {
 }
 
 impl Local {
-    /// None: there are no binaries, and that is reported.
+    /// Creates the environment. If the binaries are unavailable, prints why and returns `None`.
     pub fn new(engine: Engine) -> Option<Self> {
         let programs = binaries("etcd", VERSION)?;
         let at = Self { hosts: LocalHosts::new(engine, 64), programs };
@@ -38,13 +38,13 @@ impl Local {
         Some(at)
     }
 
-    /// One of its own for each test process, below those of other tests.
+    /// Returns the address of a host. Each test process has its own addresses.
     pub fn address(&self, node: &str) -> String {
         let number = NODES.iter().zip(10..).find(|it| *it.0 == node).unwrap().1;
         self.number(number).to_string()
     }
 
-    /// A cluster of these members; `more` are arguments.
+    /// Configures a cluster of these members. `more` has further arguments of the resource.
     pub fn spec(&self, nodes: &[&str], more: &str) {
         let member = |it: &&str| self.element(it, self.address(it));
         let members: String = nodes.iter().map(member).collect();
@@ -54,7 +54,7 @@ impl Local {
         ));
     }
 
-    /// With more in the environment, and all that engine and provider log in `trace.log`.
+    /// Runs the engine with additional environment variables, and logs at level TRACE into `trace.log`. It must succeed.
     #[track_caller]
     pub fn run_with(&self, arguments: &[&str], environment: &[(&str, &Path)]) -> Run {
         let mut command = self.command(arguments);
@@ -63,46 +63,46 @@ impl Local {
         self.output(&arguments.join(" "), command).succeeds()
     }
 
-    /// The same for an apply whose outputs may change on their own.
+    /// Applies through [`Self::run_with`]. The next plan is not checked, because outputs may change on their own.
     #[track_caller]
     pub fn apply_with(&self, environment: &[(&str, &Path)]) -> Run {
         self.run_with(&["apply", "-auto-approve"], environment)
     }
 
-    /// A destroy that must fail.
+    /// Runs a destroy that must fail.
     #[track_caller]
     pub fn destroy_fails(&self) -> Run {
         self.run(&["destroy", "-auto-approve"]).fails()
     }
 
-    /// An import that must succeed.
+    /// Runs an import that must succeed.
     #[track_caller]
     pub fn import(&self, id: &str) -> Run {
         self.run(&["import", "ha_etcd_cluster.this", id]).succeeds()
     }
 
-    /// An import that must fail.
+    /// Runs an import that must fail.
     #[track_caller]
     pub fn import_fails(&self, id: &str) -> Run {
         self.run(&["import", "ha_etcd_cluster.this", id]).fails()
     }
 
-    /// Whether the engine imports by identity.
+    /// Returns true if the engine supports import by identity.
     pub fn knows_identity(&self) -> bool {
         self.engine.knows_identity()
     }
 
-    /// The identity in the state.
+    /// Returns the identity of the first resource in the state.
     pub fn identity(&self) -> Value {
         self.state()["resources"][0]["instances"][0]["identity"].clone()
     }
 
-    /// Whether the state has nothing.
+    /// Returns true if the state has no resources.
     pub fn is_empty(&self) -> bool {
         self.state()["resources"].as_array().is_none_or(Vec::is_empty)
     }
 
-    /// What etcdctl prints of a member, with the credentials of that member.
+    /// Runs `etcdctl` against a member with that member's credentials, and returns its output. It must succeed.
     #[track_caller]
     pub fn etcdctl(&self, node: &str, arguments: &[&str]) -> String {
         let output = self.ask(node, arguments);
@@ -110,7 +110,7 @@ impl Local {
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
-    /// Whether it commits what it is asked.
+    /// Returns true if the member passes `etcdctl endpoint health`.
     pub fn serves(&self, node: &str) -> bool {
         self.ask(node, &["endpoint", "health"]).status.success()
     }
@@ -119,7 +119,7 @@ impl Local {
         self.command_of(node, arguments).output().unwrap()
     }
 
-    /// etcdctl, asking this member.
+    /// Returns an `etcdctl` command for this member.
     pub fn command_of(&self, node: &str, arguments: &[&str]) -> Command {
         let keys = self.root(node).join("etc/etcd-prod");
         let mut command = Command::new(self.programs.join("etcdctl"));
@@ -132,15 +132,15 @@ impl Local {
         command
     }
 
-    /// Processes of a node whose binary has this name.
+    /// Returns the processes of a host whose binary's name begins with `program`.
     pub fn processes(&self, node: &str, program: &str) -> Vec<Pid> {
         let root = format!("{}/", self.root(node).display());
         let all = processes_of(&root).into_iter();
-        let is_it = |it: &(Pid, String)| {
-            let path = it.1.split(' ').next().unwrap_or_default();
+        let runs_program = |process: &(Pid, String)| {
+            let path = process.1.split(' ').next().unwrap_or_default();
             path.trim_end_matches('/').rsplit('/').next().is_some_and(|it| it.starts_with(program))
         };
-        all.filter(is_it).map(|(pid, _)| pid).collect()
+        all.filter(runs_program).map(|(pid, _)| pid).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! A directory with the provider that is shipped, and directories that stand for hosts.
+//! A working directory with the provider `ha`, and directories that act as hosts.
 
 use std::fmt::Display;
 use std::fs;
@@ -13,14 +13,14 @@ use crate::agents;
 use crate::directory::Directory;
 use crate::engine::Engine;
 
-/// All that runs there ends when this is dropped.
+/// A working directory with local hosts. Dropping it kills all processes of these hosts.
 pub struct LocalHosts {
     directory: Directory,
     network: u8,
 }
 
 impl LocalHosts {
-    /// `network` is one of 64, 128 and 192: of its own for each kind of test.
+    /// Creates the directory. `network` is 64, 128 or 192, and keeps the loopback addresses of the test suites apart.
     pub fn new(engine: Engine, network: u8) -> Self {
         let mut directory = Directory::with_ha(engine);
         let agents = agents::agents_in(directory.path("agents"), agents::agent());
@@ -29,18 +29,18 @@ impl LocalHosts {
         Self { directory, network }
     }
 
-    /// What stands for `/` on a host.
+    /// Returns the directory that acts as `/` of a host.
     pub fn root(&self, node: &str) -> PathBuf {
         self.path("hosts").join(node)
     }
 
-    /// The address with this last number, one of its own for each test process.
+    /// Returns the loopback address with this last octet. Each test process has its own addresses.
     pub fn number(&self, number: u8) -> IpAddr {
         let [.., high, low] = std::process::id().to_be_bytes();
         IpAddr::from([127, self.network | (high & 31), low, number])
     }
 
-    /// A member or node of its own, as an element of a map.
+    /// Returns the HCL of a local host as an element of `members` or `nodes`.
     pub fn element(&self, node: &str, address: impl Display) -> String {
         let root = self.root(node);
         format!(
@@ -49,7 +49,7 @@ impl LocalHosts {
         )
     }
 
-    /// The stored attributes of the first resource.
+    /// Returns the attributes of the first resource in the state.
     pub fn attributes(&self) -> Value {
         self.state()["resources"][0]["instances"][0]["attributes"].clone()
     }
@@ -68,13 +68,13 @@ impl Drop for LocalHosts {
         let hosts = format!("{}/", self.path("hosts").display());
         let named = processes_of(&hosts).into_iter().map(|it| it.0);
         for pid in named.chain(working_in(&hosts)).collect::<Vec<_>>() {
-            // It may have ended on its own.
+            // The process may have exited already.
             let _ = kill_process(pid, Signal::KILL);
         }
     }
 }
 
-/// Processes with this path in their command lines, in which `/ ` stands between two arguments.
+/// Returns the processes whose command line contains `path`, each with that line. Its arguments are separated by `/ `.
 pub fn processes_of(path: &str) -> Vec<(Pid, String)> {
     let line = |pid: Pid| {
         let line = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).ok()?;
@@ -84,7 +84,7 @@ pub fn processes_of(path: &str) -> Vec<(Pid, String)> {
     processes().filter_map(line).collect()
 }
 
-/// Processes in a directory that begins so: those of Nginx have command lines of their own.
+/// Returns the processes whose working directory is below `path`. This finds Nginx, which rewrites its command line.
 fn working_in(path: &str) -> impl Iterator<Item = Pid> {
     processes().filter(move |pid| {
         let directory = fs::read_link(format!("/proc/{}/cwd", pid.as_raw_nonzero()));

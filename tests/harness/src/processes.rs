@@ -1,4 +1,4 @@
-//! Processes from the outside: waiting for them, and finding those that they started.
+//! Helpers that wait for conditions and processes, and find child processes.
 
 use std::fs;
 use std::io::Read;
@@ -6,21 +6,21 @@ use std::process::{Child, Output};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// No wait is longer. Generous, for a machine that is busy with other tests.
+/// Default timeout of waits. It is generous, because other tests keep the machine busy.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// `GOGC` of this test run, for servers, which do not inherit it. `scripts/stage` explains it.
+/// Returns `GOGC` of this test run, to pass on to servers that do not inherit it. `scripts/stage` explains the setting.
 pub fn gogc() -> Option<String> {
     std::env::var("GOGC").ok()
 }
 
-/// Waits until `condition` gives an answer, with a bound.
+/// Polls until `condition` returns a value. Panics after the default timeout.
 #[track_caller]
 pub fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {
     until_within(LIMIT, what, condition)
 }
 
-/// The same, with a bound of its own.
+/// Polls until `condition` returns a value. Panics after `limit`.
 #[track_caller]
 pub fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Option<T>) -> T {
     let began = Instant::now();
@@ -30,14 +30,14 @@ pub fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Opti
             return answer;
         }
         assert!(began.elapsed() < limit, "{what}: not within {limit:?}");
-        // A condition that starts a process would take a whole core from what it waits for.
+        // Pause in proportion to the cost of the check. One that starts a process would otherwise occupy a whole core.
         thread::sleep(
             (4 * asked.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(400)),
         );
     }
 }
 
-/// A running engine whose output is read all the time.
+/// A running engine whose output is read continuously.
 pub struct Running {
     child: Child,
     readers: [thread::JoinHandle<Vec<u8>>; 2],
@@ -50,18 +50,18 @@ impl Running {
         Self { child, readers }
     }
 
-    /// Its process id.
+    /// Returns the process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits for its end, with a bound.
+    /// Waits for the process to exit. Kills it and panics after the default timeout.
     #[track_caller]
     pub fn end(self) -> Output {
         self.end_within(LIMIT)
     }
 
-    /// The same, with a bound of its own.
+    /// Waits for the process to exit. Kills it and panics after `limit`.
     #[track_caller]
     pub fn end_within(self, limit: Duration) -> Output {
         let Self { child, readers } = self;
@@ -71,7 +71,7 @@ impl Running {
     }
 }
 
-/// Waits for the end of a process, with a bound, after which it is killed.
+/// Waits for a process to exit. Kills it and panics after the default timeout.
 #[track_caller]
 pub fn ended(child: Child) -> std::process::ExitStatus {
     ended_within(LIMIT, child)
@@ -100,14 +100,14 @@ fn reader(mut pipe: impl Read + Send + 'static) -> thread::JoinHandle<Vec<u8>> {
     })
 }
 
-/// The processes that `parent` started and that still run.
+/// Returns the child processes of `parent`.
 pub fn children(parent: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").unwrap();
     let pids = entries.filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     pids.filter(|pid| status(*pid).is_some_and(|it| it.parent == parent)).collect()
 }
 
-/// Whether a process has ended; one that no process has waited for yet counts as ended.
+/// Returns true if a process has exited, even if it is still a zombie.
 pub fn is_gone(pid: u32) -> bool {
     status(pid).is_none_or(|it| it.is_zombie)
 }
@@ -137,7 +137,7 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,4 +1,4 @@
-//! A configuration where it is in the repository, as users get it. Nothing is written there.
+//! A configuration that is run in place in the repository, as users get it. Nothing is written to its directory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,18 +8,18 @@ use crate::directory::Directory;
 use crate::paths;
 use crate::run::Run;
 
-/// A directory of the repository. State and whatever an engine keeps are in another one.
+/// A configuration directory of the repository. The state and the engine's data are kept in a temporary directory.
 pub struct Published<'a> {
     on: &'a Directory,
     dir: &'a str,
-    /// Its input variables.
+    /// The input variables.
     pub variables: BTreeMap<&'a str, String>,
-    /// Of the key for a name server.
+    /// The TSIG secret for a name server.
     pub secret: Option<String>,
 }
 
 impl<'a> Published<'a> {
-    /// It is valid. Binaries come from the directory `programs`.
+    /// Installs the configuration's modules and asserts that it is valid. The provider takes binaries from the directory `programs`.
     pub fn new(on: &'a Directory, dir: &'a str, programs: &Path) -> Self {
         let variables = BTreeMap::from([("artifacts_directory", programs.display().to_string())]);
         let at = Self { on, dir, variables, secret: None };
@@ -44,7 +44,7 @@ impl<'a> Published<'a> {
         self.on.output(&format!("{verb} in {}", self.dir), self.command(verb, arguments))
     }
 
-    /// The same with the state, not started.
+    /// Returns the engine's command with the state.
     pub fn command_on_state(&self, verb: &str, arguments: &[&str]) -> Command {
         let state = format!("-state={}", self.on.path("terraform.tfstate").display());
         self.command(verb, &[&[state.as_str(), "-input=false"], arguments].concat())

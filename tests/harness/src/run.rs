@@ -1,4 +1,4 @@
-//! What an engine printed and how it ended.
+//! The result of an engine's run, with assertions on its output.
 
 use std::process::Output;
 
@@ -9,18 +9,18 @@ pub struct Run {
     /// The exit status; `None` if a signal has ended it.
     pub code: Option<i32>,
     stdout: Vec<u8>,
-    /// Everything it printed.
+    /// The command, followed by stderr and stdout.
     pub text: String,
-    /// The same without line breaks and frames, which depend on the width.
+    /// `text` without line breaks and frames, which depend on the terminal's width.
     flat: String,
 }
 
 impl Run {
-    /// `what` names the command in the output of a test.
+    /// Captures the output of a command. `what` names the command in failure messages.
     pub fn new(what: &str, output: &Output) -> Self {
         let [stdout, stderr] =
             [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-        // What went wrong comes first: reports of tests are cut.
+        // stderr comes first, because test reports truncate long output.
         let text = format!("{what}\n{stderr}\n{stdout}");
         let words = text.split_whitespace().filter(|it| !["│", "╷", "╵"].contains(it));
         let flat = words.collect::<Vec<_>>().join(" ");
@@ -34,14 +34,14 @@ impl Run {
         self
     }
 
-    /// Succeeds; after `plan -detailed-exitcode` that is: nothing would be changed.
+    /// Asserts the exit status 0, which after `plan -detailed-exitcode` means that the plan is empty.
     #[track_caller]
     pub fn plans_nothing(self) -> Self {
         assert_eq!(self.code, Some(0), "the plan is not empty:\n{}", self.text);
         self
     }
 
-    /// Fails with errors of its own: nothing crashed, and no bug was reported.
+    /// Asserts that the run failed with ordinary errors: the provider did not crash, and no bug was reported.
     #[track_caller]
     pub fn fails(self) -> Self {
         let run = self.fails_and_lives();
@@ -51,7 +51,7 @@ impl Run {
         run
     }
 
-    /// Fails, by whatever it is, and the process of the provider lives on.
+    /// Asserts that the run failed for any reason, and that the provider did not crash.
     #[track_caller]
     pub fn fails_and_lives(self) -> Self {
         assert_eq!(self.code, Some(1), "it did not fail:\n{}", self.text);
@@ -65,7 +65,7 @@ impl Run {
         self
     }
 
-    /// Whether it printed this, at any width.
+    /// Returns true if the output contains this text, wherever its lines were wrapped.
     pub fn has(&self, sentence: &str) -> bool {
         self.flat.contains(sentence)
     }
@@ -84,7 +84,7 @@ impl Run {
         self
     }
 
-    /// Its stdout, parsed.
+    /// Parses stdout as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.stdout).unwrap()
     }

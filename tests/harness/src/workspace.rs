@@ -14,7 +14,7 @@ use crate::engine::Engine;
 use crate::paths;
 use crate::run::Run;
 
-/// The provider of a workspace unless a test writes another.
+/// The default content of `provider.tf`.
 const PROVIDER: &str = r#"
 terraform {
   required_providers {
@@ -26,20 +26,20 @@ provider "probe" {
 }
 "#;
 
-/// A [`Directory`] of which the provider is one of the tests, by default the probe.
+/// A [`Directory`] with a provider installed from a file system mirror, by default the test provider `probe`.
 pub struct Workspace {
     directory: Directory,
 }
 
 impl Workspace {
-    /// A directory in which `init` was run, with the probe as its provider.
+    /// Creates a workspace with the provider `probe`, and runs `init`.
     pub fn new(engine: Engine) -> Self {
         let at = Self::serving(engine, "probe", PROVIDER);
         fs::create_dir(at.path("objects")).unwrap();
         at
     }
 
-    /// A directory in which `init` was run, with one of the providers of the tests.
+    /// Creates a workspace with the provider `name` and the provider block `provider`, and runs `init`.
     pub fn serving(engine: Engine, name: &str, provider: &str) -> Self {
         let at = Self { directory: Directory::new(engine) };
         let mirror = at.path("mirror");
@@ -60,7 +60,7 @@ impl Workspace {
         at
     }
 
-    /// A configuration of nothing but `probe_thing.a`, whose file is `a.json`.
+    /// Configures only `probe_thing.a`, whose object file is `a.json`.
     pub fn thing(&self, arguments: &str) {
         self.config(&thing("a", arguments));
     }
@@ -74,13 +74,13 @@ impl Workspace {
         command.spawn().unwrap_or_else(|err| self.engine.explain(&err))
     }
 
-    /// What an apply would do: the text of the plan, and the plan. It takes the place of the one of a directory.
+    /// Saves a plan, which must succeed. Shadows [`Directory::plan`].
     #[track_caller]
     pub fn plan(&self) -> Plan {
         self.plan_with(&[])
     }
 
-    /// A saved plan with further arguments, which must succeed.
+    /// Saves a plan with further arguments, which must succeed.
     #[track_caller]
     pub fn plan_with(&self, arguments: &[&str]) -> Plan {
         let run = self.run(&[&["plan", "-out=plan.out"], arguments].concat()).succeeds();
@@ -88,35 +88,35 @@ impl Workspace {
         Plan { run, json: shown.json() }
     }
 
-    /// The object that is really there.
+    /// Reads an object from its file, bypassing the provider.
     pub fn object(&self, name: &str) -> Option<Value> {
         let json = fs::read(self.object_path(name)).ok()?;
         Some(serde_json::from_slice(&json).unwrap())
     }
 
-    /// Writes an object as another party would.
+    /// Writes an object to its file, bypassing the provider.
     pub fn put_object(&self, object: &Value) {
         let name = object["name"].as_str().unwrap();
         fs::write(self.object_path(name), object.to_string()).unwrap();
     }
 
-    /// The file in which the test provider has an object.
+    /// Returns the file in which the test provider stores an object.
     pub fn object_path(&self, name: &str) -> PathBuf {
         self.path("objects").join(format!("{name}.json"))
     }
 
-    /// What the provider did; reads are left out, for there are many.
+    /// Returns the provider's log of operations, without the many reads.
     pub fn events(&self) -> Vec<String> {
         let log = fs::read_to_string(self.path("objects/events.log")).unwrap_or_default();
         log.lines().filter(|it| !it.starts_with("read ")).map(str::to_owned).collect()
     }
 
-    /// What is stored of `probe_thing.<name>`.
+    /// Returns the instance of `probe_thing.<name>` in the state.
     pub fn stored(&self, name: &str) -> Option<Value> {
         self.stored_of("probe_thing", name)
     }
 
-    /// The stored attributes of `probe_thing.a`.
+    /// Returns the attributes of `probe_thing.a` in the state.
     #[track_caller]
     pub fn attributes(&self) -> Value {
         self.stored("a").expect("probe_thing.a is in the state")["attributes"].clone()
@@ -137,20 +137,20 @@ impl DerefMut for Workspace {
     }
 }
 
-/// The block of a thing whose file has the name of its address.
+/// Returns the block of a `probe_thing` whose resource name and object name are both `name`.
 pub fn thing(name: &str, arguments: &str) -> String {
     format!("resource \"probe_thing\" \"{name}\" {{\n  name = \"{name}\"\n{arguments}\n}}\n")
 }
 
 /// A saved plan.
 pub struct Plan {
-    /// What the engine has printed.
+    /// The output of `plan`.
     pub run: Run,
     json: Value,
 }
 
 impl Plan {
-    /// What is planned for `probe_thing.<name>`.
+    /// Returns the planned change of `probe_thing.<name>`.
     #[track_caller]
     pub fn change(&self, name: &str) -> Value {
         let changes = self.json["resource_changes"].as_array().expect("the plan has changes");
@@ -160,7 +160,7 @@ impl Plan {
             .clone()
     }
 
-    /// `create`, `update`, `delete`, `no-op`, or two of them.
+    /// Returns the planned actions: `create`, `update`, `delete`, `no-op`, or two of them separated by a comma.
     #[track_caller]
     pub fn actions(&self, name: &str) -> String {
         let change = self.change(name);
@@ -169,7 +169,7 @@ impl Plan {
     }
 }
 
-/// A provider of the tests, or the one that is shipped, next to this test.
+/// Returns the path of a built test provider, or of the provider `ha`.
 fn example(name: &str) -> PathBuf {
     let directory = if name == "ha" { "." } else { "examples" };
     let path = paths::built().join(directory);
@@ -178,7 +178,7 @@ fn example(name: &str) -> PathBuf {
     path
 }
 
-/// The system and architecture as Go names them.
+/// Returns the operating system and architecture as Go names them, such as `linux_amd64`.
 pub fn platform() -> String {
     let architecture = match env::consts::ARCH {
         "x86_64" => "amd64",

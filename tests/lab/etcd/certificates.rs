@@ -1,4 +1,4 @@
-//! Certificates that no client accepts, put in the place of good ones.
+//! Invalid server certificates that replace the valid ones of etcd members.
 
 use std::fs;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-/// What is wrong with it.
+/// The defect of a certificate.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Wrong {
     Expired,
@@ -18,9 +18,9 @@ pub(crate) enum Wrong {
     OtherCa,
 }
 
-/// Spoils the certificate that a member shows to its clients. It reads it again with each connection.
+/// Replaces a member's server certificate with an invalid one. etcd reloads the file for each connection.
 pub(crate) fn spoil(on: &Cluster, host: usize, wrong: Wrong) {
-    // It would renew one that has expired before a plan sees it.
+    // The renewal service would replace an expired certificate before a plan sees it.
     on.lab.ssh(host, "systemctl stop renew-certificates-etcd-prod");
     let home = on.lab.hosts[host].root().join("etc/etcd-prod");
     let read = |name: &str| fs::read_to_string(home.join(name)).unwrap();
@@ -49,7 +49,7 @@ pub(crate) fn spoil(on: &Cluster, host: usize, wrong: Wrong) {
     fs::write(home.join("server.crt"), certificate.pem()).unwrap();
 }
 
-/// The day before today, as drift writes it.
+/// Returns yesterday's date in the format of drift lines.
 pub(crate) fn yesterday() -> String {
     (OffsetDateTime::now_utc() - Duration::days(1)).date().to_string()
 }

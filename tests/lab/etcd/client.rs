@@ -1,7 +1,7 @@
-//! A client that writes and reads all the time, as a busy API server does: over gRPC and TLS, on connections that it keeps.
+//! An etcd client that writes and reads continuously, like a busy API server: over gRPC and TLS, on persistent connections.
 //!
-//! Three of them start at different members. One that gets no answer continues with the next member and the next key, so
-//! every acknowledged write has a key of its own, and each must be there in the end.
+//! Three workers start at different members. A worker that gets no response continues with the next member and the next key, so every
+//! acknowledged write has its own key, and each key must exist at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,15 +17,15 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Without an answer for so long, another member is asked.
+/// The request timeout, after which a worker switches to another member.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(1);
-/// Between two writes of one client.
+/// The pause between two writes of one worker.
 const PAUSE: Duration = Duration::from_millis(10);
 const CLIENTS: usize = 3;
-/// What all keys begin with.
+/// The prefix of all keys.
 const PREFIX: &str = "written/";
 
-/// Writes until it is ended.
+/// A group of workers that write until they are stopped.
 pub(crate) struct Client {
     credentials: Credentials,
     addresses: Vec<IpAddr>,
@@ -36,27 +36,27 @@ pub(crate) struct Client {
 struct Shared {
     is_ended: bool,
     acknowledged: BTreeSet<String>,
-    /// Reads that did not have what was acknowledged before.
+    /// Keys whose acknowledged write was missing from the next read.
     stale: Vec<String>,
     last: [Instant; CLIENTS],
     longest: Duration,
     unanswered: usize,
 }
 
-/// Since the last lap. What of it is not asserted is reported.
+/// Statistics since the previous lap.
 #[derive(Debug)]
 #[expect(dead_code, reason = "the rest is shown by its debug output")]
 pub(crate) struct Lap {
-    /// The longest time in which one of the clients got no write acknowledged.
+    /// The longest time in which a worker had no write acknowledged.
     pub(crate) outage: Duration,
-    /// Acknowledged ones, since the beginning.
+    /// The number of acknowledged writes since the client started.
     pub(crate) writes: usize,
-    /// Attempts that got no answer or a refusal.
+    /// The number of writes that timed out or failed.
     pub(crate) unanswered: usize,
 }
 
 impl Client {
-    /// Speaks to the members on these hosts, with a certificate of its own.
+    /// Starts writing to the members on these hosts, with a new client certificate.
     pub(crate) fn start(on: &Cluster, hosts: &[usize]) -> Self {
         let credentials = credentials(on, hosts[0]);
         let addresses: Vec<_> =
@@ -87,7 +87,7 @@ impl Client {
         client
     }
 
-    /// What happened since the last call.
+    /// Returns the statistics since the previous call.
     pub(crate) fn lap(&self) -> Lap {
         let mut shared = self.shared.lock().unwrap();
         let now = Instant::now();
@@ -98,7 +98,7 @@ impl Client {
         Lap { outage, writes: shared.acknowledged.len(), unanswered }
     }
 
-    /// Writes nothing more.
+    /// Stops the workers.
     pub(crate) fn stop(&mut self) {
         self.shared.lock().unwrap().is_ended = true;
         for worker in self.workers.drain(..) {
@@ -106,13 +106,13 @@ impl Client {
         }
     }
 
-    /// Ends it; every write that was acknowledged is there. How many they were.
+    /// Stops the workers, asserts that no acknowledged write was lost and no read was stale, and returns the number of writes.
     pub(crate) fn end(mut self) -> usize {
         self.stop();
         let shared = self.shared.lock().unwrap();
-        let there = runtime().block_on(all(&self.credentials, &self.addresses));
+        let stored = runtime().block_on(read_all(&self.credentials, &self.addresses));
         let lost: Vec<_> =
-            shared.acknowledged.iter().filter(|it| !there.contains_key(*it)).collect();
+            shared.acknowledged.iter().filter(|it| !stored.contains_key(*it)).collect();
         assert!(lost.is_empty(), "{} acknowledged writes are lost: {lost:?}", lost.len());
         assert!(shared.stale.is_empty(), "stale reads: {:?}", shared.stale);
         shared.acknowledged.len()
@@ -123,7 +123,7 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// A certificate for a client, of the CA on that host.
+/// Issues a client certificate with the CA on this host.
 fn credentials(on: &Cluster, host: usize) -> Credentials {
     let keys = on.lab.hosts[host].root().join("etc/etcd-prod/ca");
     let read = |name: &str| fs::read_to_string(keys.join(name)).unwrap();
@@ -170,8 +170,8 @@ impl Worker {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             };
-            self.note(&key);
-            // What was acknowledged is seen by the next read.
+            self.record_write(&key);
+            // The next read must return the acknowledged write.
             let read = timeout(WAIT_LIMIT, client.get(key.as_str(), None)).await;
             if let Ok(Ok(read)) = read
                 && !read.kvs().iter().any(|it| it.value() == key.as_bytes())
@@ -183,7 +183,7 @@ impl Worker {
         }
     }
 
-    fn note(&self, key: &str) {
+    fn record_write(&self, key: &str) {
         let mut shared = self.shared.lock().unwrap();
         let now = Instant::now();
         shared.longest = shared.longest.max(now - shared.last[self.number]);
@@ -192,8 +192,8 @@ impl Worker {
     }
 }
 
-/// Everything that is there, as the first member that answers reports.
-async fn all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<String, Vec<u8>> {
+/// Reads all written keys from the first member that responds.
+async fn read_all(credentials: &Credentials, addresses: &[IpAddr]) -> BTreeMap<String, Vec<u8>> {
     for _ in 0..30 {
         for address in addresses {
             let asked = async {

@@ -1,19 +1,19 @@
-//! Providers that are killed after any of their steps: the next run comes to the same end, and no acknowledged write is lost.
+//! Tests that kill the provider after a step: the next apply reaches the same result, and no acknowledged write is lost.
 
 use harness::engine::Engine;
 use harness::lab::cluster::{ABC, Cluster, VERSIONS};
 
 use super::client::Client;
-use super::during::quota;
-use crate::during::{Kills, LIMIT, killed_after_steps};
+use super::running_apply::quota;
+use crate::running_apply::{Kills, LIMIT, killed_after_steps};
 
-/// Two steps of each operation: an early one, and one in the middle of it.
+/// Kills the provider after the first two steps of each operation.
 #[test]
 fn continues_after_killed_provider() {
     inject_faults(Engine::Terraform, |run| run < 2);
 }
 
-/// Every step of each operation, one run after the other. Minutes.
+/// Kills the provider after every step of each operation. Takes minutes.
 #[test]
 #[ignore = "run by `make soak`"]
 fn continues_after_kill_at_every_step() {
@@ -22,7 +22,7 @@ fn continues_after_kill_at_every_step() {
 
 fn inject_faults(engine: Engine, chosen: fn(usize) -> bool) {
     let Some(on) = Cluster::new(engine, 4) else { return };
-    let kills = Kills { chosen, limit: LIMIT, most: 60 };
+    let kills = Kills { chosen, limit: LIMIT, max_runs: 60 };
     let [_, now, next] = VERSIONS;
     let (less, renamed) = ([("a", 0), ("b", 1), ("d", 3)], [("a", 0), ("d", 3), ("z", 1)]);
     let more = [&ABC[..], &less[2..]].concat();

@@ -1,5 +1,5 @@
-//! The guide to disaster recovery, followed to the letter: its configuration and its commands, in its order, after what each
-//! section is for has happened.
+//! A test of the disaster recovery guide. It causes the failure of each section, then uses the guide's configuration and commands in
+//! order.
 
 use std::fs;
 use std::process::Command;
@@ -8,20 +8,20 @@ use harness::engine::Engine;
 use harness::lab::cluster::Cluster;
 
 const GUIDE: &str = include_str!("../../../docs/guides/disaster-recovery.md");
-/// What stands for a snapshot in it.
+/// The snapshot name in the guide's examples.
 const NAME: &str = "prod.nightly.20261129T020000Z";
 const ALL: [usize; 3] = [0, 1, 2];
 
 struct Reader {
     on: Cluster,
-    /// What comes next in the guide.
+    /// The unread part of the guide.
     rest: &'static str,
-    /// What is configured next to the cluster.
+    /// The configuration of the section "Before", which accompanies the cluster.
     before: String,
     cluster: String,
-    /// Of machines that were built again, as a user has to write them.
+    /// Entries of the variable `host_keys` for the rebuilt machines.
     host_keys: Vec<String>,
-    /// The snapshot that the words of the guide stand for, and the host that has it.
+    /// The real snapshot that replaces [`NAME`], and the host that stores it.
     snapshot: (String, usize),
 }
 
@@ -32,13 +32,13 @@ impl Reader {
         Self { on, rest: GUIDE, before, cluster, host_keys, snapshot }
     }
 
-    /// Continues to this heading.
+    /// Skips to this heading.
     fn section(&mut self, title: &str) {
         let at = self.rest.find(&format!("\n## {title}\n")).expect("the guide has the section");
         self.rest = &self.rest[at + 1..];
     }
 
-    /// The next block in this language, with what is here in the place of what stands for it.
+    /// Returns the next code block in this language, with the example names, paths and addresses replaced by those of the lab.
     fn block(&mut self, language: &str) -> String {
         let (_, rest) = self.rest.split_once(&format!("```{language}\n")).expect("a block");
         let (block, rest) = rest.split_once("```\n").unwrap();
@@ -46,7 +46,7 @@ impl Reader {
         let mut text = block.replace(NAME, &self.snapshot.0);
         text = text.replace("/safe/place", self.on.at.path("safe").to_str().unwrap());
         if language == "shell" {
-            // What is reported of the first host is meant of the one that has the snapshot.
+            // In commands, the guide's first host stands for the host that stores the snapshot.
             text = text.replace("10.0.0.11", self.on.lab.address(self.snapshot.1));
         }
         for host in ALL {
@@ -55,7 +55,7 @@ impl Reader {
         text
     }
 
-    /// Puts this in the place of the `restore` that is written. None: nothing is to be restored yet, and no host is lost.
+    /// Replaces the configuration's `restore` attribute. `None` writes the configuration without `restore` and `lost_hosts`.
     fn restore(&mut self, restore: Option<&str>) {
         let at = self.cluster.find("  restore = {").unwrap();
         let end = at + self.cluster[at..].find("\n  }\n").unwrap() + 5;
@@ -76,19 +76,19 @@ impl Reader {
         fs::write(self.on.at.path("terraform.tfvars"), keys).unwrap();
     }
 
-    /// Types in what the next block specifies, line by line. What it printed.
+    /// Runs the next shell block line by line and returns its output.
     fn follow(&mut self) -> String {
         let block = self.block("shell");
-        block.lines().map(|it| self.type_in(it)).collect()
+        block.lines().map(|it| self.run_line(it)).collect()
     }
 
-    fn type_in(&self, line: &str) -> String {
+    fn run_line(&self, line: &str) -> String {
         match line {
             "terraform plan" => return self.on.at.plan().run.text,
             "terraform apply" => return self.on.at.apply_until_clean().text,
             _ => {}
         }
-        // As `~/.ssh/config` of the user that has these hosts would report it.
+        // These options replace the user's `~/.ssh/config`.
         let options = format!(
             "-F none -o BatchMode=yes -o UserKnownHostsFile={} -i {}",
             self.on.lab.known_hosts().display(),
@@ -102,7 +102,7 @@ impl Reader {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// The newest snapshot on any host is the one that is meant.
+    /// Selects the newest snapshot on any host.
     fn find_snapshot(&mut self) {
         let observation = "ls /srv/etcd 2>/dev/null | grep 'db.zst$' || true";
         let names = |host| {
@@ -140,73 +140,74 @@ impl Reader {
 #[ignore = "minutes; `make soak` runs it"]
 fn follows_guide_to_disaster_recovery() {
     let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    // The guide has the block itself.
+    // The guide has its own `terraform` block.
     let provider = fs::read_to_string(on.at.path("provider.tf")).unwrap();
     let (_, provider) = provider.split_once("provider \"ha\"").unwrap();
     on.at.provider(&format!("provider \"ha\"{provider}"));
-    let mut it = Reader::new(on);
-    it.section("Two of three");
-    it.cluster = it.block("terraform");
-    it.rest = GUIDE;
-    it.section("Before");
-    let before = it.block("terraform");
-    let asked_for = |number: u32| {
+    let mut reader = Reader::new(on);
+    reader.section("Two of three");
+    reader.cluster = reader.block("terraform");
+    reader.rest = GUIDE;
+    reader.section("Before");
+    let before = reader.block("terraform");
+    let with_trigger = |number: u32| {
         let more =
             format!("retention = {{ last = 7, daily = 14 }}\n  triggers = {{ it = {number} }}");
         before.replace("retention = { last = 7, daily = 14 }", &more)
     };
-    it.before = before.clone();
-    fs::create_dir(it.on.at.path("safe")).unwrap();
-    it.restore(None);
-    it.on.at.apply_until_clean();
-    it.on.etcdctl(0, &["put", "fruit", "apple"]);
-    // What the schedule does at night.
-    it.before = asked_for(1);
-    it.restore(None);
-    it.on.at.apply_until_clean();
-    it.find_snapshot();
-    it.follow();
-    it.on.etcdctl(0, &["put", "later", "pear"]);
+    reader.before = before.clone();
+    fs::create_dir(reader.on.at.path("safe")).unwrap();
+    reader.restore(None);
+    reader.on.at.apply_until_clean();
+    reader.on.etcdctl(0, &["put", "fruit", "apple"]);
+    // A trigger stands in for the nightly schedule.
+    reader.before = with_trigger(1);
+    reader.restore(None);
+    reader.on.at.apply_until_clean();
+    reader.find_snapshot();
+    reader.follow();
+    reader.on.etcdctl(0, &["put", "later", "pear"]);
 
-    it.section("One disk, or one host");
-    it.on.lab.ssh(2, "systemctl stop etcd-prod; rm -r /var/lib/etcd/prod");
-    it.follow();
-    it.has("later", "pear");
+    reader.section("One disk, or one host");
+    reader.on.lab.ssh(2, "systemctl stop etcd-prod; rm -r /var/lib/etcd/prod");
+    reader.follow();
+    reader.has("later", "pear");
 
-    it.section("Two of three");
-    it.rebuild(&[1, 2]);
-    it.restore(None);
-    it.on.at.plan().run.prints("service on a has no quorum");
-    it.cluster = it.block("terraform");
-    it.configure(&it.cluster);
-    let shown = it.follow();
-    let key = it.host_keys[0].split(' ').nth(3).unwrap();
+    reader.section("Two of three");
+    reader.rebuild(&[1, 2]);
+    reader.restore(None);
+    reader.on.at.plan().run.prints("service on a has no quorum");
+    reader.cluster = reader.block("terraform");
+    reader.configure(&reader.cluster);
+    let shown = reader.follow();
+    let key = reader.host_keys[0].split(' ').nth(3).unwrap();
     assert!(shown.contains(key.trim_end_matches('"')), "{shown}");
-    let printed = it.follow();
-    assert!(printed.contains("prove the data of a member that is left"), "{printed}");
-    it.has("later", "pear");
+    let printed = reader.follow();
+    assert!(printed.contains("verify the data of a member that is left"), "{printed}");
+    reader.has("later", "pear");
 
-    it.section("All hosts");
-    it.rebuild(&ALL);
-    it.follow();
-    let restore = it.block("hcl");
-    it.restore(Some(&restore));
-    it.follow();
-    it.has("fruit", "apple");
-    it.has("later", "");
+    reader.section("All hosts");
+    reader.rebuild(&ALL);
+    reader.follow();
+    let restore = reader.block("hcl");
+    reader.restore(Some(&restore));
+    reader.follow();
+    reader.has("fruit", "apple");
+    reader.has("later", "");
 
-    it.section("Something was deleted");
-    it.before = asked_for(2);
-    it.configure(&it.cluster);
-    it.on.at.apply_until_clean();
-    it.find_snapshot();
-    it.on.etcdctl(0, &["del", "fruit"]);
-    let restore = it.block("hcl");
-    it.restore(Some(&restore));
-    it.follow();
-    it.has("fruit", "apple");
-    let open = it.cluster.replace("  lost_hosts", "  deletion_protection = false\n  lost_hosts");
-    it.configure(&open);
-    it.on.at.apply_until_clean();
-    it.on.at.destroy();
+    reader.section("Something was deleted");
+    reader.before = with_trigger(2);
+    reader.configure(&reader.cluster);
+    reader.on.at.apply_until_clean();
+    reader.find_snapshot();
+    reader.on.etcdctl(0, &["del", "fruit"]);
+    let restore = reader.block("hcl");
+    reader.restore(Some(&restore));
+    reader.follow();
+    reader.has("fruit", "apple");
+    let open =
+        reader.cluster.replace("  lost_hosts", "  deletion_protection = false\n  lost_hosts");
+    reader.configure(&open);
+    reader.on.at.apply_until_clean();
+    reader.on.at.destroy();
 }

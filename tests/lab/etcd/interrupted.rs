@@ -1,4 +1,4 @@
-//! Runs that are interrupted, killed, cut off and held up, and those that come after them.
+//! Tests of applies that are interrupted, killed, disconnected or stalled, and of the applies that follow them.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -12,8 +12,8 @@ use harness::processes::until_within;
 use harness::run::Run;
 
 use super::client::Client;
-use super::during::{during_a_roll, quota};
-use crate::during::{
+use super::running_apply::{during_a_roll, quota};
+use crate::running_apply::{
     Interruption, LIMIT, converges, during, interrupt, interrupt_twice, kill_engine, kill_provider,
 };
 
@@ -23,16 +23,16 @@ const ALL: [usize; 3] = [0, 1, 2];
 fn continues_interrupted_run() {
     let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
     keeps_unsuitable_hosts_unchanged(&on);
-    // A creation leaves no state: one with a fault in it would be replaced, and that would end the cluster.
+    // An interrupted create must leave no state: Terraform would replace a tainted resource, which would destroy the cluster.
     let interruptions: [(&str, Interruption); 3] = [
         ("take ownership", interrupt),
         ("install etcd", interrupt_twice),
-        ("start the first", kill_engine),
+        ("start the initial members", kill_engine),
     ];
-    for (words, transport) in interruptions {
+    for (words, interruption) in interruptions {
         on.spec(VERSION, &ABC, &quota(0));
         let running = during(&on.at, words);
-        transport(&running);
+        interruption(&running);
         assert!(!running.end_within(LIMIT).status.success(), "{words}");
         assert!(!is_in_state(&on), "{words}");
     }
@@ -46,16 +46,16 @@ fn continues_interrupted_run() {
         ("an engine killed", kill_engine),
         ("a provider killed", kill_provider),
     ];
-    for (number, (what, transport)) in interruptions.into_iter().enumerate() {
+    for (number, (what, interruption)) in interruptions.into_iter().enumerate() {
         let running = during_a_roll(&on, number + 1);
-        transport(&running);
+        interruption(&running);
         let ended = Run::new(what, &running.end_within(LIMIT));
         assert!(!ended.has("tainted"), "{what}: {}", ended.text);
         if what == "interrupted" {
-            ended.fails().prints("it was stopped after this step: restart etcd on");
+            ended.fails().prints("the run was cancelled after this step: restart etcd on");
         }
-        // A member that was being restarted becomes ready automatically.
-        serve_by_themselves(&on);
+        // A member whose restart was interrupted becomes ready without an apply.
+        wait_until_healthy(&on);
         on.at.plan().run.prints("restart etcd on");
         on.at.apply_until_clean().never_prints("tainted");
         eprintln!("{what}: {:?}", client.lap());
@@ -64,16 +64,17 @@ fn continues_interrupted_run() {
     on.at.destroy();
 }
 
-/// Each is reported before anything is changed anywhere.
+/// Asserts that the preflight checks report each unsuitable host before any host is changed.
 fn keeps_unsuitable_hosts_unchanged(on: &Cluster) {
     on.spec(VERSION, &ABC, &quota(0));
     on.lab.ssh(1, "systemd-run --quiet --unit=taken systemd-socket-activate -l 2380 true");
     on.lab.small_disk(2, "/var/lib/etcd", 64);
     on.at
         .apply_fails()
-        .prints("b cannot be used: something listens on port 2380 of")
+        .prints("b cannot be used: port 2380 of")
+        .prints("is already in use")
         .prints("c cannot be used: /var/lib/etcd/prod has")
-        .prints("and 268435456 are needed")
+        .prints("but 268435456 are needed")
         .prints("Nothing was changed.");
     for host in ALL {
         on.lab.ssh(host, "test ! -e /etc/etcd-prod && test ! -e /usr/local/lib/ha/etcd");
@@ -100,7 +101,7 @@ fn survives_lost_connections() {
     on.at.apply_until_clean();
     let client = Client::start(&on, &ALL);
 
-    // The last to be reached: its member serves all the time, and no host signs off.
+    // The provider's connection to c drops silently, while the member on c keeps serving.
     let running = during_a_roll(&on, 1);
     on.lab.block(End::Here, End::Host(2));
     on.lab.block(End::Host(2), End::Here);
@@ -110,23 +111,23 @@ fn survives_lost_connections() {
     eprintln!("a connection lost silently: {:?}", client.lap());
 
     let running = during_a_roll(&on, 2);
-    // Its own connection goes with the others.
+    // This also kills the test's own session, so the exit status is ignored.
     on.lab.ssh_as("root", 2, "pkill -KILL -f '^sshd: root'");
     converges(&on.at, running);
     eprintln!("a connection closed: {:?}", client.lap());
 
-    // A host stalls, and meanwhile another party applies.
+    // A host stalls while a second apply starts.
     let running = during_a_roll(&on, 3);
     on.lab.freeze(2);
     let began = Instant::now();
-    let turned_away = apply_in_other_directory(&on).fails();
-    turned_away.prints("another run is at work").prints("holds it (run ");
+    let refused = apply_in_other_directory(&on).fails();
+    refused.prints("another run holds the lock").prints("the lock is held by ").prints(" (run ");
     thread::sleep(Duration::from_secs(17).saturating_sub(began.elapsed()));
     on.lab.thaw(2);
     converges(&on.at, running);
     eprintln!("a host frozen: {:?}", client.lap());
 
-    // Packets get lost on all ways.
+    // Every host loses some of its outgoing packets.
     for host in ALL {
         on.lab.lose(5, End::Host(host), End::Anyone);
     }
@@ -135,11 +136,11 @@ fn survives_lost_connections() {
     on.lab.heal();
     eprintln!("packets lost: {:?}", client.lap());
 
-    // Down and up again in the middle.
+    // A host reboots during the apply.
     let running = during_a_roll(&on, 5);
     on.lab.reboot(1);
     Run::new("apply", &running.end_within(LIMIT)).succeeds();
-    serve_by_themselves(&on);
+    wait_until_healthy(&on);
     on.at.plan_is_empty();
     eprintln!("a host rebooted: {:?}", client.lap());
     eprintln!("{} writes", client.end());
@@ -150,24 +151,24 @@ fn survives_lost_connections() {
     for host in ALL {
         on.lab.start(host);
     }
-    serve_by_themselves(&on);
+    wait_until_healthy(&on);
     on.at.plan_is_empty();
     on.at.destroy();
 }
 
 /// Applies from another directory, with a copy of the state.
 fn apply_in_other_directory(on: &Cluster) -> Run {
-    let other_address = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for file in ["main.tf", "provider.tf", "terraform.tfstate", ".terraform.lock.hcl"] {
-        fs::copy(on.at.path(file), other_address.path().join(file)).unwrap();
+        fs::copy(on.at.path(file), directory.path().join(file)).unwrap();
     }
-    symlink(on.at.path(".terraform"), other_address.path().join(".terraform")).unwrap();
+    symlink(on.at.path(".terraform"), directory.path().join(".terraform")).unwrap();
     let mut apply = on.at.command(&["apply", "-auto-approve"]);
-    Run::new("the other apply", &apply.current_dir(other_address.path()).output().unwrap())
+    Run::new("the other apply", &apply.current_dir(directory.path()).output().unwrap())
 }
 
-/// Nothing but systemd starts them.
-fn serve_by_themselves(on: &Cluster) {
+/// Waits until all members are healthy, without an apply.
+fn wait_until_healthy(on: &Cluster) {
     until_within(Duration::from_secs(90), "all members", || {
         ALL.iter().all(|it| on.try_etcdctl(*it, &["endpoint", "health"]).is_ok()).then_some(())
     });

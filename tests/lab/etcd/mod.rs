@@ -1,15 +1,15 @@
-//! etcd clusters on real hosts, through real engines: what no local host can show, for it has no systemd, no other
-//! machine, and no network that breaks. Most scenarios have a client that writes all the time.
+//! Tests of etcd clusters on real hosts, through Terraform and OpenTofu. They cover what local hosts lack: systemd, separate machines
+//! and network faults. Most scenarios run a client that writes continuously.
 
 mod certificates;
 pub(crate) mod client;
-mod during;
+mod running_apply;
 
 mod fault_injection;
 mod guide;
 mod interrupted;
-mod life;
+mod lifecycle;
+mod member_failures;
 mod restores;
 mod secrets;
-mod suffering;
 mod upgrade;

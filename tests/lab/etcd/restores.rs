@@ -1,4 +1,4 @@
-//! Data that is brought back on real hosts: some are rebuilt, some lose their power, and the run that works on it is ended.
+//! Tests of restores on real hosts, with rebuilt hosts, power losses and interrupted applies.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
@@ -8,11 +8,11 @@ use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written};
 use harness::processes::until_within;
 use harness::run::Run;
 
-use crate::during::{Kills, LIMIT, during, interrupt, kill_provider, killed_after_steps};
+use crate::running_apply::{Kills, LIMIT, during, interrupt, kill_provider, killed_after_steps};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// A backup that is taken when it is asked for.
+/// Returns a backup resource that takes a snapshot whenever `number` changes.
 fn backup(number: u32) -> String {
     format!(
         "resource \"ha_etcd_backup\" \"this\" {{\n  name = \"x\"\n  cluster = ha_etcd_cluster.this.access\n  \
@@ -25,12 +25,12 @@ fn restore(generation: u32, more: &str) -> String {
     format!("restore = {{ generation = {generation}, {more} }}")
 }
 
-/// Over what is there.
-fn of_backup(generation: u32) -> String {
+/// Returns a `restore` attribute that replaces the current data with the newest snapshot.
+fn restore_from_backup(generation: u32) -> String {
     restore(generation, "directory = \"/srv/etcd\", discard_current_data = true")
 }
 
-/// The machines that are there now, whatever keys they have; `number` of snapshots that were asked for.
+/// Configures the cluster with the machines' current host keys, and a backup with the trigger `number`.
 fn spec(on: &Cluster, number: u32, more: &str) {
     let keys = ALL.map(|it| on.host_key(it));
     let member = |(it, of_host): (&(&'static str, usize), _)| Written {
@@ -46,9 +46,9 @@ fn spec(on: &Cluster, number: u32, more: &str) {
     on.at.config(&(cluster + &backup(number)));
 }
 
-/// Each member has this under the key, and the three of them are the cluster.
+/// Asserts that the cluster has three members, and that each has this value.
 #[track_caller]
-fn hold(on: &Cluster, key: &str, value: &str) {
+fn assert_value(on: &Cluster, key: &str, value: &str) {
     for host in ALL {
         assert_eq!(on.etcdctl(host, &["get", key, "--print-value-only"]), value, "h{host}");
     }
@@ -62,27 +62,29 @@ fn restores_despite_interruptions() {
     on.at.apply_until_clean();
     on.etcdctl(0, &["put", "fruit", "apple"]);
 
-    // Two of three are other machines now: what the third has is all there is.
+    // Two of three machines are rebuilt, so only the third has data.
     for host in [1, 2] {
         on.lab.cut_power(host);
         on.lab.rebuild(host);
     }
-    // Nothing can rename or remove it.
+    // A mount point cannot be renamed or removed.
     on.lab.small_disk(1, "/var/lib/etcd/prod", 1024);
     spec(&on, 0, &restore(1, "from = \"survivor\""));
     on.at.apply_until_clean();
-    hold(&on, "fruit", "apple");
+    assert_value(&on, "fruit", "apple");
     an_old_member_is_not_let_in(&on, 0);
 
     spec(&on, 1, &restore(1, "from = \"survivor\""));
     on.at.apply_until_clean();
     on.etcdctl(0, &["put", "fruit", "pear"]);
-    spec(&on, 1, &of_backup(2));
+    spec(&on, 1, &restore_from_backup(2));
     let running = during(&on.at, "stop etcd on");
     interrupt(&running);
     let ended = Run::new("interrupted", &running.end_within(LIMIT)).fails();
-    ended.prints("it was stopped after this step: stop etcd on a, b, c").never_prints("tainted");
-    // No member starts with its host.
+    ended
+        .prints("the run was cancelled after this step: stop etcd on a, b, c")
+        .never_prints("tainted");
+    // During a restore, etcd must not start at boot.
     on.lab.cut_power(2);
     on.lab.start(2);
     for host in ALL {
@@ -94,19 +96,19 @@ fn restores_despite_interruptions() {
     let running = during(&on.at, "switch to the restored data");
     kill_provider(&running);
     assert!(!running.end_within(LIMIT).status.success());
-    // From here on there is no way back.
+    // After the switch, the restore must be finished.
     spec(&on, 1, "");
-    on.at.apply_fails().prints("a restore of generation 2 was begun and is not at its end");
-    spec(&on, 1, &of_backup(2));
-    let running = during(&on.at, "with that data");
+    on.at.apply_fails().prints("the restore of generation 2 was interrupted and must be finished");
+    spec(&on, 1, &restore_from_backup(2));
+    let running = during(&on.at, "with the restored data");
     kill_provider(&running);
     assert!(!running.end_within(LIMIT).status.success());
     on.at.apply_until_clean().never_prints("tainted");
-    hold(&on, "fruit", "apple");
+    assert_value(&on, "fruit", "apple");
     on.at.destroy();
 }
 
-/// What was there before the restore is started once more, in the place of what is there now.
+/// Starts a member with its data from before the restore, and asserts that the cluster rejects it.
 fn an_old_member_is_not_let_in(on: &Cluster, host: usize) {
     let since = SystemTime::now();
     let data = "/var/lib/etcd/prod";
@@ -125,10 +127,10 @@ fn an_old_member_is_not_let_in(on: &Cluster, host: usize) {
     on.lab
         .ssh(host, &format!("{stop}; mv {data} /var/lib/etcd/old && mv /var/lib/etcd/new {data}"));
     on.lab.ssh(host, "systemctl start etcd-prod");
-    hold(on, "without", "it");
+    assert_value(on, "without", "it");
 }
 
-/// One loses its power when all are stopped, and stays without: everything waits for it.
+/// A host loses power at each phase of a restore. The restore continues only once the host is back.
 #[test]
 #[ignore = "an apply waits for the host as long as one may boot; `make soak` runs it"]
 fn continues_restore_with_returned_host() {
@@ -139,39 +141,43 @@ fn continues_restore_with_returned_host() {
     spec(&on, 1, "");
     on.at.apply_until_clean();
     on.etcdctl(0, &["put", "fruit", "pear"]);
-    for (number, words) in (1..).zip(["restore the snapshot", "stop etcd on", "with that data"]) {
-        spec(&on, 1, &of_backup(number));
+    for (number, words) in
+        (1..).zip(["restore the snapshot", "stop etcd on", "with the restored data"])
+    {
+        spec(&on, 1, &restore_from_backup(number));
         let running = during(&on.at, words);
         on.lab.cut_power(1);
         let ended = Run::new(words, &running.end_within(LIMIT)).fails();
         ended.never_prints("tainted");
-        on.at.apply_fails().prints("b cannot be reached, and every member is restored");
+        on.at
+            .apply_fails()
+            .prints("b cannot be reached, and every member must receive the restored data");
         on.lab.start(1);
         on.at.apply_until_clean();
-        hold(&on, "fruit", "apple");
+        assert_value(&on, "fruit", "apple");
         on.etcdctl(0, &["put", "fruit", "pear"]);
     }
     on.at.destroy();
 }
 
-/// Every step is the last of a provider.
+/// Kills the provider after every step of a restore.
 #[test]
 #[ignore = "run by `make soak`"]
 fn survives_killed_providers() {
     let Some(on) = Cluster::new(Engine::Terraform, 3) else { return };
-    let kills = Kills { chosen: |_| true, limit: LIMIT, most: 60 };
+    let kills = Kills { chosen: |_| true, limit: LIMIT, max_runs: 60 };
     spec(&on, 0, "");
     on.at.apply_until_clean();
     on.etcdctl(0, &["put", "fruit", "apple"]);
     spec(&on, 1, "");
     on.at.apply_until_clean();
     on.etcdctl(0, &["put", "fruit", "pear"]);
-    spec(&on, 1, &of_backup(1));
+    spec(&on, 1, &restore_from_backup(1));
     let killed = killed_after_steps(&on.at, &[], &kills);
     eprintln!("over what was there: {killed} killed");
     assert!(8 <= killed, "{killed}");
     on.at.plan_is_empty();
-    hold(&on, "fruit", "apple");
+    assert_value(&on, "fruit", "apple");
 
     for host in [0, 1] {
         on.lab.cut_power(host);
@@ -182,6 +188,6 @@ fn survives_killed_providers() {
     eprintln!("two of three: {killed} killed");
     assert!(8 <= killed, "{killed}");
     on.at.plan_is_empty();
-    hold(&on, "fruit", "apple");
+    assert_value(&on, "fruit", "apple");
     on.at.destroy();
 }

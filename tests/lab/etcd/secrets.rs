@@ -1,4 +1,4 @@
-//! The keys of a cluster are on its hosts, in their place, and nowhere else; after its end they are nowhere.
+//! A test that an etcd cluster's private keys exist only in their directory on its hosts, and nowhere after a destroy.
 
 use std::fs;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ fn leaks_no_keys() {
     on.at.apply_until_clean();
 
     let secrets = secrets(&on, &[0, 1, 2]);
-    // The CA and two leaves, at least two lines of each.
+    // The CA key and two leaf keys for each host, with at least two lines each.
     assert!(2 * 7 < secrets.len());
     let (observations, shown) = thread::scope(|scope| {
         let life = scope.spawn(|| {
@@ -41,7 +41,7 @@ fn leaks_no_keys() {
         life.join().unwrap();
         seen
     });
-    assert!(50 < observations, "only {observations} looks at the processes");
+    assert!(50 < observations, "only {observations} scans of the processes");
     assert_eq!(shown, [""; 0]);
 
     for host in 0..4 {
@@ -64,7 +64,7 @@ fn leaks_no_keys() {
     }
 }
 
-/// The lines of all private keys on these hosts, and the password.
+/// Returns the lines of all private keys on these hosts, and the sudo password.
 fn secrets(on: &Cluster, hosts: &[usize]) -> Vec<String> {
     let keys = ["ca/ca.key", "server.key", "peer.key"];
     let of = |host: &usize| {
@@ -72,20 +72,20 @@ fn secrets(on: &Cluster, hosts: &[usize]) -> Vec<String> {
         keys.map(|it| fs::read_to_string(home.join(it)).unwrap())
     };
     let text: String = hosts.iter().flat_map(of).collect();
-    // The first line of every key contains its kind.
+    // The first line only encodes the key type.
     let lines = text
         .lines()
         .filter(|it| !it.starts_with("-----") && !it.starts_with("MIGHAgEAMBMGByqGSM49"));
     let mut all: Vec<_> = lines.map(str::to_owned).collect();
     all.sort();
     all.dedup();
-    // What is short could be anywhere.
+    // A short line could match by chance.
     all.retain(|it| 20 < it.len());
     all.push(PASSWORD.to_owned());
     all
 }
 
-/// Neither where the engine works, nor in what a host holds in memory, nor in its journals.
+/// Asserts that no secret is in the working directory, the plan file, or a host's temporary file systems or journals.
 fn nowhere_else(on: &Cluster, secrets: &[String]) {
     assert_eq!(holders(&on.at.path(""), secrets), [""; 0]);
     let plan = std::process::Command::new("unzip").arg("-p").arg(on.at.path("plan.out")).output();

@@ -1,4 +1,4 @@
-//! From one minor to the next, and what keeps the old one running.
+//! Tests of etcd minor upgrades, and of the checks that block an upgrade.
 
 use std::fs;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use harness::engine::Engine;
 use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSIONS};
 
 use super::client::Client;
-use super::life::planned;
+use super::lifecycle::planned;
 
 #[test]
 fn upgrades_every_minor_with_opentofu() {
@@ -19,26 +19,30 @@ fn upgrades_every_minor_with_opentofu() {
     let client = Client::start(&on, &all);
 
     on.spec(third, &ABC, UNPROTECTED);
-    on.at.plan_fails().prints("version");
+    on.at.plan_fails().prints("an upgrade cannot skip a minor version");
     on.spec(second, &ABC, UNPROTECTED);
-    on.at.plan().run.prints("keep a verified snapshot of").prints("restart etcd on a with 3.6");
+    on.at
+        .plan()
+        .run
+        .prints("save a verified snapshot on")
+        .prints("restart etcd on a: upgrade to 3.6");
     planned(&on, &client, &all, "an upgrade to 3.6");
     on.spec(first, &ABC, UNPROTECTED);
-    on.at.plan_fails().prints("version");
+    on.at.plan_fails().prints("cannot be downgraded to");
 
-    // What arrives is not what was published: nothing of it is ever run.
+    // An archive that differs from the published one must never be installed.
     on.spec(third, &ABC, UNPROTECTED);
     let before = all.map(|it| on.pid(it));
     let spoiled = Spoiled::new(&on, third);
     for (spoil, printed) in [
-        (Spoiled::flip as fn(&Spoiled), "is not what was expected, and was not installed"),
-        (Spoiled::truncate, "is not what was expected, and was not installed"),
+        (Spoiled::flip as fn(&Spoiled), "failed checksum verification and was not installed"),
+        (Spoiled::truncate, "failed checksum verification and was not installed"),
         (Spoiled::remove, "cannot be read"),
     ] {
         spoil(&spoiled);
         on.at
             .apply_fails()
-            .prints(&format!("cannot install etcd {third} on a, b, c"))
+            .prints(&format!("the step \"install etcd {third} on a, b, c\" failed"))
             .prints(printed);
         assert_eq!(all.map(|it| on.pid(it)), before);
         for host in all {
@@ -56,18 +60,18 @@ fn upgrades_every_minor_with_opentofu() {
     on.at.destroy();
 }
 
-/// The archive of a version in the directory of the provider.
+/// A release archive in the provider's artifacts directory, which the test corrupts.
 struct Spoiled {
     file: std::path::PathBuf,
-    honest: std::path::PathBuf,
+    original: std::path::PathBuf,
 }
 
 impl Spoiled {
     fn new(on: &Cluster, version: &str) -> Self {
         let all = fs::read_dir(on.artifacts()).unwrap().map(|it| it.unwrap().path());
-        let is_it = |it: &std::path::PathBuf| it.display().to_string().contains(version);
-        let file = all.into_iter().find(is_it).unwrap();
-        Self { honest: fs::read_link(&file).unwrap(), file }
+        let has_version = |it: &std::path::PathBuf| it.display().to_string().contains(version);
+        let file = all.into_iter().find(has_version).unwrap();
+        Self { original: fs::read_link(&file).unwrap(), file }
     }
 
     fn write(&self, content: &[u8]) {
@@ -76,14 +80,14 @@ impl Spoiled {
     }
 
     fn flip(&self) {
-        let mut content = fs::read(&self.honest).unwrap();
+        let mut content = fs::read(&self.original).unwrap();
         let middle = content.len() / 2;
         content[middle] ^= 1;
         self.write(&content);
     }
 
     fn truncate(&self) {
-        let content = fs::read(&self.honest).unwrap();
+        let content = fs::read(&self.original).unwrap();
         self.write(&content[..content.len() / 2]);
     }
 
@@ -92,6 +96,6 @@ impl Spoiled {
     }
 
     fn restore(&self) {
-        std::os::unix::fs::symlink(&self.honest, &self.file).unwrap();
+        std::os::unix::fs::symlink(&self.original, &self.file).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! The failures that every service can have, and a host that is off.
+//! Failures that any service can have, and the power loss of a host.
 
 use super::{Cell, Cluster, number};
 
@@ -6,14 +6,14 @@ use super::{Cell, Cluster, number};
 pub(super) const UNDO: &str = "nft delete table inet fault; rm -f /run/systemd/system/*.d/fault.conf; \
     mv /usr/sbin/runc.gone /usr/sbin/runc; systemctl daemon-reload";
 
-/// A service on the host where it is broken.
+/// A service and the host on which the test breaks it.
 #[derive(Clone, Copy)]
 struct Service {
     host: &'static str,
     /// The name of the unit, without `.service`.
     unit: &'static str,
-    /// The packets that the host drops to cut the service off, with `$a` and `$vip` for addresses, and the warning of the plan
-    /// then. `None` where another function cuts it off, or where it has no dependency.
+    /// An nftables match for the packets to drop, with `$a` and `$vip` for addresses, and the expected warning. `None` if another
+    /// function cuts the service off, or if it has no dependency.
     cut: Option<(&'static str, &'static str)>,
 }
 
@@ -65,7 +65,7 @@ const SERVICES: [Service; 13] = [
         unit: "backend-checks-second",
         cut: Some((
             "ip daddr $a tcp dport 6443",
-            "nginx-second.service on w cannot reach the backend a",
+            "nginx-second.service on w cannot reach backend a",
         )),
     },
     Service { host: "b", unit: "keepalived-prod", cut: None },
@@ -92,7 +92,7 @@ const SERVICES: [Service; 13] = [
         unit: "kubelet",
         cut: Some((
             "ip daddr $vip tcp dport 6443",
-            "kubelet.service on w cannot reach the endpoint of the API",
+            "kubelet.service on w cannot reach the Kubernetes API endpoint",
         )),
     },
     Service { host: "w", unit: "containerd", cut: None },
@@ -162,7 +162,7 @@ impl Service {
         let directory = format!("/run/systemd/system/{unit}.service.d");
         let hide = format!("[Service]\nInaccessiblePaths=$(readlink /proc/{}/exe)", pid.trim());
         cluster.ssh(host, &format!("mkdir -p {directory} && echo \"{hide}\" >{directory}/fault.conf && systemctl daemon-reload"));
-        // It may fail, or wait for a start that never succeeds.
+        // A blocking start could fail or wait forever.
         cluster.ssh(host, &format!("systemctl stop {unit} && systemctl start --no-block {unit}"));
 
         // systemd searches for containerd by its name.
@@ -180,7 +180,7 @@ impl Service {
         drop_packets(cluster, self.host, &packets.replace("$a", a).replace("$vip", &vip));
         cluster
             .comes_to_report(warning)
-            .prints("Check that the other side runs, then the firewalls");
+            .prints("Check that the target is running, then check the firewalls");
         cluster.ssh(self.host, UNDO);
         cluster.becomes_clean();
     }
@@ -191,7 +191,7 @@ fn drop_packets(cluster: &Cluster<'_>, host: &str, packets: &str) {
     cluster.ssh(host, &format!("nft 'table inet fault {{ {chain}; }}'"));
 }
 
-/// Only the node that holds the virtual IP sends anything, and that may be either.
+/// Blocks VRRP on both nodes: only the holder of the virtual IP advertises, and either node may be the holder.
 fn block_vrrp(cluster: &Cluster<'_>) {
     for host in ["b", "w"] {
         drop_packets(cluster, host, "ip protocol 112");
@@ -204,7 +204,7 @@ fn block_vrrp(cluster: &Cluster<'_>) {
     cluster.becomes_clean();
 }
 
-/// The unit of the kubelet starts containerd, so this is no failure, and the plan has nothing to report.
+/// Asserts that the plan stays empty: the kubelet's unit starts containerd, so a disabled containerd is no failure.
 fn disable_containerd(cluster: &Cluster<'_>) {
     cluster.ssh("w", "systemctl disable containerd");
     cluster.plan().plans_nothing();
@@ -221,7 +221,7 @@ fn remove_runc(cluster: &Cluster<'_>) {
     cluster.becomes_clean();
 }
 
-/// The host has a member of etcd and an API server.
+/// Powers off a host with an etcd member and an API server.
 fn cut_power(cluster: &Cluster<'_>) {
     cluster.on.lab().cut_power(number("a"));
     let plan = cluster.reports("etcd cluster \"prod\": a ");

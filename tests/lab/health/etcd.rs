@@ -78,7 +78,7 @@ fn rebuilds(cluster: &Cluster<'_>, damage: &str) {
     restore_disk(cluster);
 }
 
-/// `etcdutl defrag` as root leaves such a file.
+/// Gives the database to root, as `etcdutl defrag` does when root runs it.
 fn corrects_owner(cluster: &Cluster<'_>) {
     let before = member_id(cluster);
     while_stopped(cluster, &format!("chown root: {DB}"));
@@ -86,7 +86,7 @@ fn corrects_owner(cluster: &Cluster<'_>) {
     assert_eq!(member_id(cluster), before, "it was rebuilt");
 }
 
-/// The unit restarts in a loop, and each plan sees it at another moment of that loop.
+/// Unmounts the data disk. The unit then restarts in a loop, and plans must agree at any point of that loop.
 fn waits_for_disk(cluster: &Cluster<'_>) {
     let before = member_id(cluster);
     while_stopped(cluster, &format!("cd / && umount {DATA}"));
@@ -100,7 +100,7 @@ fn waits_for_disk(cluster: &Cluster<'_>) {
     assert_eq!(member_id(cluster), before, "it was rebuilt");
 }
 
-/// Deleted values keep their space until the database is defragmented.
+/// Fills the database to 85 % of its quota. Deleted values keep their space until it is defragmented.
 fn warns_of_quota(cluster: &Cluster<'_>) {
     let status = || -> serde_json::Value {
         let all: serde_json::Value =
@@ -125,7 +125,7 @@ fn warns_of_quota(cluster: &Cluster<'_>) {
     cluster.becomes_clean();
 }
 
-/// A full disk is first a warning about a member that runs. It never makes the provider rebuild the member.
+/// Fills the disk. The plan warns while the member still runs, and never rebuilds the member.
 fn warns_of_full_disk(cluster: &Cluster<'_>) {
     let (lab, before) = (cluster.on.lab(), member_id(cluster));
     lab.fill(number("c"), "/srv/disk");

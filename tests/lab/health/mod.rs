@@ -1,5 +1,5 @@
-//! Each service against each kind of failure, on one cluster: the plan names the host and the service, the check for pipelines
-//! fails, the apply repairs the failure or says what to do, and the next plan is clean.
+//! A matrix of services and failures on one cluster. In each cell, the plan names the host and the service, the pipeline check fails,
+//! the apply repairs the failure or names the next action, and the next plan is clean.
 //!
 //! `CELLS=frozen,kubelet` limits the whole matrix to the cells whose names contain one of these words.
 
@@ -173,7 +173,7 @@ impl<'a> Cluster<'a> {
         plan
     }
 
-    /// The same for a failure that the service itself notices only after a while.
+    /// Like [`Self::reports`], for a failure that the service notices only after a while.
     #[track_caller]
     fn comes_to_report(&self, sentence: &str) -> Run {
         let plan = self.plan_until(|it| it.has(sentence)).prints(sentence);

@@ -1,4 +1,4 @@
-//! The conformance tests of Kubernetes about traffic between nodes, with the result that the guide gives.
+//! A run of the Kubernetes conformance tests for traffic between nodes, compared with the result in the nodes guide.
 
 use std::fs;
 use std::process::Command;
@@ -8,7 +8,7 @@ use harness::lab::program::run;
 
 use super::{NodesEnv, VERSION, hosts};
 
-/// Their pods need no image but agnhost.
+/// The selected tests, whose pods need only the agnhost image.
 const FOCUS: &str = r"(two untainted nodes|Granular Checks: Pods|Services should .*(functioning NodePort|session affinity|serve )).*\[Conformance\]";
 
 #[test]
@@ -17,10 +17,10 @@ fn passes_conformance_tests() {
     let Some(on) = hosts(Engine::Tofu, 3) else { return };
     let built = run(&harness::paths::script("lab-conformance"), &[VERSION]);
     let (built, at) = (built.unwrap().trim().to_owned(), &on.control_plane.on.at);
-    let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
+    let mut env = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
     let image = format!("{built}/agnhost.tar");
-    it.pool["image_archives"][&image] = run("sha256sum", &[&image]).unwrap()[..64].into();
-    it.example().apply_until_clean();
+    env.pool["image_archives"][&image] = run("sha256sum", &[&image]).unwrap()[..64].into();
+    env.example().apply_until_clean();
 
     fs::write(at.path("registries.yaml"), "promoterE2eRegistry: localhost/e2e").unwrap();
     let output = Command::new(format!("{built}/e2e.test"))

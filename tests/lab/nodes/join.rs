@@ -1,4 +1,4 @@
-//! A machine that another party has made joins by kubeadm.
+//! A test that joins a machine with kubeadm, outside any node pool.
 
 use std::fs;
 
@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 
 use super::NodesEnv;
 
-/// As the packages of kubeadm have it, with what a host of the lab needs.
+/// The unit from the kubeadm packages, with the additional flags that a lab host needs.
 const KUBELET: &str = "[Service]
 EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
 ExecStart=/usr/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
 --config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS --cgroup-driver=cgroupfs --fail-cgroupv1=false --eviction-hard= --image-gc-high-threshold=100
 ";
 
-/// The test does what cloud-init would do with the user data.
-pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
-    let (lab, cluster) = (it.on.lab(), &it.on.control_plane.on);
+/// Joins a host by performing the steps of the user data in place of cloud-init.
+pub(super) fn joins_by_kubeadm(env: &mut NodesEnv<'_>, host: usize) {
+    let (lab, cluster) = (env.on.lab(), &env.on.control_plane.on);
     let access = &cluster.at.stored_of("ha_control_plane", "this").unwrap()["attributes"]["access"];
     let save = json!({ "command": "printenv DATA >user-data", "environment": { "DATA": "${ephemeral.ha_node_join.this.cloud_init}" } });
     let config = json!({
@@ -39,7 +39,7 @@ pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
     )
     .unwrap();
     fs::copy(
-        it.pool["image_archives"].as_object().unwrap().keys().next().unwrap(),
+        env.pool["image_archives"].as_object().unwrap().keys().next().unwrap(),
         root.join("images.tar"),
     )
     .unwrap();
@@ -49,7 +49,7 @@ pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
         ["path", "content"].map(|it| data["write_files"][0][it].as_str().unwrap());
     let command: Vec<_> =
         data["runcmd"][0].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
-    // It judges the kernel and the cgroups of this machine.
+    // `SystemVerification` would check the kernel and the cgroups of this machine.
     lab.ssh(
         host,
         &format!(
@@ -58,7 +58,7 @@ pub(super) fn joins_by_kubeadm(it: &mut NodesEnv<'_>, host: usize) {
         ),
     );
     // `kubectl wait` fails at once for a node that has not registered yet.
-    it.until("get nodes -o name", &format!("node/h{host}"));
-    it.kubectl(&format!("wait node/h{host} --for=condition=Ready --timeout=3m"));
-    it.run_client(&format!("h{host}"));
+    env.until("get nodes -o name", &format!("node/h{host}"));
+    env.kubectl(&format!("wait node/h{host} --for=condition=Ready --timeout=3m"));
+    env.run_client(&format!("h{host}"));
 }

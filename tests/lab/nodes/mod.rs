@@ -1,9 +1,10 @@
-//! `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. Its images: `scripts/lab-pod-images`.
+//! Tests of `examples/cluster` with real kubelets, containerd, kube-proxy, CoreDNS and flannel. `scripts/lab-pod-images` builds the
+//! images.
 
-mod cas;
+mod ca_rotation;
 mod conformance;
 mod join;
-mod life;
+mod lifecycle;
 mod released;
 mod speed;
 
@@ -31,7 +32,7 @@ const LIMIT: Duration = Duration::from_mins(3);
 struct NodesEnv<'a> {
     on: &'a EndpointEnv,
     example: Published<'a>,
-    /// Its variable `node_pool`.
+    /// The example's variable `node_pool`.
     pool: Value,
 }
 
@@ -67,12 +68,12 @@ pub(crate) fn pool() -> Value {
 }
 
 impl<'a> NodesEnv<'a> {
-    /// Nothing is applied yet.
+    /// Configures the example without applying it.
     fn new(on: &'a EndpointEnv, control_plane: &[(&str, usize)], nodes: &[(&str, usize)]) -> Self {
         let example = example(on, "examples/cluster", control_plane);
-        let mut it = Self { on, example, pool: pool() };
-        it.nodes(nodes);
-        it
+        let mut env = Self { on, example, pool: pool() };
+        env.nodes(nodes);
+        env
     }
 
     fn nodes(&mut self, nodes: &[(&str, usize)]) {
@@ -104,7 +105,7 @@ impl<'a> NodesEnv<'a> {
         self.try_kubectl(line).unwrap()
     }
 
-    /// Until it prints this, as an answer or as an error.
+    /// Repeats a kubectl command until its output or its error contains `text`.
     #[track_caller]
     fn until(&self, line: &str, text: &str) {
         until_within(LIMIT, &format!("{text:?} from `kubectl {line}`"), || {
@@ -115,7 +116,7 @@ impl<'a> NodesEnv<'a> {
         });
     }
 
-    /// A pod without a controller, `client`, whose log can be read and which reaches the application by its name.
+    /// Starts the pod `client` without a controller, and waits until its log is readable and it reaches the application by name.
     fn run_client(&self, node: &str) {
         self.kubectl(&format!(
             "run client --image={IMAGE} --overrides={}",
@@ -129,7 +130,7 @@ impl<'a> NodesEnv<'a> {
         }
     }
 
-    /// Asks the application 20 times a second, through its Service on this host, until the change has ended. None may fail.
+    /// Sends 20 requests a second to the application's Service on this host while `change` runs, and asserts that none fails.
     fn serves_during(&mut self, host: usize, change: impl FnOnce(&Published<'a>) + Send) {
         let (address, limit) = (
             format!("{}:30080", self.on.lab().address(host)).parse().unwrap(),
@@ -168,7 +169,7 @@ impl Drop for NodesEnv<'_> {
                 self.try_kubectl("get nodes,pods,csr -A -o wide").unwrap_or_else(|it| it)
             );
             eprintln!("{}", self.try_kubectl("events -A --types=Warning").unwrap_or_else(|it| it));
-            // The hosts stay for inspection until that file is removed.
+            // Keep the hosts for inspection until the file named by `LAB_HOLD` is removed.
             while env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
                 thread::sleep(Duration::from_secs(1));
             }

@@ -1,4 +1,4 @@
-//! Three nodes from bare hosts to Ready: by an apply, and by a script of the same steps on all hosts at once.
+//! A timing comparison of an apply and a parallel script, each of which turns three bare hosts into Ready nodes.
 
 use std::time::Instant;
 use std::{fs, thread};
@@ -7,9 +7,9 @@ use harness::engine::Engine;
 
 use super::{NodesEnv, VERSION, hosts, images};
 
-/// With the files of the node `w1`, and the kubeconfig of the administrator to bootstrap with.
-fn by_script(it: &NodesEnv<'_>, host: usize, images: &str) {
-    let (lab, cluster) = (it.on.lab(), &it.on.control_plane.on);
+/// Sets up a node with the files of `w1`, and bootstraps it with the administrator's kubeconfig.
+fn by_script(env: &NodesEnv<'_>, host: usize, images: &str) {
+    let (lab, cluster) = (env.on.lab(), &env.on.control_plane.on);
     let send = |file: std::path::PathBuf, command: &str| {
         let output = lab
             .ssh_command("root", host, command)
@@ -39,27 +39,27 @@ fn by_script(it: &NodesEnv<'_>, host: usize, images: &str) {
         cluster.at.path("kubeconfig"),
         "cat >/etc/kubelet/bootstrap.conf && systemctl enable --now kubelet",
     );
-    it.until(&format!("get node h{host}"), " Ready ");
+    env.until(&format!("get node h{host}"), " Ready ");
 }
 
 #[test]
 #[ignore = "it measures: run by `make soak`"]
 fn adds_nodes_like_a_script() {
     let Some(on) = hosts(Engine::Tofu, 8) else { return };
-    let mut it = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1)]);
-    it.example().apply_until_clean();
+    let mut env = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1)]);
+    env.example().apply_until_clean();
     on.lab().ssh(1, "tar -cf /files.tar /etc/kubelet/c* /etc/sysctl.d/90-* /etc/systemd/system/{kubelet,containerd}.service");
 
     let (images, began) = (images(VERSION), Instant::now());
     thread::scope(|scope| {
         for host in 5..8 {
-            let (it, images) = (&it, &images);
-            scope.spawn(move || by_script(it, host, images));
+            let (env, images) = (&env, &images);
+            scope.spawn(move || by_script(env, host, images));
         }
     });
     let (script, began) = (began.elapsed(), Instant::now());
-    it.nodes(&[("w1", 1), ("w2", 2), ("w3", 3), ("w4", 4)]);
-    it.example().run_on_state("apply", &["-auto-approve"]).succeeds();
+    env.nodes(&[("w1", 1), ("w2", 2), ("w3", 3), ("w4", 4)]);
+    env.example().run_on_state("apply", &["-auto-approve"]).succeeds();
     eprintln!("script {script:?}, apply {:?}", began.elapsed());
-    assert_eq!(it.kubectl("get nodes").matches(" Ready ").count(), 8);
+    assert_eq!(env.kubectl("get nodes").matches(" Ready ").count(), 8);
 }

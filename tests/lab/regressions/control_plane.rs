@@ -1,4 +1,4 @@
-//! Credentials, and waits that no client needs.
+//! Regression tests of control planes: kubeconfig files, scaling and unnecessary waits.
 
 use std::time::Instant;
 use std::{fs, thread};
@@ -10,8 +10,8 @@ use harness::lab::cluster::ABC;
 use harness::lab::control_plane::ControlPlaneEnv;
 use harness::lab::endpoint::EndpointEnv;
 
+use crate::end_to_end::restore_from_survivor;
 use crate::examples::ssh;
-use crate::whole::restore_from_survivor;
 
 #[test]
 fn replaces_kubeconfig_file() {
@@ -48,7 +48,7 @@ fn serves_while_one_host_becomes_three() {
             if (0..3).any(|it| on.status(it, "/readyz") == "200") {
                 served = Instant::now();
             }
-            // An election of etcd takes less, a restart more.
+            // The limit allows an etcd election, but not a restart of the API server.
             assert!(served.elapsed().as_secs() < 6, "no API server is ready");
             thread::sleep(std::time::Duration::from_millis(200));
         }

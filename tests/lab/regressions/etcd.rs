@@ -1,4 +1,4 @@
-//! Disks, addresses, logins and units of etcd hosts.
+//! Regression tests for the disks, addresses, logins and units of etcd hosts.
 
 use std::time::Duration;
 use std::{fs, thread};
@@ -15,12 +15,12 @@ fn configured(hosts: usize, more: &str) -> Option<Cluster> {
     Some(on)
 }
 
-/// An apply that only waits ends soon.
+/// Adds short timeouts, so that a stuck apply fails soon.
 fn arguments(more: &str) -> String {
     format!("{UNPROTECTED}\ntimeouts = {{ create = \"60s\", update = \"150s\" }}\n{more}")
 }
 
-/// Gives each host one more address, which begins so, and makes that the address of its member.
+/// Adds an address with this prefix to each host, and configures it as the member's address.
 fn move_members(on: &Cluster, prefix: &str, more: &str) {
     let addresses = [0, 1, 2].map(|it| {
         on.lab.ssh(it, &format!("ip address replace {prefix}{it}/24 dev host0"));
@@ -78,7 +78,7 @@ fn moves_all_members_to_new_subnet() {
         on.lab.ssh(host, "ip address flush dev host0 to 192.0.2.0/24");
     }
     move_members(&on, "198.51.100.1", "");
-    on.at.apply_fails().prints("the hosts have other addresses");
+    on.at.apply_fails().prints("the hosts no longer have the addresses of their members");
     move_members(&on, "198.51.100.1", "restore = { generation = 1, from = \"survivor\" }");
     on.at.apply_until_clean();
     assert_eq!(etcdctl("198.51.100.12", "get fruit"), "fruit\napple\n");
@@ -98,7 +98,7 @@ fn restarts_terminated_member() {
     on.at.apply();
     let before = on.pid(0);
     on.lab.ssh(0, &format!("kill {before}"));
-    until("it runs again", || Some(on.pid(0)).filter(|it| it != "0" && *it != before));
+    until("the service is restarted", || Some(on.pid(0)).filter(|it| it != "0" && *it != before));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn retries_login_of_booting_host() {
     fs::write(&keys, "").unwrap();
     thread::scope(|scope| {
         scope.spawn(|| on.at.apply());
-        // As long as cloud-init takes.
+        // About as long as cloud-init takes to install the key.
         thread::sleep(Duration::from_secs(8));
         fs::write(&keys, content).unwrap();
     });
@@ -158,7 +158,7 @@ fn restores_from_rebooted_survivor() {
     let Some(on) = configured(3, "") else { return };
     on.at.apply();
     on.etcdctl(2, &["put", "fruit", "apple"]);
-    // That a write is committed reaches the disk with the next one, or after up to 100 ms.
+    // The commit index of a write reaches the disk with the next write, or after up to 100 ms.
     on.etcdctl(2, &["put", "next", "pear"]);
     for host in [2, 1, 0] {
         on.lab.cut_power(host);

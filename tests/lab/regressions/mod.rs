@@ -1,6 +1,6 @@
-//! Faults of the first release on real hosts, one to a test, through an engine alone: so each can be run against any build of the
-//! provider. `make test` has quicker tests of most fixes, and leaves these to `make soak`.
+//! Regression tests for bugs of the first release, one bug each. They use only Terraform or OpenTofu and real hosts, so they run against
+//! any build of the provider. `make soak` runs them; `make test` has faster tests of most fixes.
 
-mod balancer;
 mod control_plane;
 mod etcd;
+mod load_balancer;

@@ -1,4 +1,4 @@
-//! Ways through other hosts, and sessions that are lost.
+//! Tests of connections through bastions, and of lost sessions.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -10,22 +10,22 @@ use host::ssh::{ConfigFile, Connection, Identities, Key, Target, locate};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
-    as_user, bastion, chain, configure, connection, fails, hello, now, target, try_open, works,
+    as_user, bastion, block_on, chain, configure, connection, fails, hello, target, try_open, works,
 };
 
 #[test]
 fn verifies_bastions_and_detects_stalls() {
     let Some(lab) = Lab::with_plain_hosts(3) else { return };
     let ops = || as_user(&lab, "ops");
-    let transport = |bastions| target(&lab, 2, Connection { bastions, ..connection(&lab) });
+    let through = |bastions| target(&lab, 2, Connection { bastions, ..connection(&lab) });
     // Only the second bastion can reach the target.
     lab.block(End::Here, End::Host(2));
     lab.block(End::Host(0), End::Host(2));
     let both = vec![bastion(&lab, 0, ops()), bastion(&lab, 1, ops())];
     let began = Instant::now();
-    now(async {
+    block_on(async {
         let opened =
-            try_open(&transport(both.clone())).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
+            try_open(&through(both.clone())).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
         assert_eq!(opened.bastion_host_keys.len(), 2);
         assert!(!opened.bastion_host_keys.contains(&opened.host_key));
         hello(opened.stream).await;
@@ -41,32 +41,32 @@ fn verifies_bastions_and_detects_stalls() {
     fs::write(&wrong, swapped).unwrap();
     let refuses_host_key = || Connection { known_hosts_files: vec![wrong.clone()], ..ops() };
     let printed = fails(
-        &transport(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, refuses_host_key())]),
+        &through(vec![bastion(&lab, 0, ops()), bastion(&lab, 1, refuses_host_key())]),
         false,
         "the host key has changed",
     );
     assert!(printed.starts_with(&format!("bastion ops@{of_1}: ")), "{printed}");
     let printed = fails(
-        &transport(vec![bastion(&lab, 0, refuses_host_key())]),
+        &through(vec![bastion(&lab, 0, refuses_host_key())]),
         false,
         "the host key has changed",
     );
     assert!(printed.starts_with(&format!("bastion ops@{of_0}: ")), "{printed}");
 
     configure(&lab, 1, "AllowTcpForwarding no");
-    fails(&transport(both.clone()), false, "forwards nothing");
+    fails(&through(both.clone()), false, "the bastion does not allow TCP forwarding");
     lab.ssh(1, "sed -i /AllowTcpForwarding/d /etc/ssh/sshd_config && systemctl restart ssh");
-    let closed = Target { port: 2222, ..transport(both.clone()) };
-    fails(&closed, true, "cannot reach it");
+    let closed = Target { port: 2222, ..through(both.clone()) };
+    fails(&closed, true, "the bastion cannot reach this host");
     lab.heal();
 
-    // No host signs off, whether packets are dropped, a machine is frozen, or a bastion is cut off.
-    // With and without something to send, which then waits in the buffers.
+    // Dropped packets, a frozen host and an isolated bastion all end a session silently. Each must be noticed, with and without unsent
+    // data in the buffers.
     let stalls = |target: &Target, bytes: usize, stall: &dyn Fn()| {
-        now(async {
+        block_on(async {
             let opened = try_open(target).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
             let (mut read, mut write) = tokio::io::split(opened.stream);
-            // The greeting of HTTP/2.
+            // Wait for the agent's HTTP/2 preface.
             read.read_u8().await.unwrap();
             stall();
             let began = Instant::now();
@@ -77,21 +77,21 @@ fn verifies_bastions_and_detects_stalls() {
             assert!(ended.contains("the SSH session was lost"), "{ended}");
         });
     };
-    stalls(&transport(Vec::new()), 0, &|| lab.isolate(2));
+    stalls(&through(Vec::new()), 0, &|| lab.isolate(2));
     let began = Instant::now();
-    fails(&transport(Vec::new()), true, "");
+    fails(&through(Vec::new()), true, "");
     assert!(began.elapsed() < Duration::from_secs(12));
     lab.heal();
-    stalls(&transport(Vec::new()), 16 << 20, &|| lab.isolate(2));
+    stalls(&through(Vec::new()), 16 << 20, &|| lab.isolate(2));
     lab.heal();
-    stalls(&transport(both), 0, &|| lab.isolate(0));
+    stalls(&through(both), 0, &|| lab.isolate(0));
     lab.heal();
-    stalls(&transport(Vec::new()), 16 << 20, &|| lab.freeze(2));
-    fails(&transport(Vec::new()), true, "no login within 10s");
+    stalls(&through(Vec::new()), 16 << 20, &|| lab.freeze(2));
+    fails(&through(Vec::new()), true, "the SSH login timed out after 10s");
     lab.thaw(2);
 }
 
-/// The same way, as a configuration file of OpenSSH has it.
+/// Connects through the same bastions, configured by an OpenSSH configuration file.
 fn follows_config_file(lab: &Lab) {
     let path = lab.directory().join("config");
     let [near, far, last] = [0, 1, 2].map(|it| lab.address(it));
@@ -113,15 +113,15 @@ fn follows_config_file(lab: &Lab) {
         locate(host, &[]).unwrap()
     };
     works(&at("last"));
-    let printed = fails(&at("closed"), true, "cannot reach it");
-    assert!(printed.contains("/config has for closed: HostName"), "{printed}");
+    let printed = fails(&at("closed"), true, "the bastion cannot reach this host");
+    assert!(printed.contains("/config sets for closed: HostName"), "{printed}");
 }
 
-/// As `has_no_agent`, seen without SSH.
+/// Like `has_no_agent`, but without SSH.
 fn leaves_no_agent(lab: &Lab, host: usize) {
     let processes = || harness::lab::cgroup::processes(&lab.hosts[host].machine);
-    let is_agent = |it: &rustix::process::Pid| {
-        fs::read_to_string(format!("/proc/{it}/comm")).is_ok_and(|it| it.trim() == "ha-agent")
+    let is_agent = |pid: &rustix::process::Pid| {
+        fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == "ha-agent")
     };
     assert!(within(Duration::from_secs(10), || !processes().iter().any(is_agent)));
 }

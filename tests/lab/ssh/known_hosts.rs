@@ -1,4 +1,4 @@
-//! Whether a host is the one that it should be.
+//! Tests of host key verification.
 
 use std::fs;
 use std::path::Path;
@@ -32,7 +32,7 @@ fn trusts_or_refuses_host_key() {
     assert_eq!(works(&with(&empty, AcceptNew, None)), key);
     assert!(!empty.exists(), "the file belongs to the user");
     assert_eq!(works(&with(&empty, Strict, Some(key))), key);
-    // The file of the system, next to that of the user, with another name for the host.
+    // A system-wide file in addition to the user's file, which lists the host under an alias.
     fs::write(&file, format!("alias {key}\n")).unwrap();
     let known_hosts_files = vec![empty.clone(), file.clone()];
     let host_key_alias = Some("alias".to_owned());
@@ -45,13 +45,13 @@ fn trusts_or_refuses_host_key() {
     assert!(fs::read_to_string(&file).unwrap().starts_with("|1|"));
     works(&with(&file, Strict, None));
 
-    // The file knows another kind of key than the host would show on its own.
+    // The file has a different key type than the host would present by default.
     let root = lab.hosts[0].root();
     let ecdsa = fs::read_to_string(root.join("etc/ssh/ssh_host_ecdsa_key.pub")).unwrap();
     fs::write(&file, format!("{} {ecdsa}", lab.address(0))).unwrap();
     assert!(works(&with(&file, Strict, None)).starts_with("ecdsa-sha2-nistp256 "));
 
-    // A certificate of the host, by a CA that the file trusts.
+    // A host certificate from a CA that the file trusts.
     let ca = lab.directory().join("authority");
     keygen(&["-t", "ed25519", "-N", "", "-f", &show(&ca)]);
     let host_key = root.join("etc/ssh/ssh_host_ed25519_key.pub");
@@ -64,7 +64,7 @@ fn trusts_or_refuses_host_key() {
     fails(&with(&file, Strict, None), false, "is not known");
     works(&with(&lab.known_hosts(), Strict, None));
 
-    // IPv6, written in both ways.
+    // An IPv6 address, with and without brackets.
     run("ip", &["address", "add", "fd77::1/64", "dev", lab.name(), "nodad"]).unwrap();
     lab.ssh(0, "ip address add fd77::10/64 dev host0 nodad");
     fs::write(&file, format!("fd77::10 {key}\n")).unwrap();
@@ -81,6 +81,6 @@ fn trusts_or_refuses_host_key() {
         let printed = fails(&with(&file, policy, None), false, "the host key has changed");
         assert_eq!(printed.matches("SHA256:").count(), 2, "{printed}");
     }
-    fails(&with(&lab.known_hosts(), AcceptNew, Some(key)), false, "is not the pinned one");
+    fails(&with(&lab.known_hosts(), AcceptNew, Some(key)), false, "does not match the pinned key");
     works(&with(&lab.known_hosts(), Strict, None));
 }

@@ -1,4 +1,4 @@
-//! Ways to log in, and to become root.
+//! Tests of SSH authentication and of sudo.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use super::{
     show, target, works,
 };
 
-/// An ssh-agent with keys, ended when this is dropped.
+/// An ssh-agent with keys, which is killed on drop.
 struct SshAgent {
     process: Child,
     socket: PathBuf,
@@ -86,15 +86,19 @@ fn logs_in_or_explains_failure() {
         })
     };
     works(&with(Some("lab-passphrase")));
-    fails(&with(None), false, "give its `passphrase`");
-    fails(&with(Some(WRONG)), false, "cannot be opened with this `passphrase`");
+    fails(&with(None), false, "is encrypted: set `passphrase`");
+    fails(&with(Some(WRONG)), false, "cannot be decrypted with this `passphrase`");
 
     let other = lab.directory().join("other");
     keygen(&["-t", "ed25519", "-N", "", "-f", &show(&other)]);
     fails(&to(&|it| it.key = Key::File(other.clone())), false, "is not accepted for this user");
     fails(&to(&|it| it.key = Key::File("/none".into())), false, "/none cannot be read");
     let half = other.with_extension("pub");
-    fails(&to(&|it| it.key = Key::File(half.clone())), false, "is a public key");
+    fails(
+        &to(&|it| it.key = Key::File(half.clone())),
+        false,
+        "a public key was given instead of a private key",
+    );
     fails(&to(&|it| it.user = "nobody-here".to_owned()), false, "nobody-here@");
     fails(&to(&|it| it.user = "-l".to_owned()), false, "is not a valid user name");
 
@@ -104,23 +108,19 @@ fn logs_in_or_explains_failure() {
     let agent = SshAgent::with(&[&other, &lab.key()]);
     works(&to(&|it| it.key = agent.key(None)));
     works(&to(&|it| it.key = agent.key(Some(&public(&lab.key())))));
-    // What a configuration file names: the agent has it open.
+    // An encrypted `IdentityFile` works if the ssh-agent holds that key.
     let by = |agent: Option<&SshAgent>| {
         let (files, agent) = (vec![encrypted.clone()], agent.map(|it| it.socket.clone()));
         let identities = Identities { files, agent, is_only: true };
         to(&|it| it.key = Key::Identities(identities.clone()))
     };
     works(&by(Some(&agent)));
-    fails(&by(None), false, "give its `passphrase`");
+    fails(&by(None), false, "is encrypted: set `passphrase`");
     let listed = run("ssh-keygen", &["-l", "-f", &show(&lab.key())]).unwrap();
     let fingerprint = listed.split(' ').nth(1).unwrap().to_owned();
     works(&to(&|it| it.key = agent.key(Some(&fingerprint))));
     fails(&to(&|it| it.key = agent.key(Some(&public(&other)))), false, "is not accepted");
-    fails(
-        &to(&|it| it.key = agent.key(Some("SHA256:none"))),
-        false,
-        "holds no key that may be used",
-    );
+    fails(&to(&|it| it.key = agent.key(Some("SHA256:none"))), false, "holds no usable key");
     let many: Vec<_> = (0..7).map(|it| lab.directory().join(format!("many{it}"))).collect();
     for it in &many {
         keygen(&["-t", "ed25519", "-N", "", "-f", &show(it)]);
@@ -133,7 +133,7 @@ fn logs_in_or_explains_failure() {
     has_no_agent(&lab, 0);
 }
 
-/// A new key that the first host accepts.
+/// Generates a key and authorises it on the first host.
 fn accepted_key(lab: &Lab, kind: &str, bits: &str) -> PathBuf {
     let key = lab.directory().join(kind);
     keygen(&["-t", kind, "-b", bits, "-N", "", "-f", &show(&key)]);
@@ -158,7 +158,7 @@ fn logs_in_with_key_file_of_any_format() {
         old = "lab-passphrase";
         keygen(&["-p", "-P", "", "-N", old, "-m", format, "-f", &show(&rsa)]);
         works(&with(&rsa, Some(old)));
-        fails(&with(&rsa, Some(WRONG)), false, "cannot be opened with this `passphrase`");
+        fails(&with(&rsa, Some(WRONG)), false, "cannot be decrypted with this `passphrase`");
     }
     let mut old = "";
     for format in ["PEM", "PKCS8"] {
@@ -187,7 +187,7 @@ fn logs_in_with_certificate() {
     for (it, kind) in [(&ca, "ed25519"), (&key, "ed25519"), (&rsa, "rsa")] {
         keygen(&["-t", kind, "-N", "", "-f", &show(it)]);
     }
-    // An ssh-agent takes a certificate along that is next to its key, as it does not next to this copy.
+    // `ssh-add` also loads a certificate that is next to the key. This copy of the key has none.
     let bare = lab.directory().join("bare");
     fs::copy(&key, &bare).unwrap();
     for it in [&key, &rsa] {
@@ -205,7 +205,7 @@ fn logs_in_with_certificate() {
     works(&with(Key::File(key.clone()), certificate));
     works(&with(Key::File(rsa.clone()), Some("rsa-cert.pub")));
     fails(&with(Key::File(key.clone()), None), false, "is not accepted for this user");
-    fails(&with(Key::File(lab.key()), certificate), false, "is not for this private key");
+    fails(&with(Key::File(lab.key()), certificate), false, "does not match the private key");
     fails(&with(Key::File(key.clone()), Some("none")), false, "none cannot be read");
     let (knows_the_key, knows_both) = (SshAgent::with(&[&bare]), SshAgent::with(&[&key]));
     works(&with(knows_the_key.key(None), certificate));
@@ -222,9 +222,9 @@ fn becomes_root_with_sudo() {
         target(&lab, 0, Connection { sudo_password, ..as_user(&lab, user) })
     };
     works(&with("ops", None));
-    // Not asked for, so it must not be the first thing that the agent reads.
+    // sudo does not ask for the password, so the password must not reach the agent's input.
     works(&with("ops", Some(PASSWORD)));
-    // What sudo does not ask for would be in its log of what the command reads.
+    // A password that sudo did not ask for would end up in its input log.
     lab.ssh(0, "echo 'Defaults log_input, iolog_flush' >/etc/sudoers.d/log");
     works(&with("ops", Some(PASSWORD)));
     let logs = "find /var/log/sudo-io -name stdin";
@@ -234,21 +234,21 @@ fn becomes_root_with_sudo() {
     lab.ssh(0, "rm /etc/sudoers.d/log");
     works(&with("opspw", Some(PASSWORD)));
     fails(&with("opspw", Some(WRONG)), false, "sudo does not accept `sudo_password`");
-    let printed = fails(&with("opspw", None), false, "or `sudo_password`: ");
+    let printed = fails(&with("opspw", None), false, "or set `sudo_password`: ");
     assert!(printed.contains("password is required"), "{printed}");
-    // A shell that traces what it does shows the prompt in its command line.
+    // A shell trace prints sudo's command line, which contains the prompt.
     let bashrc = lab.hosts[0].root().join("home/opspw/.bashrc");
     fs::write(&bashrc, "set -x\n").unwrap();
     works(&with("opspw", Some(PASSWORD)));
     lab.ssh(0, "chsh -s /usr/sbin/nologin ops");
-    let printed = fails(&with("ops", None), false, "before anything of ours ran");
+    let printed = fails(&with("ops", None), false, "before it ran the provider's command");
     assert!(printed.contains("not available"), "{printed}");
     lab.ssh(0, "chsh -s /bin/sh ops");
     works(&with("ops", None));
     has_no_agent(&lab, 0);
 }
 
-/// Debian has it from 13 on, next to sudo, and Ubuntu from 25.10 on in its place. Its prompt has other words.
+/// sudo-rs has a different prompt. Debian 13 offers it in addition to sudo, and Ubuntu 25.10 uses it instead.
 #[test]
 fn becomes_root_with_sudo_rs() {
     let Some(lab) = Lab::with_sudo_rs() else { return };
@@ -261,6 +261,6 @@ fn becomes_root_with_sudo_rs() {
     works(&with("ops", Some(PASSWORD)));
     works(&with("opspw", Some(PASSWORD)));
     fails(&with("opspw", Some(WRONG)), false, "sudo does not accept `sudo_password`");
-    fails(&with("opspw", None), false, "or `sudo_password`");
+    fails(&with("opspw", None), false, "or set `sudo_password`");
     has_no_agent(&lab, 0);
 }

@@ -1,4 +1,4 @@
-//! The way to a host by SSH, with everything that hosts and users do to it.
+//! Tests of the SSH transport against real hosts.
 
 mod bastions;
 mod known_hosts;
@@ -21,7 +21,7 @@ use crate::agents::agent_binaries;
 
 const AGENT_DIRECTORY: &str = "/usr/local/lib/ha-agent";
 
-/// How the lab's own key logs in.
+/// Returns the settings to log in as root with the lab's key.
 fn connection(lab: &Lab) -> Connection {
     Connection {
         user: "root".to_owned(),
@@ -48,7 +48,7 @@ fn target(lab: &Lab, host: usize, connection: Connection) -> Target {
     Target { address, port: 22, user, host_key: None, connection, install_directory }
 }
 
-/// How root is reached.
+/// Returns the target for a root login.
 pub(crate) fn root(lab: &Lab, host: usize) -> Target {
     target(lab, host, connection(lab))
 }
@@ -62,7 +62,7 @@ fn as_user(lab: &Lab, user: &str) -> Connection {
     Connection { user: user.to_owned(), ..connection(lab) }
 }
 
-pub(crate) fn now<T>(what: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(what: impl Future<Output = T>) -> T {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.worker_threads(2).enable_all().build().unwrap().block_on(what)
 }
@@ -71,9 +71,9 @@ async fn try_open(target: &Target) -> Result<Opened, ConnectError> {
     open(target, &agent_binaries()).await
 }
 
-/// Opens, and lets the agent report who it is; the key that the host has proved.
+/// Connects, asserts that the agent runs as root, and returns the verified host key.
 fn works(target: &Target) -> String {
-    now(async {
+    block_on(async {
         let opened = try_open(target).await.unwrap_or_else(|it| panic!("{}", chain(&it)));
         let reply = hello(opened.stream).await;
         assert_eq!((reply.format, reply.user), (1, 0));
@@ -81,10 +81,11 @@ fn works(target: &Target) -> String {
     })
 }
 
-/// Opens in vain; what is reported about it, in which no secret may be.
+/// Asserts that the connection fails with the expected text and reveals no secret. Returns the error message.
 fn fails(target: &Target, is_transient: bool, expected: &str) -> String {
     let began = Instant::now();
-    let error = now(async { try_open(target).await.err().expect("there should be no connection") });
+    let error =
+        block_on(async { try_open(target).await.err().expect("there should be no connection") });
     let text = format!("{}\n{error:?}\n{target:?}", chain(&error));
     eprintln!("after {:?}: {}", began.elapsed(), chain(&error));
     assert!(text.contains(expected), "{text}");
@@ -95,7 +96,7 @@ fn fails(target: &Target, is_transient: bool, expected: &str) -> String {
     chain(&error)
 }
 
-/// A secret that opens nothing.
+/// An incorrect password or passphrase.
 const WRONG: &str = "wrong-secret";
 
 fn chain(error: &dyn std::error::Error) -> String {
@@ -108,7 +109,7 @@ async fn hello(stream: Box<dyn Stream>) -> HelloReply {
     client.hello(HelloRequest { caller: "lab".to_owned() }).await.unwrap().into_inner()
 }
 
-/// Waits until no agent runs on the host: each must end with its session.
+/// Waits until no agent runs on the host: each agent must exit with its session.
 fn has_no_agent(lab: &Lab, host: usize) {
     let running = "pgrep -c -x ha-agent || true";
     assert!(within(Duration::from_secs(10), || lab.ssh(host, running).trim() == "0"));

@@ -1,4 +1,4 @@
-//! The start of an agent on hosts that make it hard.
+//! Tests of the agent's installation and start on misconfigured hosts.
 
 use std::fs;
 
@@ -8,8 +8,8 @@ use host::ssh::Target;
 use tokio::io::AsyncReadExt as _;
 
 use super::{
-    AGENT_DIRECTORY, as_user, chain, connection, fails, has_no_agent, hello, now, target, try_open,
-    works,
+    AGENT_DIRECTORY, as_user, block_on, chain, connection, fails, has_no_agent, hello, target,
+    try_open, works,
 };
 
 #[test]
@@ -23,26 +23,26 @@ fn survives_or_explains_noisy_login() {
     fs::write(&bashrc, noise).unwrap();
     works(&to());
     fs::write(&bashrc, "head -c 3000000 /dev/zero\n").unwrap();
-    fails(&to(), false, "prints without end");
+    fails(&to(), false, "prints too much output");
     fs::write(&bashrc, "echo before >&2\ncat >/dev/null\n").unwrap();
     let printed = fails(&to(), false, "A login script");
     assert!(printed.ends_with("before"), "{printed}");
     fs::write(&bashrc, "exit 7\n").unwrap();
-    fails(&to(), false, "shell ended with status 7, before anything of ours ran");
+    fails(&to(), false, "shell exited with status 7 before it ran the provider's command");
     fs::remove_file(&bashrc).unwrap();
 
-    // An agent that is killed reports how it ended.
-    now(async {
+    // The error names the signal that killed the agent.
+    block_on(async {
         let mut stream = try_open(&to()).await.unwrap().stream;
         stream.read_u8().await.unwrap();
         lab.ssh(0, "pkill -KILL -x ha-agent");
         let ended = stream.read_to_end(&mut Vec::new()).await.unwrap_err().to_string();
-        assert!(ended.contains("the agent ended by signal KILL"), "{ended}");
+        assert!(ended.contains("the agent exited by signal KILL"), "{ended}");
     });
 
-    // Several at once, to a host that has no agent.
+    // Concurrent connections to a host that has no agent yet.
     lab.ssh(0, &format!("rm -r {AGENT_DIRECTORY}"));
-    now(async {
+    block_on(async {
         let to = to();
         let (a, b, c) = tokio::join!(try_open(&to), try_open(&to), try_open(&to));
         for opened in [a, b, c] {
@@ -66,7 +66,8 @@ fn survives_or_explains_noisy_login() {
     lab.ssh(0, "umount /usr/local/lib");
 
     lab.small_disk(0, "/usr/local/lib", 1);
-    let printed = fails(&to(), false, "the agent cannot be placed: it cannot be written");
+    let printed =
+        fails(&to(), false, "the agent cannot be installed: the binary cannot be written");
     assert!(printed.contains("No space left on device"), "{printed}");
     assert_eq!(lab.ssh(0, &format!("find {AGENT_DIRECTORY} -type f")), "", "something was left");
     lab.ssh(0, "umount /usr/local/lib");
@@ -78,10 +79,10 @@ fn survives_or_explains_noisy_login() {
     lab.ssh(0, "mv /usr/bin/gone /usr/bin/sha256sum");
 
     lab.ssh(0, "printf '#!/bin/sh\\necho riscv64\\n' >/usr/local/bin/uname && chmod +x /usr/local/bin/uname");
-    fails(&to(), false, "machines of the kind `riscv64`");
+    fails(&to(), false, "no agent for the architecture `riscv64`");
     lab.ssh(0, "rm /usr/local/bin/uname");
 
-    // A version that no run has placed for long goes; a file with that name which is not ours is not run.
+    // An old agent version is removed, and an agent binary with another owner is replaced instead of run.
     lab.ssh(
         0,
         &format!(
@@ -95,7 +96,7 @@ fn survives_or_explains_noisy_login() {
     let owner = lab.ssh(0, &format!("stat -c %U {AGENT_DIRECTORY}/*/ha-agent"));
     assert_eq!(owner, "root\n");
 
-    // A host that boots, or goes down, lets only root in.
+    // A host that is booting or shutting down admits only root.
     lab.ssh(0, "echo down for repair >/run/nologin");
     fails(&target(&lab, 0, as_user(&lab, "ops")), true, "down for repair");
     lab.ssh(0, "rm /run/nologin");

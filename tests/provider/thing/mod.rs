@@ -25,7 +25,7 @@ use crate::store::{Record, Store};
 
 pub(crate) struct Thing;
 
-/// Kept next to the state: how often it was planned to be written.
+/// The resource's private data: counters of plans and reads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Writes {
     planned: i64,
@@ -49,8 +49,10 @@ impl Resource for Thing {
         });
         let fault = |name: &String| {
             let path = Path::root("members").key(name).attribute("address");
-            // The engines show only the block for a path inside an attribute: the text must name it.
-            let detail = format!("`{path}` is taken by another member; each needs one of its own.");
+            // For a path inside an attribute, the engines point only to the block, so the text must name the path.
+            let detail = format!(
+                "`{path}` is also used by another member. Each member needs its own address."
+            );
             Diagnostic::error("Two members share an address", detail).at(path)
         };
         twice.map(fault).into_iter().collect()
@@ -81,7 +83,7 @@ impl Resource for Thing {
         };
         let fail = wanted.planned.fail.known().cloned().unwrap_or_default();
         if fail == "create" {
-            let detail = "Nothing was written. Take `fail` away and apply again.";
+            let detail = "Nothing was written. Remove `fail` and apply again.";
             return Created::Nothing(Diagnostic::error("The thing was not created", detail).into());
         }
         let steps = Steps { store, name: name(&wanted.planned), context };
@@ -96,7 +98,7 @@ impl Resource for Thing {
         };
         if fail == "create-partial" {
             let detail = "The file is written, but the thing does not work.";
-            diags.push(Diagnostic::error("The thing is created in part", detail));
+            diags.push(Diagnostic::error("The thing was only partly created", detail));
         }
         Created::Made(Applied { state, private, diags })
     }
@@ -104,12 +106,12 @@ impl Resource for Thing {
     async fn read(&self, objects: &Objects, object: Object<Self>, _: &Context) -> Read<Self> {
         let Object { mut state, mut private, .. } = object;
         let Some(store) = objects.if_known() else {
-            let detail = "`directory` is known only after apply; the stored object stays.";
+            let detail = "`directory` is known only after apply; the stored state is unchanged.";
             let diags = Diagnostic::warning("The thing was not checked", detail).into();
             return Read::Present(Applied { state, private, diags });
         };
         if state.fail.known().is_some_and(|it| it == "read") {
-            let detail = "The fault was injected. What is stored stays.";
+            let detail = "The fault was injected. The stored state is unchanged.";
             return Read::Failed(Diagnostic::error("The thing cannot be read", detail).into());
         }
         let name = name(&state);
@@ -117,7 +119,7 @@ impl Resource for Thing {
         match found {
             Ok(Some(record)) => {
                 private.reads += 1;
-                see(&mut state, &record);
+                refresh(&mut state, &record);
                 Read::Present(Applied { state, private, diags: Diagnostics::new() })
             }
             Ok(None) => Read::Gone,
@@ -143,13 +145,15 @@ impl Resource for Thing {
         let mut diags = steps.all(&wanted.planned).await;
         let mut wanted = wanted;
         if wanted.planned.fail.known().is_some_and(|it| it == "update") {
-            let detail = "The size is reached, the note is not. Take `fail` away and apply again.";
+            let detail =
+                "The size was updated, but the note was not. Remove `fail` and apply again.";
             diags.push(
-                Diagnostic::error("The thing is not as planned", detail).at(Path::root("note")),
+                Diagnostic::error("The update of the thing did not complete", detail)
+                    .at(Path::root("note")),
             );
         }
         if diags.has_errors() {
-            // What was not reached keeps its prior value, so that the next plan shows the rest.
+            // The note was not applied and keeps its prior value, so that the next plan shows the remaining change.
             wanted.planned.note = prior.state.note.clone();
         }
         let private = wanted.private.clone();
@@ -173,7 +177,7 @@ impl Resource for Thing {
             return remains(Diagnostic::error("The file cannot be removed", &err).into());
         }
         if is_asked_to_fail {
-            let detail = "The file is still there. Take `fail` away, apply, and destroy again.";
+            let detail = "The file is still there. Remove `fail`, apply, and destroy again.";
             return remains(Diagnostic::error("The thing was not destroyed", detail).into());
         }
         match store.remove(&name) {
@@ -211,7 +215,7 @@ impl Resource for Thing {
             Ok(Some(record)) => record,
             Ok(None) => {
                 let detail = format!("There is no {name}.json in {}.", store.directory());
-                return Err(Diagnostic::error("There is no such thing", detail).into());
+                return Err(Diagnostic::error("The thing does not exist", detail).into());
             }
             Err(err) => return Err(Diagnostic::error("The thing cannot be read", &err).into()),
         };
@@ -227,7 +231,7 @@ impl Resource for Thing {
     ) -> Result<serde_json::Value, Diagnostic> {
         if from != 0 {
             let detail = format!("Version {from} was never released.");
-            return Err(Diagnostic::error("The stored thing is of an unknown version", detail));
+            return Err(Diagnostic::error("Unsupported schema version in the state", detail));
         }
         if let Some(object) = state.as_object_mut() {
             // Version 0 had `title` for `name`, and `size` as a string.
@@ -245,7 +249,7 @@ fn name(state: &ThingModel) -> String {
     state.name.known().cloned().unwrap_or_default()
 }
 
-/// Writes the file and logs it; answers with the thing as it is now.
+/// Logs the event, writes the object's file, and returns the new state.
 fn write(store: &Store, event: &str, wanted: Wanted<Thing>, serial: i64) -> io::Result<ThingModel> {
     let state = complete(wanted.planned, serial);
     let object = Datum::Map(state.encode_object());
@@ -264,10 +268,10 @@ fn write(store: &Store, event: &str, wanted: Wanted<Thing>, serial: i64) -> io::
     Ok(state)
 }
 
-/// The state that was last applied, as the file has it.
+/// Returns the last applied state that is stored in the object's file.
 fn recorded(record: &Record) -> Result<ThingModel, Diagnostics> {
     if record.state.is_empty() {
-        // Another party made the file: what it does not report is what the defaults specify.
+        // The file was created outside of Terraform. Attributes that it lacks get their defaults.
         let mut state = ThingModel {
             name: record.name.clone().into(),
             note: record.note.clone().into(),
@@ -276,7 +280,7 @@ fn recorded(record: &Record) -> Result<ThingModel, Diagnostics> {
             protected: false.into(),
             ..ThingModel::default()
         };
-        see(&mut state, record);
+        refresh(&mut state, record);
         return Ok(state);
     }
     let value = DynamicValue { msgpack: record.state.clone().into(), ..DynamicValue::default() };
@@ -285,7 +289,7 @@ fn recorded(record: &Record) -> Result<ThingModel, Diagnostics> {
     decode(&object)
 }
 
-/// The plan with its computed values.
+/// Fills in the computed values of a planned state.
 fn complete(mut planned: ThingModel, serial: i64) -> ThingModel {
     let name = name(&planned);
     let note = planned.note.known().cloned().unwrap_or_default();
@@ -309,9 +313,8 @@ fn complete(mut planned: ThingModel, serial: i64) -> ThingModel {
     planned
 }
 
-/// What a read of the file reports. Configured values are never changed by an observation: what an apply
-/// would repair is drift.
-fn see(state: &mut ThingModel, record: &Record) {
+/// Updates the computed attributes from the object's file. A read never changes configured values; it reports differences as `drift`.
+fn refresh(state: &mut ThingModel, record: &Record) {
     let size = record.size;
     let note = record.note.clone().unwrap_or_default();
     state.id = format!("thing-{}", record.name).into();

@@ -1,4 +1,4 @@
-//! What a thing is: an attribute for each feature of the library.
+//! The schema of `probe_thing`, with an attribute for each feature of `tfplugin`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ model! {
     pub struct ThingModel {
         /// `thing-<name>`.
         id: Value<String> = computed(),
-        /// Names the file. Lower-case letters, digits and `-`, beginning with a letter.
+        /// Name of the object's file. Lower-case letters, digits and `-`, beginning with a letter.
         name: Value<String> = required().replaces().check(text("a name of lower-case letters, digits and `-`, beginning with a letter", is_name)),
         /// Free text.
         note: Value<String> = optional(),
@@ -20,45 +20,45 @@ model! {
         size: Value<i64> = optional().default(1).restarts("the thing").check(between(1, 10)),
         /// Any number, kept exactly.
         ratio: Value<Number> = optional(),
-        /// What kind of thing it is.
+        /// Kind of the thing.
         kind: Value<String> = optional().default("small").check(one_of(&["small", "large"])).refuses_change().alternative("Create a second thing of the other kind."),
-        /// Not for everybody's eyes; it is in the state.
+        /// A sensitive value, which is stored in the state.
         secret: Value<Secret<String>> = optional().sensitive(),
-        /// Not even in the state.
+        /// A write-only value, which is not stored in the state.
         password: Value<Secret<String>> = optional().write_only(),
-        /// Grows when `password` is to be sent again.
+        /// Increase this number to send `password` again.
         password_version: Value<i64> = optional(),
-        /// Words by keys.
+        /// A map of strings.
         tags: Value<BTreeMap<String, String>> = optional().records_change(),
-        /// Distinct words.
+        /// A set of strings.
         labels: Value<BTreeSet<String>> = optional().records_change(),
-        /// Words in order.
+        /// A list of strings.
         parts: Value<Vec<Value<String>>> = optional().records_change(),
-        /// One object.
+        /// A single nested object.
         settings: Value<Settings> = optional(),
-        /// Objects by keys.
+        /// A map of nested objects.
         members: Value<BTreeMap<String, Member>> = optional().changes("members join and leave in place"),
-        /// Objects in order.
+        /// A list of nested objects.
         rules: Value<Vec<Rule>> = optional(),
-        /// Distinct objects.
+        /// A set of nested objects.
         groups: Value<Unordered<Group>> = optional(),
-        /// Anything at all.
+        /// A value of any type.
         anything: Value<Datum> = optional(),
-        /// As it was called once.
+        /// Former name of `note`.
         old: Value<String> = optional().deprecated("Use `note` instead."),
-        /// Follows from name, note and size.
+        /// Derived from `name`, `note` and `size`.
         fingerprint: Value<String> = computed().changes_with(&["name", "note", "size"]),
-        /// How often it was written.
+        /// Number of times that the object was written.
         serial: Value<i64> = computed().changes_always(),
-        /// What an apply would repair.
+        /// Differences that the next apply repairs.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
-        /// Whether it must not be destroyed.
+        /// Prevents the destruction of the object.
         protected: Value<bool> = optional().default(false).records_change(),
         /// A fault to inject: `create`, `create-partial`, `update`, `delete`, `read` or `panic`.
         fail: Value<String> = optional().records_change().check(one_of(&["create", "create-partial", "update", "delete", "read", "panic"])),
-        /// How long a create or update takes, in steps of 50 ms.
+        /// Duration of a create or update, which runs in steps of 50 ms.
         delay: Value<Duration> = optional().records_change(),
-        /// How long each operation may take.
+        /// Timeouts of the operations.
         timeouts: Value<Timeouts> = timeouts(60, 60, 30, 60),
     }
 }
@@ -66,11 +66,11 @@ model! {
 model! {
     /// Settings of a thing.
     pub struct Settings {
-        /// How it works.
+        /// Operating mode.
         mode: Value<String> = optional().default("slow").check(one_of(&["slow", "fast"])),
-        /// How deep.
+        /// Depth, as an optional number.
         depth: Value<i64> = optional(),
-        /// Mode and depth as they work out.
+        /// The effective mode and depth, as `<mode>/<depth>`.
         effective: Value<String> = computed().changes_with(&["mode", "depth"]),
     }
 }
@@ -78,9 +78,9 @@ model! {
 model! {
     /// A member of a thing.
     pub struct Member {
-        /// Where it is.
+        /// Address of the member.
         address: Value<String> = required().check(not_empty()),
-        /// Where it listens.
+        /// Port that the member listens on.
         port: Value<u16> = optional().default(2380),
         /// `address:port`.
         endpoint: Value<String> = computed().changes_with(&["address", "port"]),
@@ -92,9 +92,9 @@ model! {
 model! {
     /// The machine of a member.
     pub struct Host {
-        /// Who logs in.
+        /// User name for the login.
         user: Value<String> = optional().default("root"),
-        /// With what.
+        /// Key for the login.
         key: Value<Secret<String>> = optional().sensitive(),
     }
 }
@@ -102,9 +102,9 @@ model! {
 model! {
     /// A rule of a thing.
     pub struct Rule {
-        /// What it is about. The name is a keyword in Rust.
+        /// Pattern that the rule matches. The attribute's name is a keyword in Rust.
         r#match: Value<String> = required(),
-        /// How much it counts.
+        /// Weight of the rule.
         weight: Value<Number> = optional(),
     }
 }
@@ -112,19 +112,19 @@ model! {
 model! {
     /// A group of a thing.
     pub struct Group {
-        /// Its title.
+        /// Title of the group.
         title: Value<String> = required(),
-        /// What it may do.
+        /// Roles of the group.
         roles: Value<BTreeSet<String>> = optional(),
     }
 }
 
 model! {
-    /// What identifies a thing.
+    /// The identity of a thing.
     pub struct ThingIdentity {
-        /// Its name.
+        /// Name of the thing.
         name: Value<String> = required(),
-        /// Where its file is.
+        /// Directory that holds the thing's file.
         directory: Value<String> = optional(),
     }
 }

@@ -1,4 +1,4 @@
-//! A create or update that takes its time, and can be stopped at each step.
+//! A slow create or update, which can be stopped between its steps.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    /// Takes all steps, or stops at the next one when the user interrupts or the time is over.
+    /// Performs all steps. Stops before the next step after an interrupt or when the timeout has expired.
     pub(super) async fn all(&self, planned: &ThingModel) -> Diagnostics {
         assert!(planned.fail.known().is_none_or(|it| it != "panic"), "the fault was injected");
         let delay = planned.delay.known().copied().unwrap_or_default();
@@ -29,7 +29,7 @@ impl Steps<'_> {
             }
             if self.context.remaining().is_zero() {
                 let detail = format!("{} of {count} steps were done. Apply again.", step - 1);
-                let diag = Diagnostic::error("The time is over", detail);
+                let diag = Diagnostic::error("The operation timed out", detail);
                 return diag.hint("Raise `timeouts.create` or `timeouts.update`.").into();
             }
             if let Err(err) = self.store.log(&format!("step {} {step}", self.name)) {

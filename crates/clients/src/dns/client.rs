@@ -78,8 +78,8 @@ impl<'a> Client<'a> {
                 if failed.errors.iter().any(has_refused) {
                     continue;
                 }
-                let Some(route) = self.route(by) else { return Err(failed) };
-                let asked = exchange(server, question.message(false), route).await;
+                let Some(options) = self.send_options(by) else { return Err(failed) };
+                let asked = exchange(server, question.message(false), options).await;
                 match asked.map(|it| Answer::read(&it, question)) {
                     Ok(answer) if answer.is_authoritative => {
                         self.order.retain(|it| *it != index);
@@ -106,15 +106,15 @@ impl<'a> Client<'a> {
         let mut failed = Failed::default();
         for index in self.order.clone() {
             let server = &self.settings.servers[index];
-            let Some(route) = self.route(by) else { return Err(failed) };
-            match exchange(server, update.message(), route).await {
+            let Some(options) = self.send_options(by) else { return Err(failed) };
+            match exchange(server, update.message(), options).await {
                 Ok(answer) => {
                     self.order.retain(|it| *it != index);
                     self.order.insert(0, index);
                     return Ok(updated(answer.response_code));
                 }
                 Err(error) => {
-                    warn!(%server, %error, "has not answered an update");
+                    warn!(%server, %error, "DNS update failed on this server");
                     let may_have_run = error.may_have_run();
                     failed.note(server, error);
                     self.order.retain(|it| *it != index);
@@ -129,12 +129,12 @@ impl<'a> Client<'a> {
     }
 
     /// Returns the options for sending one message, or `None` if the deadline has passed.
-    fn route(&self, by: Instant) -> Option<SendOptions<'a>> {
+    fn send_options(&self, by: Instant) -> Option<SendOptions<'a>> {
         let left = by.saturating_duration_since(Instant::now());
         let Settings { key, transport, timeout, .. } = self.settings;
-        let route =
+        let options =
             SendOptions { key: key.as_ref(), transport: *transport, timeout: left.min(*timeout) };
-        (!left.is_zero()).then_some(route)
+        (!left.is_zero()).then_some(options)
     }
 }
 

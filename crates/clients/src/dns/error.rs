@@ -15,37 +15,37 @@ use super::Server;
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     /// The name of the server cannot be resolved.
-    #[error("its name cannot be resolved")]
+    #[error("cannot resolve the server's name")]
     Unresolved(#[source] io::Error),
     /// The message could not be sent, or nothing listens at the address.
-    #[error("it cannot be reached")]
+    #[error("the server is unreachable")]
     Unreachable(#[source] io::Error),
     /// No answer came in time.
-    #[error("it did not answer within {0:?}")]
+    #[error("no response within {0:?}")]
     NoAnswer(Duration),
     /// The connection broke before the answer.
-    #[error("the connection broke before it answered")]
+    #[error("the connection was lost before the server responded")]
     Broken(#[source] io::Error),
     /// The response cannot be parsed, or does not match the request.
-    #[error("what it answered cannot be read")]
+    #[error("the response is malformed")]
     Malformed,
     /// The request cannot be encoded.
-    #[error("the message cannot be made")]
+    #[error("cannot encode the DNS message")]
     Unsendable(#[source] ProtoError),
     /// The answer is unsigned, so anybody may have sent it.
-    #[error("its answer is not signed, and the question was")]
+    #[error("the response is not signed, although the request was")]
     Unsigned,
     /// The signature was made with another key, or for another answer.
-    #[error("the signature of its answer is wrong")]
+    #[error("the response has an invalid signature")]
     BadSignature,
     /// The signing time is too far from the local clock, by this many seconds.
-    #[error("its answer was signed {0} seconds from now by the clock of this machine")]
+    #[error("the response's signing time differs from this machine's clock by {0} seconds")]
     Stale(u64),
     /// The server returned an error code.
-    #[error("it answered {0}")]
+    #[error("the server returned {0}")]
     Answered(Code),
     /// The server is not authoritative for the zone, and only relays the answers of others.
-    #[error("it does not answer for the zone itself")]
+    #[error("the server is not authoritative for the zone")]
     NotAuthoritative,
 }
 
@@ -125,7 +125,7 @@ impl std::error::Error for Failed {}
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.errors.is_empty() {
-            return f.write_str("no server was asked in time");
+            return f.write_str("the timeout expired before any server was contacted");
         }
         for (at, (server, error)) in self.errors.iter().enumerate() {
             let separator = if at == 0 { "" } else { "; " };
@@ -143,19 +143,23 @@ impl fmt::Display for Failed {
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::FormErr => "FORMERR: it does not understand the message",
-            Self::ServFail => "SERVFAIL: it has a fault of its own",
-            Self::NxDomain => "NXDOMAIN: a name does not exist",
-            Self::NotImp => "NOTIMP: it takes no such messages",
-            Self::Refused => "REFUSED: its rules do not allow this",
-            Self::NotAuth => "NOTAUTH: it does not answer for the zone, or the key may not do this",
-            Self::NotZone => "NOTZONE: a name is not in the zone",
-            Self::BadSig => "BADSIG: by its copy of the key the signature is wrong",
-            Self::BadKey => "BADKEY: it does not know the key, or not for this algorithm",
-            Self::BadTime { ahead: Some(ahead) } => {
-                return write!(f, "BADTIME: its clock is {ahead} seconds ahead of this machine's");
+            Self::FormErr => "FORMERR (malformed request)",
+            Self::ServFail => "SERVFAIL (internal server failure)",
+            Self::NxDomain => "NXDOMAIN (the name does not exist)",
+            Self::NotImp => "NOTIMP (this kind of request is not supported)",
+            Self::Refused => "REFUSED (the server's policy does not allow the request)",
+            Self::NotAuth => {
+                "NOTAUTH (not authoritative for the zone, or the key is not authorised)"
             }
-            Self::BadTime { ahead: None } => "BADTIME: its clock is not that of this machine",
+            Self::NotZone => "NOTZONE (the name is not in the zone)",
+            Self::BadSig => "BADSIG (the signature does not match the server's key)",
+            Self::BadKey => "BADKEY (unknown key name or algorithm)",
+            Self::BadTime { ahead: Some(ahead) } => {
+                return write!(f, "BADTIME (its clock is {ahead} seconds ahead of this machine's)");
+            }
+            Self::BadTime { ahead: None } => {
+                "BADTIME (its clock differs too much from this machine's)"
+            }
             Self::Other(code) => return write!(f, "code {code}"),
         })
     }

@@ -12,7 +12,7 @@ use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-use super::message::{MOST_BY_UDP, is_answer};
+use super::message::{MAX_BY_UDP, is_answer};
 use super::{Code, DnsError, Key, Server, Transport, tsig};
 
 /// Options for sending one message.
@@ -31,22 +31,22 @@ pub(super) struct SendOptions<'a> {
 pub(super) async fn exchange(
     server: &Server,
     mut message: Message,
-    route: SendOptions<'_>,
+    options: SendOptions<'_>,
 ) -> Result<Message, DnsError> {
-    let limit = Limit { until: Instant::now() + route.timeout, of: route.timeout };
+    let limit = Limit { until: Instant::now() + options.timeout, of: options.timeout };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |it| it.as_secs());
-    let (bytes, mac) = match route.key {
+    let (bytes, mac) = match options.key {
         Some(key) => tsig::sign(&mut message, key, now).map_err(DnsError::Unsendable)?,
         None => (message.to_vec().map_err(DnsError::Unsendable)?, Vec::new()),
     };
-    let asked = Asked { message: &message, key: route.key, mac: &mac, now };
-    debug!(%server, id = message.id, op = ?message.op_code, bytes = bytes.len(), "asks");
+    let asked = Asked { message: &message, key: options.key, mac: &mac, now };
+    debug!(%server, id = message.id, op = ?message.op_code, bytes = bytes.len(), "sending DNS request");
     let found = lookup_host((server.address.as_str(), server.port));
     let addresses = limit.within(found, DnsError::Unresolved).await?;
-    let mut result = Err(DnsError::Unresolved(io::Error::other("it has no address")));
+    let mut result = Err(DnsError::Unresolved(io::Error::other("no address found")));
     for address in addresses {
-        let fits = bytes.len() <= usize::from(MOST_BY_UDP);
-        result = match route.transport {
+        let fits = bytes.len() <= usize::from(MAX_BY_UDP);
+        result = match options.transport {
             Transport::Udp if fits => by_udp(address, &bytes, &asked, limit).await,
             _ => by_tcp(address, &bytes, &asked, limit).await,
         };
@@ -55,7 +55,7 @@ pub(super) async fn exchange(
             break;
         }
     }
-    debug!(%server, id = message.id, code = ?result.as_ref().map(|it| it.response_code), "has answered");
+    debug!(%server, id = message.id, code = ?result.as_ref().map(|it| it.response_code), "DNS request finished");
     result
 }
 
@@ -121,7 +121,7 @@ async fn by_tcp(
     limit: Limit,
 ) -> Result<Message, DnsError> {
     let Ok(length) = u16::try_from(bytes.len()) else {
-        return Err(DnsError::Unsendable("it is longer than 65535 bytes".into()));
+        return Err(DnsError::Unsendable("the message is longer than 65535 bytes".into()));
     };
     let mut stream = match timeout_at(limit.until, TcpStream::connect(at)).await {
         Ok(stream) => stream.map_err(DnsError::Unreachable)?,

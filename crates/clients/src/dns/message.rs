@@ -4,7 +4,7 @@ use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode, UpdateMessag
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 
 /// Maximum size of a UDP message that avoids IP fragmentation (DNS flag day 2020).
-pub(super) const MOST_BY_UDP: u16 = 1232;
+pub(super) const MAX_BY_UDP: u16 = 1232;
 
 /// A DNS query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Question {
         message.metadata.recursion_desired = is_recursive;
         message.add_query(Query::query(self.name.clone(), self.ty));
         let mut edns = Edns::new();
-        edns.set_max_payload(MOST_BY_UDP);
+        edns.set_max_payload(MAX_BY_UDP);
         message.set_edns(edns);
         message
     }

@@ -2,12 +2,7 @@
 //!
 //! Its zone is `example.test`. It records each request in a transcript, such as `A?` or `absent A, absent CNAME: add 10.0.0.1/30`.
 #![expect(clippy::disallowed_methods, reason = "it listens, and signs with the time of day")]
-#![allow(
-    clippy::missing_panics_doc,
-    clippy::panic,
-    clippy::unwrap_used,
-    reason = "a test fails by panicking"
-)]
+#![allow(clippy::panic, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;

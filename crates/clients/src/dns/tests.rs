@@ -35,18 +35,22 @@ async fn retries_until_signed_answer() {
         (vec![Quirk::Disturbed], 1, "10.0.0.1 by first"),
         (vec![Quirk::Truncated, Quirk::Fine], 2, "10.0.0.1 by first"),
         (vec![Quirk::Code(ResponseCode::ServFail)], 2, "10.0.0.1 by first"),
-        (vec![Quirk::Lost; 2], 2, "it did not answer within 150ms"),
-        (vec![Quirk::Unsigned; 2], 2, "its answer is not signed"),
-        (vec![Quirk::Forged; 2], 2, "the signature of its answer is wrong"),
-        (vec![Quirk::Stale; 2], 2, "its answer was signed 3600 seconds from now"),
-        (vec![Quirk::Garbage; 2], 2, "what it answered cannot be read"),
-        (vec![Quirk::Code(ResponseCode::ServFail); 2], 2, "it answered SERVFAIL"),
-        (vec![Quirk::Code(ResponseCode::Refused)], 1, "it answered REFUSED"),
-        (vec![Quirk::UnsignedCode(ResponseCode::Refused)], 1, "it answered REFUSED"),
-        (vec![Quirk::Code(ResponseCode::NotAuth)], 1, "it answered NOTAUTH"),
-        (vec![Quirk::NotAuthoritative], 1, "it does not answer for the zone itself"),
-        (vec![Quirk::Tsig(TsigError::BadKey)], 1, "it answered BADKEY"),
-        (vec![Quirk::Tsig(TsigError::BadSig)], 1, "it answered BADSIG"),
+        (vec![Quirk::Lost; 2], 2, "no response within 150ms"),
+        (vec![Quirk::Unsigned; 2], 2, "the response is not signed"),
+        (vec![Quirk::Forged; 2], 2, "the response has an invalid signature"),
+        (
+            vec![Quirk::Stale; 2],
+            2,
+            "signing time differs from this machine's clock by 3600 seconds",
+        ),
+        (vec![Quirk::Garbage; 2], 2, "the response is malformed"),
+        (vec![Quirk::Code(ResponseCode::ServFail); 2], 2, "the server returned SERVFAIL"),
+        (vec![Quirk::Code(ResponseCode::Refused)], 1, "the server returned REFUSED"),
+        (vec![Quirk::UnsignedCode(ResponseCode::Refused)], 1, "the server returned REFUSED"),
+        (vec![Quirk::Code(ResponseCode::NotAuth)], 1, "the server returned NOTAUTH"),
+        (vec![Quirk::NotAuthoritative], 1, "the server is not authoritative for the zone"),
+        (vec![Quirk::Tsig(TsigError::BadKey)], 1, "the server returned BADKEY"),
+        (vec![Quirk::Tsig(TsigError::BadSig)], 1, "the server returned BADSIG"),
         (vec![Quirk::Tsig(TsigError::BadTime)], 1, "its clock is 7200 seconds ahead"),
     ] {
         let server = FakeServer::start().await;
@@ -84,7 +88,7 @@ async fn reports_refused_connection_at_once() {
     for transport in [Transport::Udp, Transport::Tcp] {
         settings.transport = transport;
         let failed = Client::new(&settings).observe(&question(), soon()).await.unwrap_err();
-        assert!(failed.to_string().contains("it cannot be reached: "), "{failed}");
+        assert!(failed.to_string().contains("the server is unreachable: "), "{failed}");
         assert!(failed.is_transient() && !failed.may_have_run());
     }
 }

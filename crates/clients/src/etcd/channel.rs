@@ -32,13 +32,13 @@ pub struct Credentials(Arc<ClientConfig>);
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A certificate or the key is missing or invalid, or the key does not match the certificate.
-    #[error("the credentials cannot be used")]
+    #[error("the TLS credentials are invalid")]
     Credentials(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The TLS handshake failed: one side does not trust the other, or the stream ended.
-    #[error("no TLS session can be established")]
+    #[error("the TLS handshake failed")]
     Tls(#[source] std::io::Error),
     /// The server does not speak HTTP/2.
-    #[error("no HTTP/2 session can be established")]
+    #[error("the HTTP/2 handshake failed")]
     Http(#[source] hyper::Error),
 }
 

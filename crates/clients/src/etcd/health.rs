@@ -11,7 +11,7 @@ use crate::plain::get;
 /// Timeout of the check. A member without a quorum takes 7 s to give up, and an observation does not wait that long.
 const LIMIT: Duration = Duration::from_secs(3);
 /// Maximum response size. Real responses are far smaller.
-const MOST: usize = 64 << 10;
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 /// The answer of a member (`Health` in `server/etcdserver/api/etcdhttp/health.go`).
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -30,7 +30,7 @@ impl Health {
     }
 
     /// Returns etcd's reason why the member is unhealthy, or `None` if it is healthy.
-    pub fn ailment(&self) -> Option<&str> {
+    pub fn problem(&self) -> Option<&str> {
         (self.health != "true").then_some(&self.reason)
     }
 }
@@ -39,7 +39,7 @@ impl Health {
 pub async fn health(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<Health> {
-    let answer = timeout(LIMIT, get(stream, "/health", MOST)).await;
+    let answer = timeout(LIMIT, get(stream, "/health", MAX_RESPONSE_BYTES)).await;
     Health::parse(&answer.ok().flatten()?)
 }
 
@@ -51,11 +51,11 @@ mod tests {
 
     #[test]
     fn reads_health_of_member_alone() {
-        let ailment = |text: &str| Health::parse(text.as_bytes())?.ailment().map(str::to_owned);
-        assert!(Health::parse(br#"{"health":"true","reason":""}"#).unwrap().ailment().is_none());
+        let problem = |text: &str| Health::parse(text.as_bytes())?.problem().map(str::to_owned);
+        assert!(Health::parse(br#"{"health":"true","reason":""}"#).unwrap().problem().is_none());
         let degraded = r#"{"health":"false","reason":"RAFT NO LEADER"}"#;
-        assert_eq!(ailment(degraded).as_deref(), Some("RAFT NO LEADER"));
-        assert_eq!(ailment(r#"{"health":"false"}"#).as_deref(), Some(""));
+        assert_eq!(problem(degraded).as_deref(), Some("RAFT NO LEADER"));
+        assert_eq!(problem(r#"{"health":"false"}"#).as_deref(), Some(""));
         assert_eq!(Health::parse(b"<html>"), None);
     }
 
@@ -78,7 +78,7 @@ mod tests {
     async fn gives_up_unreachable_member() {
         let degraded = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 43\r\n\r\n\
                    {\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}";
-        assert_eq!(answered(degraded).await.unwrap().ailment(), Some("ALARM NOSPACE"));
+        assert_eq!(answered(degraded).await.unwrap().problem(), Some("ALARM NOSPACE"));
         assert_eq!(answered("HTTP/1.1 200 OK\r\n").await, None);
         assert_eq!(answered("SSH-2.0-x\r\n").await, None);
     }

@@ -9,7 +9,7 @@ use crate::plain::get;
 
 const LIMIT: Duration = Duration::from_secs(10);
 /// Maximum response size. A member sends about 200 KB.
-const MOST: usize = 8 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// Counter of the Raft snapshots written to disk (server/etcdserver/api/snap/metrics.go).
 const SAVED: &str = "etcd_debugging_snap_save_total_duration_seconds_count";
 
@@ -17,7 +17,8 @@ const SAVED: &str = "etcd_debugging_snap_save_total_duration_seconds_count";
 pub async fn snapshots_saved(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<u64> {
-    let answer = timeout(LIMIT, get(stream, "/metrics", MOST)).await.ok().flatten()?;
+    let answer =
+        timeout(LIMIT, get(stream, "/metrics", MAX_RESPONSE_BYTES)).await.ok().flatten()?;
     count(&String::from_utf8(answer).ok()?, SAVED)
 }
 

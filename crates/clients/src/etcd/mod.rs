@@ -4,10 +4,10 @@
 //! applied (see [`CallError::is_refusal`]).
 
 mod channel;
-mod cover;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod health;
+mod last_snapshot;
 mod metrics;
 mod renewals;
 
@@ -28,8 +28,8 @@ pub use etcd_client::AlarmType;
 pub use etcd_client::proto::{PbAlarmMember as AlarmMember, PbStatusResponse as StatusResponse};
 
 pub use self::channel::{Channel, Credentials, OpenError};
-pub use self::cover::{Cover, CoverKey};
 pub use self::health::{Health, health};
+pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::metrics::snapshots_saved;
 
 /// Timeout for ordinary calls. etcd itself gives up after 7 s (`ReqTimeout` with the default election timeout).
@@ -85,7 +85,7 @@ pub enum CallError {
         status: Box<Status>,
     },
     /// The call timed out. The member may still have executed it.
-    #[error("cannot {0}: no answer in time")]
+    #[error("cannot {0}: the request timed out")]
     Late(&'static str),
 }
 
@@ -140,7 +140,7 @@ impl Api {
     /// # Errors
     /// The call fails or times out.
     pub async fn status(&self) -> Result<StatusResponse, CallError> {
-        Ok(ask("report its status", self.0.maintenance_client().status()).await?.0)
+        Ok(ask("read the member's status", self.0.maintenance_client().status()).await?.0)
     }
 
     /// Returns the member list as a quorum knows it. Success therefore also shows that this member serves requests.
@@ -180,7 +180,7 @@ impl Api {
     pub async fn hash(&self, revision: u64) -> Result<(u32, i64), CallError> {
         let mut client = self.0.maintenance_client();
         let hashed = client.hash_kv(i64::try_from(revision).unwrap_or(i64::MAX));
-        let hashed = ask_within(HASH_LIMIT, "hash its data", hashed).await?;
+        let hashed = ask_within(HASH_LIMIT, "hash the member's data", hashed).await?;
         Ok((hashed.hash(), hashed.compact_version()))
     }
 
@@ -283,7 +283,7 @@ impl Api {
     /// # Errors
     /// The call fails or times out.
     pub async fn pass(&self) -> Result<(), CallError> {
-        ask("pass an entry", self.0.kv_client().delete(NO_KEY, None)).await.map(drop)
+        ask("commit a no-op Raft entry", self.0.kv_client().delete(NO_KEY, None)).await.map(drop)
     }
 
     /// Returns true if any key exists below `path`, using a linearizable read.
@@ -294,7 +294,7 @@ impl Api {
         let mut client = self.0.kv_client();
         let options = GetOptions::new().with_prefix().with_limit(1).with_count_only();
         let found = client.get(format!("{path}/"), Some(options));
-        Ok(ask("look for keys", found).await?.count() != 0)
+        Ok(ask("check for existing keys", found).await?.count() != 0)
     }
 
     /// Streams a snapshot of the member's data into `to`. The receiver must verify the digest at its end. Returns early if the receiver

@@ -1,17 +1,15 @@
-//! A cluster role for a group or a user.
+//! `ClusterRoleBinding` objects that grant a cluster role to a group or a user.
 
 use serde_json::Value as Json;
 
-/// Who gets a role.
+/// The kind of subject that receives a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// All in it.
     Group,
-    /// One.
     User,
 }
 
-/// A `ClusterRoleBinding`, named after whom it is for.
+/// A `ClusterRoleBinding` that is named after its subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binding {
     subject: Subject,
@@ -19,41 +17,41 @@ pub struct Binding {
     role: &'static str,
 }
 
-/// What is to be done about a binding that is there already.
+/// The result of comparing an existing binding with the desired one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Existing {
-    /// Nothing.
-    Whole,
-    /// It lacks whom it is for: the object with them added.
-    Lacks(String),
-    /// It gives another role, which Kubernetes lets no user change.
+    /// The binding already grants the role to the subject.
+    UpToDate,
+    /// The binding lacks the subject. Holds the JSON object with the subject added.
+    LacksSubject(String),
+    /// The binding grants a different role, and Kubernetes does not allow changing a binding's role.
     OtherRole,
 }
 
-/// A name that is none.
+/// An invalid subject name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} does not have 1 to 64 letters, digits, `:`, `.`, `_` and `-`, or belongs to Kubernetes"
+    "{0:?} must consist of 1 to 64 letters, digits, `:`, `.`, `_` and `-`, and must not be reserved by Kubernetes"
 )]
 pub struct NameError(String);
 
 impl Binding {
-    /// Where bindings are.
+    /// API path of the collection of bindings.
     pub(super) const COLLECTION: &str = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
 
-    /// Lets a group administrate the cluster.
+    /// Creates a binding that grants `cluster-admin` to a group.
     ///
     /// # Errors
-    /// A name that could be read as something else, or that Kubernetes gives a meaning.
+    /// The name is malformed, or reserved by Kubernetes.
     pub fn administrators(group: &str) -> Result<Self, NameError> {
         Self::new(Subject::Group, group, "cluster-admin")
     }
 
-    /// Lets a user ask kubelets for whatever they know.
+    /// Creates a binding that grants a user full access to the kubelet API.
     ///
     /// # Errors
-    /// As above.
-    pub fn of_kubelet_client(user: &str) -> Result<Self, NameError> {
+    /// The name is malformed, or reserved by Kubernetes.
+    pub fn for_kubelet_client(user: &str) -> Result<Self, NameError> {
         Self::new(Subject::User, user, "system:kubelet-api-admin")
     }
 
@@ -70,7 +68,7 @@ impl Binding {
         Err(NameError(name.to_owned()))
     }
 
-    /// Of the binding, and of whom it is for.
+    /// Returns the name of the binding, which is also the name of its subject.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -79,7 +77,7 @@ impl Binding {
         format!("{}/{}", Self::COLLECTION, self.name)
     }
 
-    /// Compares it with the object of this name. Others that were added to it stay.
+    /// Compares this binding with the existing JSON object of the same name. Other subjects of that object are preserved.
     pub(super) fn compare(&self, existing: &[u8]) -> Existing {
         let [Ok(mut existing), Ok(own)] =
             [existing, self.object().as_bytes()].map(serde_json::from_slice::<Json>)
@@ -93,14 +91,14 @@ impl Binding {
         let is_it = |it: &Json| it["kind"] == subject["kind"] && it["name"] == subject["name"];
         let mut subjects = existing["subjects"].as_array().cloned().unwrap_or_default();
         if subjects.iter().any(is_it) {
-            return Existing::Whole;
+            return Existing::UpToDate;
         }
         subjects.push(subject.clone());
         existing["subjects"] = subjects.into();
-        Existing::Lacks(existing.to_string())
+        Existing::LacksSubject(existing.to_string())
     }
 
-    /// In JSON. No name has a sign that would have to be escaped.
+    /// Renders the binding as JSON. Validated names contain no characters that need escaping.
     pub(super) fn object(&self) -> String {
         let Self { subject, name, role } = self;
         let kind = match subject {
@@ -125,7 +123,7 @@ mod tests {
         assert_eq!(binding.path(), path);
         let object = r#"{"apiVersion":"rbac.authorization.k8s.io/v1","kind":"ClusterRoleBinding","metadata":{"name":"ha:cluster-admins"},"roleRef":{"apiGroup":"rbac.authorization.k8s.io","kind":"ClusterRole","name":"cluster-admin"},"subjects":[{"apiGroup":"rbac.authorization.k8s.io","kind":"Group","name":"ha:cluster-admins"}]}"#;
         assert_eq!(binding.object(), object);
-        let user = Binding::of_kubelet_client("kube-apiserver-kubelet-client").unwrap();
+        let user = Binding::for_kubelet_client("kube-apiserver-kubelet-client").unwrap();
         assert!(user.object().contains(r#""kind":"User","name":"kube-apiserver-kubelet-client""#));
     }
 
@@ -136,12 +134,14 @@ mod tests {
         let check = |existing: &str, expected| {
             assert_eq!(binding.compare(existing.as_bytes()), expected, "{existing}");
         };
-        check(&whole, Existing::Whole);
+        check(&whole, Existing::UpToDate);
         check(&whole.replace("cluster-admin\"", "view\""), Existing::OtherRole);
         check("{}", Existing::OtherRole);
         check("", Existing::OtherRole);
         let other = whole.replace("\"Group\"", "\"User\"");
-        let Existing::Lacks(text) = binding.compare(other.as_bytes()) else { panic!("{other}") };
+        let Existing::LacksSubject(text) = binding.compare(other.as_bytes()) else {
+            panic!("{other}")
+        };
         let object: Json = serde_json::from_str(&text).unwrap();
         let kinds: Vec<_> =
             object["subjects"].as_array().unwrap().iter().map(|it| &it["kind"]).collect();

@@ -1,4 +1,4 @@
-//! A component for tests: TLS and HTTP. What it answers is for the test that plays it.
+//! A fake Kubernetes component for tests. It provides TLS and HTTP, and the test supplies the responses.
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
@@ -16,11 +16,11 @@ use tonic::body::Body;
 pub use crate::etcd::fake::identity;
 use crate::tls::backend;
 
-/// When everything is answered.
+/// The `Date` header of every response.
 const NOW: &str = "Sun, 29 Nov 2026 14:58:02 GMT";
 
-/// What a component shows that has made itself a certificate.
-pub fn own_identity() -> Option<Arc<ServerConfig>> {
+/// Returns the TLS configuration of a component with a self-signed certificate.
+pub fn self_signed_identity() -> Option<Arc<ServerConfig>> {
     static OWN: LazyLock<Option<Arc<ServerConfig>>> = LazyLock::new(|| {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).ok()?;
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).ok()?;
@@ -36,17 +36,17 @@ pub fn own_identity() -> Option<Arc<ServerConfig>> {
     OWN.clone()
 }
 
-/// A lease that its holder has renewed a second ago.
+/// Returns a Lease, as JSON, that its holder renewed one second ago.
 pub fn lease(holder: &str) -> String {
     format!(
         r#"{{"spec":{{"holderIdentity":"{holder}","leaseDurationSeconds":15,"renewTime":"2026-11-29T14:58:01.000000Z"}}}}"#
     )
 }
 
-/// Status and text for a path.
+/// A handler that maps a request path to the response's status and body.
 pub type Answer = Box<dyn Fn(&str) -> (u16, String) + Send + Sync>;
 
-/// Serves one connection until its client goes, or is not trusted.
+/// Serves one connection until the client disconnects or fails the TLS handshake.
 pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, answer: Answer) {
     let Ok(stream) = TlsAcceptor::from(identity).accept(stream).await else { return };
     let service = service_fn(move |request: http::Request<Incoming>| {
@@ -57,6 +57,6 @@ pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, answer: An
         std::future::ready(Ok::<_, Infallible>(response))
     });
     let server = http2::Builder::new(TokioExecutor::new());
-    // How it ended is for the client to see.
+    // The test observes connection errors on the client's side.
     let _ = server.serve_connection(TokioIo::new(stream), service).await;
 }

@@ -1,4 +1,4 @@
-//! Who leads, by the leases that controller managers and schedulers take.
+//! Leader election Leases of controller managers and schedulers.
 
 use http::{Method, StatusCode};
 use serde::Deserialize;
@@ -6,13 +6,13 @@ use time::{Date, Month, OffsetDateTime, Time, UtcOffset};
 
 use super::{Answer, Api, CallError};
 
-/// Where they are.
+/// API path of the Leases in `kube-system`.
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/";
 
 /// A lease that a component holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// The name of the host, `_`, and an id of the process.
+    /// Identity of the holder: the host name, `_`, and an ID of the process.
     pub holder: String,
 }
 
@@ -32,36 +32,40 @@ struct Spec {
 }
 
 impl Api {
-    /// Who holds the lease of this component. None: no component has taken it, it was given back, or it has run out.
+    /// Returns the component's Lease, or `None` if it was never acquired, was released, or has expired.
     ///
     /// # Errors
-    /// It was refused, or what was answered is not a lease.
+    /// The request fails, or the response is not a Lease.
     pub async fn lease(&self, component: &str) -> Result<Option<Lease>, CallError> {
-        let call = || format!("inspect the lease of {component}");
-        let answer = self.ask(Method::GET, &format!("{LEASES}{component}"), None).await?;
+        let call = || format!("read the Lease of {component}");
+        let answer = self.send(Method::GET, &format!("{LEASES}{component}"), None).await?;
         match answer.status {
             StatusCode::OK => {
                 let lease = read(&answer).map_err(|it| CallError::Broken(call(), it.into()))?;
                 Ok(lease.filter(|it| !it.holder.is_empty()))
             }
             StatusCode::NOT_FOUND => Ok(None),
-            _ => Err(answer.refused(call())),
+            _ => Err(answer.into_error(call())),
         }
     }
 }
 
-/// By the clock of the API server that answers, for others may be wrong.
+/// Parses a Lease, and checks its expiry against the response's `Date` header, because other clocks may be wrong.
 fn read(answer: &Answer) -> Result<Option<Lease>, &'static str> {
     let Object { spec } =
-        serde_json::from_slice(&answer.text).map_err(|_| "the answer is not a lease")?;
+        serde_json::from_slice(&answer.text).map_err(|_| "the response is not a Lease")?;
     let Some(renewed) = spec.renew_time else { return Ok(None) };
-    let renewed = micro_time(&renewed).ok_or("the lease has no time that can be read")?;
-    let now = answer.date.as_deref().and_then(http_date).ok_or("the answer has no date")?;
+    let renewed = micro_time(&renewed).ok_or("the Lease has an invalid `renewTime`")?;
+    let now = answer
+        .date
+        .as_deref()
+        .and_then(http_date)
+        .ok_or("the response has no valid `Date` header")?;
     let is_over = renewed + time::Duration::seconds(spec.lease_duration_seconds) < now;
     Ok((!is_over).then_some(Lease { holder: spec.holder_identity }))
 }
 
-/// `2026-11-29T14:58:02.123456Z`, as Kubernetes writes it; what is below a second is left out.
+/// Parses a Kubernetes timestamp such as `2026-11-29T14:58:02.123456Z`, and drops the fraction of a second.
 fn micro_time(text: &str) -> Option<OffsetDateTime> {
     let (date, rest) = text.strip_suffix('Z')?.split_once('T')?;
     let time = rest.split('.').next()?;
@@ -72,7 +76,7 @@ fn micro_time(text: &str) -> Option<OffsetDateTime> {
     utc((year, Month::try_from(month).ok()?, day), time)
 }
 
-/// `Sun, 29 Nov 2026 14:58:02 GMT`: the one form that a server may send (RFC 9110, 5.6.7).
+/// Parses a date such as `Sun, 29 Nov 2026 14:58:02 GMT`, the only format that a server may send (RFC 9110, 5.6.7).
 fn http_date(text: &str) -> Option<OffsetDateTime> {
     let mut parts = text.strip_suffix(" GMT")?.split(' ').skip(1);
     let day: u8 = parts.next()?.parse().ok()?;
@@ -128,6 +132,6 @@ mod tests {
         check("\"2026-11-29T14:57:47.9Z\"", "a_1");
         check("\"2026-11-29T14:57:46.9Z\"", "nobody");
         check("null", "nobody");
-        check("\"yesterday\"", "the lease has no time that can be read");
+        check("\"yesterday\"", "the Lease has an invalid `renewTime`");
     }
 }

@@ -1,6 +1,6 @@
-//! The API of Kubernetes, as far as a control plane and its nodes need it: one connection to one API server, over any stream.
+//! A minimal Kubernetes API client for managing a control plane and its nodes: one connection to one API server, over any stream.
 //!
-//! Nothing is repeated here: what a lost answer has done shows when it is checked again.
+//! Requests are never retried here. If a response is lost, the next observation shows whether the request took effect.
 
 mod binding;
 #[cfg(any(test, feature = "testing"))]
@@ -28,44 +28,43 @@ pub use self::objects::Request;
 use super::body;
 pub use super::etcd::{Channel, Credentials, OpenError};
 
-/// An API server gives up a request after 60 s; what is asked here takes milliseconds.
-const LIMIT: Duration = Duration::from_secs(10);
-/// For the handshake, on a host that is reached already.
-const OPEN_LIMIT: Duration = Duration::from_secs(5);
-/// Of an answer: a page of objects without their content, each with the most annotations.
-const MOST: usize = 32 << 20;
-/// Of what is reported of one that was refused.
-const MOST_QUOTED: usize = 500;
+/// Timeout of one request. An API server's own timeout is 60 s, but these requests normally take milliseconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of the handshake on a stream that is already connected.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a response. It fits one page of object metadata with annotations of the maximum size.
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
+/// Maximum number of characters that an error quotes from a response.
+const MAX_QUOTED: usize = 500;
 
 /// A connection to one API server.
 #[derive(Clone, Debug)]
 pub struct Api(Channel);
 
-/// Why an API server did not do what it was asked.
+/// The failure of a request to an API server.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// There is no connection.
+    /// The connection could not be established.
     #[error("cannot connect")]
     Open(#[from] OpenError),
-    /// It has answered with another status than one that has a meaning here.
+    /// The server responded with an unexpected HTTP status.
     #[error("cannot {call}: {status}: {reported}")]
     Status {
-        /// In the imperative.
+        /// The operation, as an imperative phrase.
         call: String,
-        /// Of HTTP.
         status: StatusCode,
-        /// The beginning of what it printed.
+        /// The server's error message, or the beginning of the response body.
         reported: String,
     },
-    /// The connection broke, or it speaks something else.
+    /// The connection broke, or the response was malformed.
     #[error("cannot {0}: the connection broke")]
     Broken(String, #[source] Box<dyn std::error::Error + Send + Sync>),
-    /// No answer in time: it may have happened.
-    #[error("cannot {0}: no answer in time")]
+    /// The request timed out. It may still have taken effect.
+    #[error("cannot {0}: the request timed out")]
     Late(String),
 }
 
-/// What an API server has answered.
+/// An HTTP response of an API server.
 pub(super) struct Answer {
     status: StatusCode,
     date: Option<String>,
@@ -73,23 +72,23 @@ pub(super) struct Answer {
 }
 
 impl Api {
-    /// Speaks to the server that proves to have this address.
+    /// Opens a connection over `stream`, and verifies that the server's certificate is valid for `address`.
     ///
     /// # Errors
-    /// It is not there, or not who it should be.
+    /// The handshake fails or times out.
     pub async fn open(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         address: IpAddr,
         credentials: &Credentials,
     ) -> Result<Self, CallError> {
-        let opened = timeout(OPEN_LIMIT, Channel::open(stream, address, credentials)).await;
+        let opened = timeout(OPEN_TIMEOUT, Channel::open(stream, address, credentials)).await;
         Ok(Self(opened.map_err(|_| CallError::Late("connect".to_owned()))??))
     }
 
-    /// Whether it is ready, by its own word.
+    /// Returns true if the server's `/readyz` reports success.
     ///
     /// # Errors
-    /// It does not answer. One that refuses is not ready for us.
+    /// The server does not respond. A rejected request is not an error: it counts as not ready.
     pub async fn is_ready(&self) -> Result<bool, CallError> {
         Ok(self.failed_checks("/readyz").await?.is_none())
     }
@@ -100,7 +99,7 @@ impl Api {
     /// # Errors
     /// The server does not answer.
     pub async fn failed_checks(&self, path: &str) -> Result<Option<Vec<String>>, CallError> {
-        let answer = self.ask(Method::GET, path, None).await?;
+        let answer = self.send(Method::GET, path, None).await?;
         Ok((answer.status != StatusCode::OK).then(|| failed_checks(&answer.text)))
     }
 
@@ -121,83 +120,86 @@ impl Api {
     /// The component has the API server authorise every request for a protected path. It answers 403 to an anonymous client if
     /// that works, and 500 or nothing if it does not. Its `/healthz` succeeds in both cases.
     pub async fn reaches_api_server(&self) -> bool {
-        let answer = timeout(OPEN_LIMIT, self.ask(Method::GET, "/metrics/slis", None)).await;
+        let answer = timeout(OPEN_TIMEOUT, self.send(Method::GET, "/metrics/slis", None)).await;
         matches!(answer, Ok(Ok(it)) if !it.status.is_server_error())
     }
 
-    /// What it runs, as `1.34.4`.
+    /// Returns the server's version, such as `1.34.4`.
     ///
     /// # Errors
-    /// It was refused, or what was answered names no version.
+    /// The request fails, or the response has no version.
     pub async fn version(&self) -> Result<String, CallError> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Info {
             git_version: String,
         }
-        let call = || "ask for its version".to_owned();
-        let answer = self.ask(Method::GET, "/version", None).await?;
+        let call = || "read the API server's version".to_owned();
+        let answer = self.send(Method::GET, "/version", None).await?;
         if answer.status != StatusCode::OK {
-            return Err(answer.refused(call()));
+            return Err(answer.into_error(call()));
         }
         let info: Info = serde_json::from_slice(&answer.text)
             .map_err(|err| CallError::Broken(call(), err.into()))?;
         Ok(info.git_version.trim_start_matches('v').to_owned())
     }
 
-    /// Whether a binding is there. Who may not look at it is not bound by it either.
+    /// Returns true if the binding exists. A 403 response counts as absent, because it shows that the binding does not apply to this
+    /// client.
     ///
     /// # Errors
-    /// Neither yes nor no was answered.
+    /// The request fails, or the response status is not 200, 403 or 404.
     pub async fn has(&self, binding: &Binding) -> Result<bool, CallError> {
-        let call = format!("inspect the binding {}", binding.name());
-        let answer = self.ask(Method::GET, &binding.path(), None).await?;
+        let call = format!("read the ClusterRoleBinding {}", binding.name());
+        let answer = self.send(Method::GET, &binding.path(), None).await?;
         match answer.status {
             StatusCode::OK => Ok(true),
             StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => Ok(false),
-            _ => Err(answer.refused(call)),
+            _ => Err(answer.into_error(call)),
         }
     }
 
-    /// Makes a binding, or adds to it whom it is for. False: it was there.
+    /// Creates the binding, or adds the subject to an existing binding. Returns false if nothing had to change.
     ///
     /// # Errors
-    /// It was refused, gives another role, or the answer was lost.
+    /// A request fails, or the existing binding grants a different role.
     pub async fn bind(&self, binding: &Binding) -> Result<bool, CallError> {
-        let call = || format!("make the binding {}", binding.name());
+        let call = || format!("create the ClusterRoleBinding {}", binding.name());
         let body = Some(binding.object());
-        let answer = self.ask(Method::POST, Binding::COLLECTION, body).await?;
+        let answer = self.send(Method::POST, Binding::COLLECTION, body).await?;
         match answer.status {
             StatusCode::CREATED => return Ok(true),
             StatusCode::CONFLICT => {}
-            _ => return Err(answer.refused(call())),
+            _ => return Err(answer.into_error(call())),
         }
-        let existing = self.ask(Method::GET, &binding.path(), None).await?;
+        let existing = self.send(Method::GET, &binding.path(), None).await?;
         if existing.status != StatusCode::OK {
-            return Err(existing.refused(call()));
+            return Err(existing.into_error(call()));
         }
         match binding.compare(&existing.text) {
-            Existing::Whole => Ok(false),
-            Existing::Lacks(object) => {
-                let answer = self.ask(Method::PUT, &binding.path(), Some(object)).await?;
+            Existing::UpToDate => Ok(false),
+            Existing::LacksSubject(object) => {
+                let answer = self.send(Method::PUT, &binding.path(), Some(object)).await?;
                 let is_done = answer.status == StatusCode::OK;
-                if is_done { Ok(true) } else { Err(answer.refused(call())) }
+                if is_done { Ok(true) } else { Err(answer.into_error(call())) }
             }
             Existing::OtherRole => {
-                let reported = "it gives another role: delete it, and apply again".to_owned();
+                let reported =
+                    "the existing binding grants a different role: delete it, and apply again"
+                        .to_owned();
                 Err(CallError::Status { call: call(), status: StatusCode::CONFLICT, reported })
             }
         }
     }
 
-    async fn ask(
+    async fn send(
         &self,
         method: Method,
         path: &str,
         body: Option<String>,
     ) -> Result<Answer, CallError> {
         let call = format!("{method} {path}");
-        timeout(LIMIT, self.exchange(&call, method, path, body))
+        timeout(REQUEST_TIMEOUT, self.exchange(&call, method, path, body))
             .await
             .unwrap_or(Err(CallError::Late(call)))
     }
@@ -233,8 +235,9 @@ impl Api {
         let status = response.status();
         let date = response.headers().get(http::header::DATE);
         let date = date.and_then(|it| it.to_str().ok()).map(str::to_owned);
-        let text = body::whole(response.into_body(), MOST).await;
-        let text = text.ok_or_else(|| broken("the answer has no end".into()))?;
+        let text = body::whole(response.into_body(), MAX_RESPONSE_BYTES).await;
+        let text =
+            text.ok_or_else(|| broken("the response body is incomplete or too large".into()))?;
         Ok(Answer { status, date, text })
     }
 }
@@ -243,7 +246,10 @@ impl Api {
 pub async fn kubelet_failed_checks(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Option<Vec<String>> {
-    let answer = timeout(LIMIT, crate::plain::get(stream, "/healthz", MOST)).await.ok()??;
+    let answer =
+        timeout(REQUEST_TIMEOUT, crate::plain::get(stream, "/healthz", MAX_RESPONSE_BYTES))
+            .await
+            .ok()??;
     Some(failed_checks(&answer))
 }
 
@@ -255,9 +261,9 @@ fn failed_checks(answer: &[u8]) -> Vec<String> {
 }
 
 impl Answer {
-    fn refused(self, call: String) -> CallError {
+    fn into_error(self, call: String) -> CallError {
         let text = String::from_utf8_lossy(&self.text);
-        let reported = text.chars().take(MOST_QUOTED).collect();
+        let reported = text.chars().take(MAX_QUOTED).collect();
         CallError::Status { call, status: self.status, reported }
     }
 }

@@ -1,4 +1,4 @@
-//! Objects of any kind, as JSON.
+//! Requests for Kubernetes objects of any kind, as JSON.
 
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -8,26 +8,26 @@ use super::{Api, CallError};
 /// The query of a server-side apply.
 pub(super) const APPLY: &str = "?fieldManager=terraform-provider-ha&force=true";
 
-/// What is done at a path.
+/// An operation on an API path.
 #[derive(Clone, Copy, Debug)]
 pub enum Request<'a> {
     /// Reads an object or a list.
     Get,
     /// Adds an object to a collection.
     Create(&'a Value),
-    /// Server-side apply.
+    /// Applies an object with server-side apply.
     Apply(&'a Value),
-    /// A merge patch.
+    /// Applies a JSON merge patch.
     Patch(&'a Value),
-    /// With these options.
+    /// Deletes an object, with these `DeleteOptions`.
     Delete(&'a Value),
 }
 
 impl Api {
-    /// What the API server answers. None: there is no such object.
+    /// Sends a request and returns the response's JSON body, or `None` if the object does not exist.
     ///
     /// # Errors
-    /// It has refused, or not answered.
+    /// The server rejects the request or does not respond.
     pub async fn request(
         &self,
         request: Request<'_>,
@@ -42,7 +42,7 @@ impl Api {
         };
         let call = format!("{method} {path}");
         let answer =
-            self.ask(method, &format!("{path}{query}"), body.map(Value::to_string)).await?;
+            self.send(method, &format!("{path}{query}"), body.map(Value::to_string)).await?;
         match (answer.status, serde_json::from_slice::<Value>(&answer.text)) {
             (StatusCode::NOT_FOUND, _) if query.is_empty() => Ok(None),
             (status, Ok(object)) if status.is_success() => Ok(Some(object)),
@@ -50,14 +50,14 @@ impl Api {
                 let reported = refusal["message"].as_str().unwrap_or_default().to_owned();
                 Err(CallError::Status { call, status, reported })
             }
-            _ => Err(answer.refused(call)),
+            _ => Err(answer.into_error(call)),
         }
     }
 
-    /// All objects of a collection that a field selector matches, page by page.
+    /// Lists all objects of a collection that match a field selector, and follows pagination.
     ///
     /// # Errors
-    /// It has refused, or not answered.
+    /// The server rejects a request or does not respond.
     pub async fn list(&self, path: &str, selector: &str) -> Result<Vec<Value>, CallError> {
         let (mut all, mut token) = (Vec::new(), String::new());
         loop {
@@ -75,7 +75,7 @@ impl Api {
 }
 
 impl CallError {
-    /// The status of HTTP, where there was an answer.
+    /// Returns the HTTP status, if the server responded.
     pub fn status(&self) -> Option<u16> {
         if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }
     }

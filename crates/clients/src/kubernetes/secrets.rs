@@ -1,4 +1,4 @@
-//! Has an API server store all Secrets again, with the key that it encrypts with now.
+//! Requests that list and rewrite Secrets, so that the API server encrypts them with its current key.
 
 use http::{Method, StatusCode};
 use serde::Deserialize;
@@ -26,7 +26,7 @@ struct Metadata {
     r#continue: String,
 }
 
-/// The media type to ask for at a path: of Secrets, not their data.
+/// Returns the `Accept` header for a path. For Secrets it requests only the metadata, never the data.
 pub(super) fn accepted(path: &str) -> &'static str {
     if path.starts_with(LIST) {
         "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
@@ -38,17 +38,17 @@ pub(super) fn accepted(path: &str) -> &'static str {
 }
 
 impl Api {
-    /// Namespace and name of each Secret.
+    /// Returns the namespace and name of every Secret.
     ///
     /// # Errors
-    /// It was refused, as when a Secret cannot be decrypted.
+    /// A request fails, for example because a Secret cannot be decrypted.
     pub async fn secrets(&self) -> Result<Vec<(String, String)>, CallError> {
         let call = || "list the Secrets".to_owned();
         let (mut all, mut token) = (Vec::new(), String::new());
         loop {
-            let answer = self.ask(Method::GET, &format!("{LIST}&continue={token}"), None).await?;
+            let answer = self.send(Method::GET, &format!("{LIST}&continue={token}"), None).await?;
             if answer.status != StatusCode::OK {
-                return Err(answer.refused(call()));
+                return Err(answer.into_error(call()));
             }
             let page: Page = serde_json::from_slice(&answer.text)
                 .map_err(|it| CallError::Broken(call(), it.into()))?;
@@ -65,25 +65,27 @@ impl Api {
         }
     }
 
-    /// An empty patch conflicts with no other writer, and is stored only where the Secret has another key (`stale` in
+    /// Makes the server encrypt a Secret with its current key, by sending an empty patch.
+    ///
+    /// An empty patch conflicts with no other writer. The server stores it only if the Secret was encrypted with another key (`stale` in
     /// `GuaranteedUpdate` of `storage/etcd3/store.go`).
     ///
     /// # Errors
-    /// It was refused. That the Secret is gone is none.
+    /// The request fails. A Secret that no longer exists is not an error.
     pub async fn rewrite_secret(&self, namespace: &str, name: &str) -> Result<(), CallError> {
         let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
-        let answer = self.ask(Method::PATCH, &path, Some("{}".to_owned())).await?;
+        let answer = self.send(Method::PATCH, &path, Some("{}".to_owned())).await?;
         let is_done = match answer.status {
-            // The same is answered for a Secret that has outlived its namespace.
+            // The server also responds with 404 for a Secret that still exists in a deleted namespace.
             StatusCode::NOT_FOUND => {
-                self.ask(Method::GET, &path, None).await?.status == StatusCode::NOT_FOUND
+                self.send(Method::GET, &path, None).await?.status == StatusCode::NOT_FOUND
             }
             status => status == StatusCode::OK,
         };
         if is_done {
             Ok(())
         } else {
-            Err(answer.refused(format!("rewrite the Secret {namespace}/{name}")))
+            Err(answer.into_error(format!("rewrite the Secret {namespace}/{name}")))
         }
     }
 }

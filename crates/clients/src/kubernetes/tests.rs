@@ -16,12 +16,12 @@ use crate::tls::backend;
 /// Method, path and body of each request.
 type Asked = Arc<Mutex<Vec<String>>>;
 
-/// An API server at the other end of a stream, which answers everything with this.
+/// Connects to a fake API server that responds to every request with this status and body.
 async fn api(status: u16, text: &'static str) -> (Api, Asked) {
     api_that(move |_| (status, text.to_owned())).await
 }
 
-/// One that answers by the method.
+/// Connects to a fake API server whose response depends on the request's method.
 async fn api_that(
     answer: impl Fn(&http::Method) -> (u16, String) + Send + Sync + 'static,
 ) -> (Api, Asked) {
@@ -94,7 +94,7 @@ async fn creates_binding_once() {
         _ => (200, there.clone()),
     };
     assert!(!api_that(conflict).await.0.bind(&binding).await.unwrap());
-    // An administrator has taken the group out of it.
+    // An administrator has removed the group from the binding.
     let there = binding.object().replace("\"Group\"", "\"User\"");
     let conflict = move |method: &http::Method| match *method {
         http::Method::POST => (409, "{}".to_owned()),
@@ -104,7 +104,7 @@ async fn creates_binding_once() {
     assert!(edited.bind(&binding).await.unwrap());
     assert!(asked.lock().unwrap()[2].starts_with(&format!("PUT {}", binding.path())));
     let refused = api(403, "{\"message\":\"no\"}").await.0.bind(&binding).await.unwrap_err();
-    let expected = "cannot make the binding ha:cluster-admins: 403 Forbidden: {\"message\":\"no\"}";
+    let expected = "cannot create the ClusterRoleBinding ha:cluster-admins: 403 Forbidden: {\"message\":\"no\"}";
     assert_eq!(refused.to_string(), expected);
 }
 

@@ -57,10 +57,10 @@ pub struct ObjectStore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
     /// The input is not valid bucket settings.
-    #[error("it names no bucket in a form that this version knows")]
+    #[error("the bucket settings are not in a format that this version can read")]
     Bucket,
     /// The input is not a valid credentials file.
-    #[error("it has no keys in a form that this version knows")]
+    #[error("the access keys are not in a format that this version can read")]
     Keys,
 }
 

@@ -11,9 +11,9 @@ const FORMAT: u32 = 1;
 /// File extension of manifests.
 pub(super) const MANIFEST: &str = ".json";
 /// Maximum number of clusters with the same name that can store a snapshot of the same time in one location.
-const MOST_NAMES: UnixSeconds = 60;
+const MAX_NAMES: UnixSeconds = 60;
 /// Maximum size of a manifest file in bytes. Real manifests are less than a thousandth of this.
-pub const MOST_MANIFEST: u64 = 1 << 20;
+pub const MAX_MANIFEST: u64 = 1 << 20;
 
 /// Compression of a stored snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,13 +87,13 @@ pub struct Manifest {
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     /// The text is not JSON with the fields of a manifest.
-    #[error("it is not a manifest")]
+    #[error("the file is not a snapshot manifest")]
     Form(#[source] serde_json::Error),
     /// The manifest has a newer format than this version reads.
-    #[error("it has format {0}, and this version reads up to {FORMAT}")]
+    #[error("the manifest has format {0}, but this version reads only formats up to {FORMAT}")]
     Newer(u32),
     /// The manifest belongs to another snapshot.
-    #[error("it is the manifest of {0:?}")]
+    #[error("the manifest belongs to the snapshot {0:?}")]
     Other(String),
 }
 
@@ -139,7 +139,7 @@ impl Manifest {
             let name = format!("{begin}.{}", stamp(unstamp(time)? + by));
             Some(Self { name, ..self.clone() })
         };
-        std::iter::once(self.clone()).chain((1..MOST_NAMES).filter_map(later))
+        std::iter::once(self.clone()).chain((1..MAX_NAMES).filter_map(later))
     }
 
     /// Returns the name of the data file next to the manifest.
@@ -191,11 +191,17 @@ mod tests {
         let printed = |text: &str, name: &str| {
             Manifest::parse(text.as_bytes(), name).unwrap_err().to_string()
         };
-        assert_eq!(printed(&text, "x"), "it is the manifest of \"prod.nightly.20261129T020000Z\"");
-        assert_eq!(printed("{}", "x"), "it is not a manifest");
-        assert_eq!(printed(&text[..text.len() / 2], "x"), "it is not a manifest");
+        assert_eq!(
+            printed(&text, "x"),
+            "the manifest belongs to the snapshot \"prod.nightly.20261129T020000Z\""
+        );
+        assert_eq!(printed("{}", "x"), "the file is not a snapshot manifest");
+        assert_eq!(printed(&text[..text.len() / 2], "x"), "the file is not a snapshot manifest");
         let later = r#"{"format": 2, "what": "else"}"#;
-        assert_eq!(printed(later, "x"), "it has format 2, and this version reads up to 1");
+        assert_eq!(
+            printed(later, "x"),
+            "the manifest has format 2, but this version reads only formats up to 1"
+        );
         let names: Vec<_> = manifest.names().map(|it| it.name).take(2).collect();
         assert_eq!(names, ["prod.nightly.20261129T020000Z", "prod.nightly.20261129T020001Z"]);
         assert_eq!(manifest.names().count(), 60);

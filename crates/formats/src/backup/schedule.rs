@@ -14,12 +14,12 @@ pub type UnixSeconds = i64;
 pub enum ScheduleError {
     /// The expression does not have five fields.
     #[error(
-        "it has {0} fields, and cron has five: minute, hour, day of month, month, day of week, such as `0 2 * * *`"
+        "the schedule has {0} fields, but cron needs five: minute, hour, day of month, month, day of week, such as `0 2 * * *`"
     )]
     Fields(usize),
     /// A field is invalid.
     #[error(
-        "{text:?} is not a valid {field}: numbers or names from {low} to {high}, `*`, ranges and steps"
+        "{text:?} is not a valid {field}: use numbers or names from {low} to {high}, `*`, ranges and steps"
     )]
     Field {
         /// Name of the field.
@@ -42,7 +42,7 @@ pub enum ScheduleError {
     )]
     Nickname(String),
     /// The expression matches no date, such as the 30th of February.
-    #[error("it matches no date")]
+    #[error("the schedule matches no date")]
     Never,
     /// The time zone is not in the IANA database.
     #[error("{0:?} is not an IANA time zone, such as `Europe/Berlin`")]
@@ -114,7 +114,7 @@ const NICKNAMES: [(&str, &str); 7] = [
 ];
 
 /// Maximum number of days to search for a slot. Two leap days can be eight years apart.
-const MOST_DAYS: u32 = 8 * 366 + 2;
+const MAX_DAYS: u32 = 8 * 366 + 2;
 
 impl Schedule {
     /// Parses a cron expression and looks up the time zone.
@@ -148,7 +148,7 @@ impl Schedule {
     pub fn next(&self, after: UnixSeconds) -> Option<UnixSeconds> {
         // Start one day early: a clock change can delay a slot of the previous date into this one.
         let mut date = self.date(after)?.checked_sub(1.day()).ok()?;
-        for _ in 0..MOST_DAYS {
+        for _ in 0..MAX_DAYS {
             let found = self.slots(date).filter(|it| after < *it).min();
             if found.is_some() {
                 return found;
@@ -161,7 +161,7 @@ impl Schedule {
     /// Returns the last slot at or before `until`.
     pub fn last(&self, until: UnixSeconds) -> Option<UnixSeconds> {
         let mut date = self.date(until)?;
-        for _ in 0..MOST_DAYS {
+        for _ in 0..MAX_DAYS {
             let found = self.slots(date).filter(|it| *it <= until).max();
             if found.is_some() {
                 return found;
@@ -182,7 +182,7 @@ impl Schedule {
 
     /// Returns the slots of a date, in no particular order.
     fn slots(&self, date: Date) -> impl Iterator<Item = UnixSeconds> {
-        let has = |set: u64, it: i8| u8::try_from(it).is_ok_and(|it| set >> it & 1 == 1);
+        let has = |set: u64, value: i8| u8::try_from(value).is_ok_and(|it| set >> it & 1 == 1);
         let day = has(self.days, date.day());
         let weekday = has(self.weekdays, date.weekday().to_sunday_zero_offset());
         let fits = if self.needs_both { day && weekday } else { day || weekday };
@@ -391,13 +391,13 @@ mod tests {
     fn refuses_invalid_schedule() {
         let refused = |cron: &str, zone: &str| Schedule::new(cron, zone).unwrap_err().to_string();
         for (cron, printed) in [
-            ("", "it has 0 fields"),
-            ("daily", "it has 1 fields"),
+            ("", "the schedule has 0 fields"),
+            ("daily", "the schedule has 1 fields"),
             ("@reboot", "\"@reboot\" is not a known schedule"),
             ("@every 1h", "\"@every 1h\" is not a known schedule"),
             ("0 2 * * FRI-MON", "the range \"FRI-MON\" ends before it begins"),
-            ("0 2 * * * *", "it has 6 fields"),
-            ("60 2 * * *", "\"60\" is not a valid minute: numbers or names from 0 to 59"),
+            ("0 2 * * * *", "the schedule has 6 fields"),
+            ("60 2 * * *", "\"60\" is not a valid minute: use numbers or names from 0 to 59"),
             ("0 24 * * *", "\"24\" is not a valid hour"),
             ("0 2 0 * *", "\"0\" is not a valid day of the month"),
             ("0 2 * 13 *", "\"13\" is not a valid month"),
@@ -406,7 +406,7 @@ mod tests {
             ("*/0 2 * * *", "\"*/0\" is not a valid minute"),
             ("1, 2 * * *", "\"1,\" is not a valid minute"),
             ("+1 2 * * *", "\"+1\" is not a valid minute"),
-            ("0 2 30 feb *", "it matches no date"),
+            ("0 2 30 feb *", "the schedule matches no date"),
         ] {
             assert!(refused(cron, "UTC").starts_with(printed), "{cron}: {}", refused(cron, "UTC"));
         }

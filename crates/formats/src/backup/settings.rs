@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::bucket::Bucket;
-use super::found::Selection;
+use super::listing::Selection;
 use super::manifest::Compression;
 use super::retention::Retention;
 use super::schedule::{Schedule, ScheduleError};
@@ -80,13 +80,13 @@ pub struct Store {
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
     /// The file is not JSON with the expected fields.
-    #[error("it has another form")]
+    #[error("the file does not have the expected structure")]
     Form(#[from] serde_json::Error),
     /// The file has a format version that this version does not read.
-    #[error("it has format {0}, and this version reads {FORMAT}")]
+    #[error("the file has format {0}, but this version reads format {FORMAT}")]
     Format(u32),
     /// The schedule is invalid.
-    #[error("its schedule cannot be used")]
+    #[error("the schedule is invalid")]
     Schedule(#[from] ScheduleError),
 }
 
@@ -207,9 +207,12 @@ mod tests {
         };
         assert_eq!(
             printed("\"format\": 1", "\"format\": 2"),
-            "it has format 2, and this version reads 1"
+            "the file has format 2, but this version reads format 1"
         );
-        assert_eq!(printed("\"rank\"", "\"order\""), "it has another form");
-        assert_eq!(printed("0 2 *", "0 24 *"), "its schedule cannot be used");
+        assert_eq!(
+            printed("\"rank\"", "\"order\""),
+            "the file does not have the expected structure"
+        );
+        assert_eq!(printed("0 2 *", "0 24 *"), "the schedule is invalid");
     }
 }

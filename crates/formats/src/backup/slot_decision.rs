@@ -7,7 +7,7 @@ const GRACE: UnixSeconds = 300;
 /// Maximum time that each further follower waits for the previous one.
 const APART: UnixSeconds = 60;
 /// Maximum number of members in a cluster.
-const MOST_MEMBERS: UnixSeconds = 7;
+const MAX_MEMBERS: UnixSeconds = 7;
 /// Time after which a slot counts as missed, unless the next slot comes sooner.
 const LATE: UnixSeconds = 900;
 
@@ -43,7 +43,7 @@ pub fn slot_decision(
 /// Returns how long after the slot the follower with this rank waits: at most half the time `between` two slots.
 fn wait_policy(between: UnixSeconds, rank: UnixSeconds) -> UnixSeconds {
     let grace = (between / 4).min(GRACE);
-    grace + rank.min(MOST_MEMBERS - 1) * (between / 4 / MOST_MEMBERS).min(APART)
+    grace + rank.min(MAX_MEMBERS - 1) * (between / 4 / MAX_MEMBERS).min(APART)
 }
 
 /// Number of slots missed since the newest verified snapshot.

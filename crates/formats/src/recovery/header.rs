@@ -20,7 +20,7 @@ const END_ARMOR: &str = "-----END AGE ENCRYPTED FILE-----";
 pub(super) const COLUMNS: usize = 64;
 
 /// Maximum plaintext size, which is one age chunk. A bundle has about 5 KiB.
-pub(super) const MOST: usize = 64 << 10;
+pub(super) const MAX_PLAINTEXT_BYTES: usize = 64 << 10;
 /// Nonce of a chunk that is both the first and the last.
 const ONLY_CHUNK: [u8; aead::NONCE_LEN] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
 
@@ -56,7 +56,7 @@ pub(super) fn content(key: &FileKey, nonce: &[u8; 16]) -> Result<Cipher, Broken>
 }
 
 /// Returns the HMAC key that authenticates the header.
-pub(super) fn vouching(key: &FileKey) -> Result<hmac::Key, Broken> {
+pub(super) fn header_mac_key(key: &FileKey) -> Result<hmac::Key, Broken> {
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &derive(key, &[], b"header")?))
 }
 

@@ -8,7 +8,7 @@ use aws_lc_rs::hmac;
 use bech32::Hrp;
 
 use super::header::{
-    COLUMNS, END, KIND, STANZA, VERSION, content, unarmor, unbase64, vouching, wrapping,
+    COLUMNS, END, KIND, STANZA, VERSION, content, header_mac_key, unarmor, unbase64, wrapping,
 };
 use super::recipient::decode;
 use super::{Bundle, FileKey, Recipient};
@@ -26,22 +26,22 @@ pub struct Identity {
 pub enum OpenError {
     /// The identity is not an age private key, or has a typing error.
     #[error(
-        "the identity is not an age private key such as `age-keygen` prints, `AGE-SECRET-KEY-1…`"
+        "the identity is not an age private key (`AGE-SECRET-KEY-1…`, as `age-keygen` prints it)"
     )]
     Identity,
     /// The text is not an armoured age file, or is truncated.
     #[error(
-        "it is not a recovery bundle: a text from `-----BEGIN AGE ENCRYPTED FILE-----` to its END"
+        "the text is not a recovery bundle: expected everything from `-----BEGIN AGE ENCRYPTED FILE-----` to the matching END line"
     )]
     Malformed,
     /// The bundle is encrypted to other recipients only.
-    #[error("it is not encrypted to this identity")]
+    #[error("the bundle is not encrypted to this identity")]
     OtherRecipients,
     /// The bundle is encrypted to this identity, but was modified afterwards.
-    #[error("it is damaged")]
+    #[error("the bundle is damaged")]
     Damaged,
     /// The age file does not contain a recovery bundle of this version.
-    #[error("there is something else in it than a recovery bundle of this version")]
+    #[error("the decrypted content is not a recovery bundle that this version can read")]
     OtherContent,
 }
 
@@ -106,8 +106,8 @@ pub fn open(text: &str, identity: &Identity) -> Result<Bundle, OpenError> {
     let (stanzas, header, code, rest) = split(&bytes).ok_or(OpenError::Malformed)?;
     let key = stanzas.iter().find_map(|it| identity.unwrap(it));
     let key = key.ok_or(OpenError::OtherRecipients)?;
-    let vouching = vouching(&key).map_err(|_| OpenError::Damaged)?;
-    hmac::verify(&vouching, header, &code).map_err(|_| OpenError::Damaged)?;
+    let header_mac_key = header_mac_key(&key).map_err(|_| OpenError::Damaged)?;
+    hmac::verify(&header_mac_key, header, &code).map_err(|_| OpenError::Damaged)?;
     let (nonce, sealed) = rest.split_first_chunk().ok_or(OpenError::Damaged)?;
     let plain = content(&key, nonce).and_then(|it| it.open(sealed));
     let plain = plain.map_err(|_| OpenError::Damaged)?;

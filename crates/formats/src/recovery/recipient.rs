@@ -16,10 +16,10 @@ pub struct Recipient([u8; 32]);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecipientError {
     /// The text is not an age public key, or has a typing error.
-    #[error("{0:?} is not an age public key such as `age-keygen` prints, `age1…`")]
+    #[error("{0:?} is not an age public key (`age1…`, as `age-keygen` prints it)")]
     Malformed(String),
     /// The text is a private key.
-    #[error("this is a private key: give the public one, `age1…`, and make a new pair")]
+    #[error("this is a private key: generate a new key pair, and use its public key (`age1…`)")]
     Secret,
 }
 

@@ -2,7 +2,8 @@
 
 use super::crypto::hmac;
 use super::header::{
-    Broken, COLUMNS, END, KIND, MOST, STANZA, VERSION, armor, base64, content, vouching, wrapping,
+    Broken, COLUMNS, END, KIND, MAX_PLAINTEXT_BYTES, STANZA, VERSION, armor, base64, content,
+    header_mac_key, wrapping,
 };
 use super::{FileKey, Recipient};
 
@@ -17,13 +18,13 @@ pub struct Share {
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
     /// No recipient was given, so nobody could open the bundle.
-    #[error("there is no recipient")]
+    #[error("the bundle has no recipient")]
     NoRecipient,
     /// The plaintext does not fit into one age chunk.
-    #[error("{0} bytes are more than fit into a bundle")]
+    #[error("the content has {0} bytes, which exceeds the size limit of a bundle")]
     Large(usize),
     /// The cryptography library failed. It gives no reason.
-    #[error("the cipher refuses")]
+    #[error("the encryption failed")]
     Cipher,
 }
 
@@ -47,7 +48,7 @@ pub fn seal(
     if shares.is_empty() {
         return Err(SealError::NoRecipient);
     }
-    if MOST < plain.len() {
+    if MAX_PLAINTEXT_BYTES < plain.len() {
         return Err(SealError::Large(plain.len()));
     }
     sealed(plain, key, nonce, shares).map_err(|Broken| SealError::Cipher)
@@ -67,7 +68,7 @@ fn sealed(
         header = header + STANZA + KIND + " " + &base64(public) + "\n" + &body + "\n";
     }
     header.push_str(END);
-    let code = hmac::sign(&vouching(key)?, header.as_bytes());
+    let code = hmac::sign(&header_mac_key(key)?, header.as_bytes());
     header = header + " " + &base64(code.as_ref()) + "\n";
     let content = content(key, nonce)?.seal(plain)?;
     Ok(armor(&[header.as_bytes(), nonce, &content].concat()))

@@ -98,9 +98,12 @@ fn refuses_empty_or_oversized_bundle() {
     let error = |size: usize, shares: &[Share]| {
         seal(&vec![0; size], &[1; 16], &[2; 16], shares).unwrap_err().to_string()
     };
-    assert_eq!(error(1, &[]), "there is no recipient");
+    assert_eq!(error(1, &[]), "the bundle has no recipient");
     let share = Share::new(other().recipient(), [3; 32], &[4; 32]);
-    assert_eq!(error((64 << 10) + 1, &[share]), "65537 bytes are more than fit into a bundle");
+    assert_eq!(
+        error((64 << 10) + 1, &[share]),
+        "the content has 65537 bytes, which exceeds the size limit of a bundle"
+    );
 }
 
 /// A change to any single byte must be detected.

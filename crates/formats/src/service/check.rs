@@ -17,7 +17,7 @@ pub struct DefinitionError {
 type Verdict = Result<(), &'static str>;
 
 /// Maximum duration. A longer one suggests that the user confused the unit of time.
-const LONGEST_TIME: Duration = Duration::from_hours(24);
+const MAX_DURATION: Duration = Duration::from_hours(24);
 /// Unit types that a service can depend on.
 const TYPES: [&str; 6] = [".service", ".target", ".socket", ".mount", ".path", ".slice"];
 
@@ -68,7 +68,7 @@ fn text(text: &str) -> Verdict {
         |it: char| (it as u32) & 0xfffe == 0xfffe || (0xfdd0..=0xfdef).contains(&(it as u32));
     verdict(
         !text.chars().any(|it| it.is_control() || is_reserved(it)),
-        "holds a line feed or another control character",
+        "contains a line feed or another control character",
     )
 }
 
@@ -77,7 +77,7 @@ fn line(it: &str) -> Verdict {
     text(it)?;
     verdict(!it.is_empty(), "is empty")?;
     verdict(it.trim() == it, "begins or ends with a space")?;
-    verdict(!it.contains('\\'), "holds a `\\`")
+    verdict(!it.contains('\\'), "contains a `\\`")
 }
 
 fn path(path: &str) -> Verdict {
@@ -86,14 +86,17 @@ fn path(path: &str) -> Verdict {
     let mut parts = path[1..].split('/');
     verdict(
         path == "/" || !parts.any(|it| matches!(it, "" | "." | "..")),
-        "has a part that is empty, `.` or `..`",
+        "has a segment that is empty, `.` or `..`",
     )
 }
 
 /// Validates the path of a binary. systemd expands variables in arguments but not in the path, so a `$` cannot be escaped there.
 fn program(program: &str) -> Verdict {
     path(program)?;
-    verdict(program != "/" && !program.contains('$'), "is not the path of a binary, or holds a `$`")
+    verdict(
+        program != "/" && !program.contains('$'),
+        "is not the path of a binary, or contains a `$`",
+    )
 }
 
 fn command(argv: &[String]) -> Verdict {
@@ -117,7 +120,7 @@ fn variable(name: &str) -> Verdict {
         !name.is_empty()
             && !name.starts_with(|it: char| it.is_ascii_digit())
             && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_'),
-        "has a name with more than letters, digits and `_`",
+        "has a name that begins with a digit or does not consist of letters, digits and `_`",
     )
 }
 
@@ -138,7 +141,7 @@ fn unit(name: &str) -> Verdict {
             && !name.starts_with(['-', '.'])
             && name.chars().all(is_allowed)
             && TYPES.iter().any(|it| name.ends_with(it)),
-        "is not a unit name with its type, such as `network-online.target`",
+        "is not a unit name with a type suffix, such as `network-online.target`",
     )
 }
 
@@ -149,6 +152,6 @@ fn capability(name: &str) -> Verdict {
 }
 
 fn time(time: Duration) -> Verdict {
-    verdict(!time.is_zero() && time <= LONGEST_TIME, "is not between 1 ms and 24 h")?;
+    verdict(!time.is_zero() && time <= MAX_DURATION, "is not between 1 ms and 24 h")?;
     verdict(time.subsec_nanos().is_multiple_of(1_000_000), "is not in whole milliseconds")
 }

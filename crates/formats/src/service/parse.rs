@@ -12,13 +12,13 @@ use super::{Definition, DefinitionError, Hardening, Restart, Service, Signal, St
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
     /// The unit has a setting that the provider never writes.
-    #[error("line {line} of the unit holds what only systemd understands")]
+    #[error("line {line} of the unit has a setting that only systemd supports")]
     Unknown {
         /// Line number, starting at 1.
         line: usize,
     },
     /// A value fails validation.
-    #[error("the unit holds no service")]
+    #[error("the unit does not define a valid service")]
     Invalid(#[source] DefinitionError),
     /// All settings are known, but the text differs from what the provider would write. systemd might interpret it differently.
     #[error("line {line} of the unit was changed outside Terraform")]

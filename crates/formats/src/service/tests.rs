@@ -199,7 +199,7 @@ fn refuses_edited_unit() {
         let refused = parse("etcd", &FULL.replacen(from, to, 1), ENVIRONMENT).unwrap_err();
         assert_eq!(refused.to_string(), refusal, "{from} {to}");
     };
-    let unknown = "line 9 of the unit holds what only systemd understands";
+    let unknown = "line 9 of the unit has a setting that only systemd supports";
     check("Type=notify", "Type=forking", unknown);
     check("Type=notify", "Nice=5", unknown);
     check("Type=notify", "notify", unknown);
@@ -210,7 +210,7 @@ fn refuses_edited_unit() {
     check(
         "RestartSec=1500ms",
         "RestartSec=1500ms ",
-        "line 21 of the unit holds what only systemd understands",
+        "line 21 of the unit has a setting that only systemd supports",
     );
     check("TimeoutStopSec=30s", "TimeoutStopSec=30000ms", &changed(24));
     check("\"%%n\"", "\"%n\"", &changed(16));
@@ -218,12 +218,15 @@ fn refuses_edited_unit() {
     check(
         "\"--name=a;b\"",
         "--name=a;b",
-        "line 16 of the unit holds what only systemd understands",
+        "line 16 of the unit has a setting that only systemd supports",
     );
     check("\nWantedBy=multi-user.target\n", "\nWantedBy=multi-user.target", &changed(54));
     check("PrivateDevices=yes", "PrivateDevices=no", &changed(37));
-    check("User=etcd", "User=Root", "the unit holds no service");
-    assert_eq!(parse("etcd", "", "").unwrap_err().to_string(), "the unit holds no service");
+    check("User=etcd", "User=Root", "the unit does not define a valid service");
+    assert_eq!(
+        parse("etcd", "", "").unwrap_err().to_string(),
+        "the unit does not define a valid service"
+    );
 }
 
 prop_compose! {

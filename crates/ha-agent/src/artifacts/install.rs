@@ -9,14 +9,14 @@ use rustix::fs::{
 };
 use sha256::hex;
 
-use super::note::{self, Row};
-use super::part::Downloaded;
+use super::install_record::{self, Row};
+use super::partial_file::Downloaded;
 use super::project::{EXECUTABLE, Locked, Project};
+use super::request::{Members, Wanted};
 use super::unpack::unpack;
 use super::version;
-use super::wanted::{Members, Wanted};
 use crate::error::AgentError;
-use crate::path_handle::Root;
+use crate::files::path_handle::Root;
 
 /// The directory in which a version is assembled. Only the process that holds the project's lock uses it.
 const STAGING: &str = ".ha-agent-staging";
@@ -27,13 +27,13 @@ const STAGING: &str = ".ha-agent-staging";
 /// Fails if the wanted binaries are installed but report a different version than the one requested.
 pub(super) fn is_there(root: &Root, wanted: &Wanted) -> Result<bool, AgentError> {
     let Some(project) = Project::find(root, &wanted.project)? else { return Ok(false) };
-    let Some(rows) = note::read(&project, &wanted.version)? else { return Ok(false) };
+    let Some(rows) = install_record::read(&project, &wanted.version)? else { return Ok(false) };
     let Some(directory) = project.version(&wanted.version)? else { return Ok(false) };
     if !wanted.is_noted_in(&rows) {
         return Ok(false);
     }
     for row in rows.iter().filter(|it| wanted.has(&it.name)) {
-        if !note::is_intact(directory.as_fd(), row)? {
+        if !install_record::is_intact(directory.as_fd(), row)? {
             return Ok(false);
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn install(
     if download.digest != wanted.digest {
         let [found, expected] = [download.digest, wanted.digest].map(|it| hex(&it));
         return Err(AgentError::Refused(format!(
-            "{wanted} is not what was expected, and was not installed: its {} bytes have the SHA-256 {found}, not \
+            "{wanted} failed checksum verification and was not installed: its {} bytes have the SHA-256 {found}, not \
              {expected}",
             download.size
         )));
@@ -81,7 +81,7 @@ pub(super) fn seal(file: &File) -> rustix::io::Result<()> {
 }
 
 fn make_staging(project: &Locked) -> Result<OwnedFd, AgentError> {
-    let failed = || project.failed("make a new version in");
+    let failed = || project.failed("create a staging directory in");
     mkdirat(project.fd(), STAGING, Mode::RWXU).map_err(failed())?;
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat(project.fd(), STAGING, flags, Mode::empty()).map_err(failed())
@@ -105,11 +105,11 @@ fn extract(
             vec![Row { name: name.clone(), digest: artifact, artifact, path: String::new() }]
         }
     };
-    let present = note::read(project, &wanted.version)?;
+    let present = install_record::read(project, &wanted.version)?;
     if let Some(directory) = project.version(&wanted.version)? {
         for row in present.iter().flatten().filter(|it| !wanted.has(&it.name)) {
             // Skip a file that is missing or no longer executable.
-            if note::open_program(directory.as_fd(), row)?.is_some() {
+            if install_record::open_program(directory.as_fd(), row)?.is_some() {
                 linkat(&directory, &row.name, staging, &row.name, AtFlags::empty())
                     .map_err(failed())?;
                 rows.push(row.clone());
@@ -126,7 +126,7 @@ fn finish(
     wanted: &Wanted,
 ) -> Result<(), AgentError> {
     version::note(staging, rows, wanted)?;
-    note::write(staging, rows).map_err(AgentError::failed("note what is installed"))?;
+    install_record::write(staging, rows).map_err(AgentError::failed("write the install record"))?;
     fchmod(staging, EXECUTABLE)
         .and_then(|()| fsync(staging))
         .map_err(project.failed("install a version in"))
@@ -135,6 +135,6 @@ fn finish(
 fn swap(project: &Locked, version: &str, is_new: bool) -> Result<(), AgentError> {
     let flags = if is_new { RenameFlags::NOREPLACE } else { RenameFlags::EXCHANGE };
     renameat_with(project.fd(), STAGING, project.fd(), version, flags)
-        .map_err(project.failed("put a version in its place in"))?;
-    fsync(project.fd()).map_err(project.failed("make durable"))
+        .map_err(project.failed("move the new version into place in"))?;
+    fsync(project.fd()).map_err(project.failed("sync"))
 }

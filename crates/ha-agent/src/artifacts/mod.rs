@@ -1,21 +1,21 @@
 //! Installation of the binaries of projects such as etcd, with versions side by side. An artifact is transferred and verified, and both
 //! installing a version and switching to it are atomic.
 //!
-//! Reading order: `wanted` is the validated request, `part` the temporary file that receives the artifact, and `install` turns that file
-//! into a version. `project` is a project's directory, `note` stores the digests of installed files, `version` verifies the versions
-//! that binaries report, and `ask` runs a binary to get its version.
+//! Reading order: `request` is the validated request, `partial_file` the temporary file that receives the artifact, and `install` turns
+//! that file into a version. `project` is a project's directory, `install_record` stores the digests of installed files, `version`
+//! verifies the versions that binaries report, and `detect_version` runs a binary to get its version.
 
-mod ask;
+mod detect_version;
 mod download;
 mod install;
-mod note;
+mod install_record;
 mod observation;
-mod part;
+mod partial_file;
 mod project;
+mod request;
 mod switch;
 mod unpack;
 mod version;
-mod wanted;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,19 +32,19 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use self::download::Source;
-use self::wanted::Wanted;
-use super::change::{Host, JournaledChange};
+use self::request::Wanted;
 use super::error::AgentError;
-use super::program::ended;
+use crate::server::change::{Host, JournaledChange};
+use crate::system::program::ended;
 
 pub(super) use self::observation::observe;
-pub(super) use self::part::{available, full};
+pub(super) use self::partial_file::{available, full};
 pub(super) use self::version::running;
 
 /// The time without data after which a transfer is aborted.
 const STALL: Duration = Duration::from_secs(30);
 /// The maximum size of one chunk of an upload.
-const LARGEST_CHUNK: usize = 256 << 10;
+const MAX_CHUNK_BYTES: usize = 256 << 10;
 /// The number of chunks buffered for writing.
 const WAITING: usize = 8;
 
@@ -73,7 +73,7 @@ async fn fetch_to_end(
         let download = |chunks, size| async move {
             tokio::select! {
                 done = source.download(chunks, size, &answers) => done,
-                () = answers.closed() => Err(broken_off("the caller no longer waits for it")),
+                () = answers.closed() => Err(broken_off("the client has disconnected")),
             }
         };
         ensure_installed(&here, wanted, download).await
@@ -87,7 +87,10 @@ pub(super) async fn upload(
     mut requests: Streaming<UploadArtifactRequest>,
 ) -> Result<bool, Status> {
     let Some(Upload::Open(mut open)) = requests.message().await?.and_then(|it| it.message) else {
-        return Err(AgentError::Invalid("the first message opens the upload".to_owned()).into());
+        return Err(AgentError::Invalid(
+            "the first message of an upload must be `open`".to_owned(),
+        )
+        .into());
     };
     let claim = open.claim.take();
     let wanted = Wanted::parse(open.artifact.as_ref())?;
@@ -110,17 +113,21 @@ async fn receive(
     let mut done = 0;
     loop {
         let message = timeout(STALL, requests.message()).await;
-        let message = message.map_err(|_| broken_off(&format!("nothing came for {STALL:?}")))?;
+        let message =
+            message.map_err(|_| broken_off(&format!("no data was received for {STALL:?}")))?;
         let data = match message {
             Ok(None) => break,
             Ok(Some(UploadArtifactRequest { message: Some(Upload::Data(data)) })) => data,
-            Ok(Some(_)) => return Err(AgentError::Invalid("only data follows".to_owned())),
+            Ok(Some(_)) => {
+                return Err(AgentError::Invalid("only data messages may follow `open`".to_owned()));
+            }
             Err(status) => return Err(broken_off(status.message())),
         };
         done += data.len() as u64;
-        if data.len() > LARGEST_CHUNK || done > expected {
-            let text =
-                format!("a chunk has more than {LARGEST_CHUNK} bytes, or all more than stated");
+        if data.len() > MAX_CHUNK_BYTES || done > expected {
+            let text = format!(
+                "a chunk exceeds {MAX_CHUNK_BYTES} bytes, or the upload exceeds its declared size"
+            );
             return Err(AgentError::Invalid(text));
         }
         if chunks.send(data).await.is_err() {
@@ -130,7 +137,7 @@ async fn receive(
     if done == expected {
         return Ok(());
     }
-    Err(AgentError::Refused(format!("{done} bytes came, of {expected}")))
+    Err(AgentError::Refused(format!("received {done} of {expected} bytes")))
 }
 
 /// Installs the wanted binaries unless they are already installed, and returns true if it did. `source` announces the artifact's size,
@@ -149,14 +156,14 @@ where
         return Ok(false);
     }
     let asked = Arc::clone(&wanted);
-    let part = host.blocking(move |it| part::Part::begin(&it.root, &asked)).await?;
+    let part = host.blocking(move |it| partial_file::Part::begin(&it.root, &asked)).await?;
     let (size, approved) = Size::channel();
     let (sender, chunks) = mpsc::channel(WAITING);
     let ending = host.life.ending();
     let sending = async {
         tokio::select! {
             done = source(sender, size) => done,
-            () = ended(Some(ending)) => Err(broken_off("the agent ends")),
+            () = ended(Some(ending)) => Err(broken_off("the agent is shutting down")),
         }
     };
     let filling = host.blocking(move |_| part.fill(approved, chunks));
@@ -169,7 +176,7 @@ where
 }
 
 fn broken_off(why: &str) -> AgentError {
-    AgentError::Refused(format!("the transfer was broken off: {why}"))
+    AgentError::Refused(format!("the transfer was aborted: {why}"))
 }
 
 /// A one-shot channel on which a source announces the artifact's size.
@@ -187,7 +194,7 @@ impl Size {
     /// # Errors
     /// Fails if the size exceeds the maximum for an artifact.
     fn announce(self, size: u64) -> Result<(), AgentError> {
-        part::check_size(size)?;
+        partial_file::check_size(size)?;
         // The writer may have stopped already, in which case it reports its own error.
         let _ = self.0.send(size);
         Ok(())

@@ -4,11 +4,11 @@ use std::os::fd::AsFd as _;
 
 use agent_api::{InstalledFile, InstalledVersion, Project as Seen};
 
-use super::note;
+use super::install_record;
 use super::project::Project;
 use super::version::Noted;
 use crate::error::AgentError;
-use crate::path_handle::Root;
+use crate::files::path_handle::Root;
 
 /// Returns a project's installed versions and its current version. A failure is reported in the `error` field, so that it is not
 /// mistaken for an absent project.
@@ -41,12 +41,12 @@ fn version(project: &Project, name: String) -> InstalledVersion {
 
 fn files(project: &Project, version: &str) -> Result<Vec<InstalledFile>, AgentError> {
     // A version that was removed after it was listed has no files.
-    let Some(rows) = note::read(project, version)? else { return Ok(Vec::new()) };
+    let Some(rows) = install_record::read(project, version)? else { return Ok(Vec::new()) };
     let Some(directory) = project.version(version)? else { return Ok(Vec::new()) };
     let mut files = Vec::new();
     let noted = Noted::read(directory.as_fd());
     for row in rows {
-        if let Some(file) = note::open_program(directory.as_fd(), &row)? {
+        if let Some(file) = install_record::open_program(directory.as_fd(), &row)? {
             let version = noted.version(&file, &row).and_then(Result::ok).unwrap_or_default();
             let [digest, artifact] = [row.digest, row.artifact].map(|it| it.to_vec().into());
             files.push(InstalledFile { name: row.name, digest, artifact, version });

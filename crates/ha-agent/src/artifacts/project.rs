@@ -8,13 +8,13 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::wanted::{self, CURRENT};
+use super::request::{self, CURRENT};
 use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
+use crate::files::name;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, OWN, Root};
 use crate::files::remove::remove_tree;
-use crate::name;
-use crate::path_handle::{HostPath, OWN, Root};
 
 /// The mode of directories and binaries.
 pub(super) const EXECUTABLE: Mode = Mode::from_bits_retain(0o755);
@@ -96,7 +96,7 @@ impl Project {
     /// Returns the names of all installed versions, sorted.
     pub(super) fn versions(&self) -> Result<Vec<String>, AgentError> {
         let mut names = self.names()?;
-        names.retain(|it| wanted::version(it).is_ok());
+        names.retain(|it| request::version(it).is_ok());
         names.sort();
         Ok(names)
     }
@@ -111,10 +111,11 @@ impl Project {
             target => target.map_err(self.failed("read the link `current` in"))?,
         };
         match target.into_string() {
-            Ok(version) if wanted::version(&version).is_ok() => Ok(Some(version)),
-            _ => {
-                Err(AgentError::Refused(format!("`current` in {} leads to no version", self.path)))
-            }
+            Ok(version) if request::version(&version).is_ok() => Ok(Some(version)),
+            _ => Err(AgentError::Refused(format!(
+                "the link `current` in {} does not point to a version",
+                self.path
+            ))),
         }
     }
 

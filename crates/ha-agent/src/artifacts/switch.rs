@@ -5,11 +5,11 @@ use std::os::fd::AsFd as _;
 use rustix::fs::{AtFlags, RenameFlags, fsync, renameat, renameat_with, symlinkat, unlinkat};
 use rustix::io::Errno;
 
-use super::note;
+use super::install_record;
 use super::project::Project;
-use super::wanted::{self, CURRENT};
+use super::request::{self, CURRENT};
 use crate::error::AgentError;
-use crate::path_handle::Root;
+use crate::files::path_handle::Root;
 
 const NEW_LINK: &str = ".ha-agent-current";
 const REMOVED: &str = ".ha-agent-removed";
@@ -19,15 +19,17 @@ const REMOVED: &str = ".ha-agent-removed";
 /// # Errors
 /// Fails if the version is not installed, or if one of its files has been modified, because that file would be executed next.
 pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, AgentError> {
-    wanted::version(version)?;
+    request::version(version)?;
     let absent = || AgentError::Refused(format!("{project} {version} is not installed"));
     let project = Project::find(root, project)?.ok_or_else(absent)?.lock()?;
-    let rows = note::read(&project, version)?.ok_or_else(absent)?;
+    let rows = install_record::read(&project, version)?.ok_or_else(absent)?;
     let directory = project.version(version)?.ok_or_else(absent)?;
     for row in &rows {
-        if !note::is_intact(directory.as_fd(), row)? {
+        if !install_record::is_intact(directory.as_fd(), row)? {
             let path = project.path().join(version.as_ref()).join(row.name.as_ref());
-            return Err(AgentError::Refused(format!("{path} is not as it was installed")));
+            return Err(AgentError::Refused(format!(
+                "{path} was modified or removed after its installation"
+            )));
         }
     }
     if project.current()?.as_deref() == Some(version) {
@@ -49,7 +51,7 @@ pub(super) fn switch(root: &Root, project: &str, version: &str) -> Result<bool, 
 /// # Errors
 /// Fails if the version is the current one, or if the current version cannot be determined.
 pub(super) fn remove(root: &Root, project: &str, version: &str) -> Result<bool, AgentError> {
-    wanted::version(version)?;
+    request::version(version)?;
     let Some(project) = Project::find(root, project)? else { return Ok(false) };
     let project = project.lock()?;
     if project.current()?.as_deref() == Some(version) {

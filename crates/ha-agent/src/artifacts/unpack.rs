@@ -11,11 +11,11 @@ use rustix::fs::{Mode, OFlags, openat};
 use tar::{Archive, EntryType};
 
 use super::install::seal;
-use super::note::Row;
-use super::part::{Hashing, MOST_BYTES, full};
+use super::install_record::Row;
+use super::partial_file::{Hashing, MAX_BYTES, full};
 use crate::error::AgentError;
 
-const MOST_ENTRIES: usize = 100_000;
+const MAX_ENTRIES: usize = 100_000;
 
 /// Extracts `members` into a staging directory and returns their rows for the installation note.
 ///
@@ -30,12 +30,12 @@ pub(super) fn unpack(
 ) -> Result<Vec<Row>, AgentError> {
     let failed = || AgentError::failed("read the archive");
     let mut archive =
-        Archive::new(Limited { inner: MultiGzDecoder::new(archive), left: MOST_BYTES });
+        Archive::new(Limited { inner: MultiGzDecoder::new(archive), left: MAX_BYTES });
     let mut rows: Vec<Row> = Vec::new();
     for (count, entry) in archive.entries().map_err(failed())?.enumerate() {
         let mut entry = entry.map_err(failed())?;
-        if count >= MOST_ENTRIES {
-            return Err(evil(&format!("has more than {MOST_ENTRIES} entries")));
+        if count >= MAX_ENTRIES {
+            return Err(invalid_archive(&format!("has more than {MAX_ENTRIES} entries")));
         }
         let kind = entry.header().entry_type();
         if kind == EntryType::XGlobalHeader {
@@ -45,17 +45,21 @@ pub(super) fn unpack(
         match kind {
             EntryType::Regular | EntryType::Continuous => {}
             EntryType::Directory => continue,
-            _ => return Err(evil(&format!("has {path:?}, which is neither file nor directory"))),
+            _ => {
+                return Err(invalid_archive(&format!(
+                    "contains {path:?}, which is neither a file nor a directory"
+                )));
+            }
         }
         let Some(member) = members.iter().find(|it| it.path == path) else { continue };
         if rows.iter().any(|it| it.path == path) {
-            return Err(evil(&format!("has {path:?} twice")));
+            return Err(invalid_archive(&format!("contains {path:?} twice")));
         }
         let (name, digest) = (member.name.clone(), take(&mut entry, &member.name, directory)?);
         rows.push(Row { name, digest, artifact, path });
     }
     match members.iter().find(|it| rows.iter().all(|row| row.name != it.name)) {
-        Some(member) => Err(evil(&format!("has no {:?}", member.path))),
+        Some(member) => Err(invalid_archive(&format!("does not contain {:?}", member.path))),
         None => Ok(rows),
     }
 }
@@ -80,7 +84,7 @@ fn take<R: Read>(
     }
     let (digest, count) = writer.finish();
     if count != size {
-        return Err(evil(&format!("ends within {name:?}")));
+        return Err(invalid_archive(&format!("is truncated within {name:?}")));
     }
     seal(&file).map_err(AgentError::failed(doing))?;
     Ok(digest)
@@ -93,13 +97,18 @@ fn inner_path(path: &Path) -> Result<String, AgentError> {
         match part {
             Component::CurDir => {}
             Component::Normal(part) => parts.push(part.to_string_lossy()),
-            _ => return Err(evil(&format!("has {:?}, which leads out of it", path.display()))),
+            _ => {
+                return Err(invalid_archive(&format!(
+                    "contains the path {:?}, which points outside the archive",
+                    path.display()
+                )));
+            }
         }
     }
     Ok(parts.join("/"))
 }
 
-fn evil(what: &str) -> AgentError {
+fn invalid_archive(what: &str) -> AgentError {
     AgentError::Refused(format!("the archive {what}; nothing was installed"))
 }
 
@@ -113,7 +122,7 @@ impl<R: Read> Read for Limited<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         let left = self.left.checked_sub(count as u64);
-        let text = || format!("the archive unpacks to more than {MOST_BYTES} bytes");
+        let text = || format!("the archive unpacks to more than {MAX_BYTES} bytes");
         self.left = left.ok_or_else(|| io::Error::other(text()))?;
         Ok(count)
     }
@@ -196,14 +205,14 @@ mod tests {
             let outside = dir.path().parent().unwrap().join("outside");
             assert!(!outside.exists());
         };
-        check(("../outside", FILE, b"x"), "leads out of it");
-        check(("a/../../outside", FILE, b"x"), "leads out of it");
-        check(("/etc/outside", FILE, b"x"), "leads out of it");
-        check(("link", EntryType::Symlink, b""), "neither file nor directory");
-        check(("link", EntryType::Link, b""), "neither file nor directory");
-        check(("device", EntryType::Char, b""), "neither file nor directory");
-        check(("fifo", EntryType::Fifo, b""), "neither file nor directory");
-        check(("./etcd", FILE, b"y"), "has \"etcd\" twice");
+        check(("../outside", FILE, b"x"), "points outside the archive");
+        check(("a/../../outside", FILE, b"x"), "points outside the archive");
+        check(("/etc/outside", FILE, b"x"), "points outside the archive");
+        check(("link", EntryType::Symlink, b""), "neither a file nor a directory");
+        check(("link", EntryType::Link, b""), "neither a file nor a directory");
+        check(("device", EntryType::Char, b""), "neither a file nor a directory");
+        check(("fifo", EntryType::Fifo, b""), "neither a file nor a directory");
+        check(("./etcd", FILE, b"y"), "contains \"etcd\" twice");
     }
 
     #[test]
@@ -216,7 +225,10 @@ mod tests {
     fn reports_missing_member() {
         let archive = packed(&[("v1/etcd", FILE, b"x")]);
         let error = unpacked(&archive, &["v1/etcd", "v1/etcdctl"]).0.unwrap_err();
-        assert_eq!(error.to_string(), "the archive has no \"v1/etcdctl\"; nothing was installed");
+        assert_eq!(
+            error.to_string(),
+            "the archive does not contain \"v1/etcdctl\"; nothing was installed"
+        );
     }
 
     #[test]

@@ -7,15 +7,15 @@ use std::os::fd::BorrowedFd;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fstat, fsync, openat, readlink};
 use sha256::hex;
 
-use super::ask::{self, Answer};
-use super::note::{self, Row};
-use super::wanted::Wanted;
+use super::detect_version::{self, Answer};
+use super::install_record::{self, Row};
+use super::request::Wanted;
 use crate::error::AgentError;
-use crate::line;
+use crate::state::line_format;
 
 /// The name of the versions file. It is separate from the digests file, which older agents also read. No binary can have this name.
 const NAME: &str = ".versions";
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The versions that binaries reported at installation, as rows of name, digest and version.
 #[derive(Debug, Default)]
@@ -26,10 +26,10 @@ impl Noted {
     pub(super) fn read(directory: BorrowedFd<'_>) -> Self {
         let mut text = String::new();
         // The complete lines of a truncated file are still valid, because each names the digest that it applies to.
-        if let Ok(file) = note::open(directory, NAME) {
-            let _ = file.take(MOST_BYTES).read_to_string(&mut text);
+        if let Ok(file) = install_record::open(directory, NAME) {
+            let _ = file.take(MAX_BYTES).read_to_string(&mut text);
         }
-        Self(text.lines().filter_map(line::parse).collect())
+        Self(text.lines().filter_map(line_format::parse).collect())
     }
 
     /// Returns the stored version of an open binary, or else runs the binary. Returns `None` if it has no known version command.
@@ -37,10 +37,10 @@ impl Noted {
         let digest = hex(&row.digest);
         let noted = self.0.iter().find(|it| it[0] == row.name && it[1] == digest);
         if let Some([_, _, version]) = noted {
-            ask::remember(file, version);
+            detect_version::remember(file, version);
             return Some(Ok(version.clone()));
         }
-        ask::version(file, &row.name)
+        detect_version::version(file, &row.name)
     }
 }
 
@@ -55,13 +55,13 @@ pub(super) fn note(
 ) -> Result<(), AgentError> {
     let mut lines = String::new();
     for row in rows {
-        let file = note::open_program(directory, row)?;
-        let answer = file.and_then(|it| ask::version(&it, &row.name));
+        let file = install_record::open_program(directory, row)?;
+        let answer = file.and_then(|it| detect_version::version(&it, &row.name));
         if wanted.has(&row.name) {
             judge(answer.as_ref(), row, wanted)?;
         }
         if let Some(Ok(version)) = answer {
-            lines += &line::render(&[&row.name, &hex(&row.digest), &version]);
+            lines += &line_format::render(&[&row.name, &hex(&row.digest), &version]);
         }
     }
     if lines.is_empty() {
@@ -75,7 +75,7 @@ pub(super) fn note(
             file.write_all(lines.as_bytes())?;
             Ok(fsync(&file)?)
         });
-    written.map_err(AgentError::failed("note the versions of what is installed"))
+    written.map_err(AgentError::failed("record the versions of the installed binaries"))
 }
 
 /// Verifies that the wanted binaries, which are already installed, have the requested version.
@@ -89,7 +89,7 @@ pub(super) fn check(
 ) -> Result<(), AgentError> {
     let noted = Noted::read(directory);
     for row in rows.iter().filter(|it| wanted.has(&it.name)) {
-        if let Some(file) = note::open_program(directory, row)? {
+        if let Some(file) = install_record::open_program(directory, row)? {
             judge(noted.version(&file, row).as_ref(), row, wanted)?;
         }
     }
@@ -126,5 +126,5 @@ fn answer(process: u32) -> Option<Answer> {
     let is_ours = stat.st_uid == 0 || stat.st_uid == rustix::process::geteuid().as_raw();
     let is_safe = is_ours && stat.st_mode & 0o022 == 0;
     let is_file = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
-    if is_safe && is_file { ask::version(&file, name) } else { None }
+    if is_safe && is_file { detect_version::version(&file, name) } else { None }
 }

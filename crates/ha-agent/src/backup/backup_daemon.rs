@@ -12,19 +12,19 @@ use tokio::time::sleep;
 use super::snapshot_dir::SnapshotDir;
 use super::take::{Outcome, ask, blocking, take};
 use super::upload::upload;
-use crate::clock;
 use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
+use crate::files::path_handle::{HostPath, Root};
 use crate::options::BackupDaemon;
-use crate::path_handle::{HostPath, Root};
+use crate::system::clock;
 
 /// The maximum sleep. The clock is checked this often, because it may be adjusted or the machine suspended.
-const LONGEST: Duration = Duration::from_secs(20);
+const MAX_SLEEP: Duration = Duration::from_secs(20);
 /// The delay after a failure.
 const PAUSE: Duration = Duration::from_secs(10);
 /// The maximum delay between upload attempts. The delay doubles after each failure, because each attempt may transfer a whole snapshot
 /// in vain.
-const LONGEST_PAUSE: Duration = Duration::from_mins(2);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(2);
 
 /// The state of the backup service.
 struct BackupLoop<'a> {
@@ -44,7 +44,7 @@ pub(crate) fn stay(args: &BackupDaemon) -> io::Result<()> {
     let root = Root::open(args.root.as_deref()).map_err(io::Error::other)?;
     let text = std::fs::read(&args.settings)?;
     let (settings, schedule) = Settings::parse(&text)
-        .map_err(|error| io::Error::other(format!("the settings: {}", chain(&error))))?;
+        .map_err(|error| io::Error::other(format!("invalid backup settings: {}", chain(&error))))?;
     let root = Arc::new(root);
     let backup_loop = BackupLoop {
         root: &root,
@@ -88,7 +88,8 @@ impl BackupLoop<'_> {
         }
         let again = self.again.map_or(UnixSeconds::MAX, |it| it.0);
         let left = u64::try_from(due.min(again).saturating_sub(clock::seconds()));
-        Ok(Duration::from_secs(left.unwrap_or_default()).clamp(Duration::from_millis(200), LONGEST))
+        Ok(Duration::from_secs(left.unwrap_or_default())
+            .clamp(Duration::from_millis(200), MAX_SLEEP))
     }
 
     /// Uploads pending snapshots to the store, unless the delay after a failed upload has not yet elapsed.
@@ -107,7 +108,7 @@ impl BackupLoop<'_> {
                 let pause = self.again.map_or(PAUSE, |it| it.1);
                 let seconds = i64::try_from(pause.as_secs()).unwrap_or(UnixSeconds::MAX);
                 let at = clock::seconds().saturating_add(seconds);
-                self.again = Some((at, LONGEST_PAUSE.min(pause * 2)));
+                self.again = Some((at, MAX_RETRY_DELAY.min(pause * 2)));
                 Err(())
             }
         }
@@ -118,7 +119,8 @@ impl BackupLoop<'_> {
     async fn take(&mut self) -> Result<Option<UnixSeconds>, AgentError> {
         let voter = ask(self.root, self.settings).await?;
         let key = CoverKey::of(&self.settings.name);
-        let explain = |it| crate::snapshot::unasked(&self.settings.member.endpoint, it);
+        let explain =
+            |it| crate::backup::snapshot::snapshot_error(&self.settings.member.endpoint, it);
         self.covered = self.covered.max(voter.api.cover(&key).await.map_err(explain)?.until);
         let own = voter.status.header.map(|it| it.member_id);
         let rank = (own != Some(voter.status.leader)).then_some(self.settings.member.rank);
@@ -130,9 +132,14 @@ impl BackupLoop<'_> {
         if !self.has_waiting(slot).await? {
             match take(self.root, self.settings, self.schedule, Some(slot), None).await? {
                 Outcome::Stored(it) => {
-                    log(&format!("kept {}: {} bytes, revision {}", it.name, it.size, it.revision));
+                    log(&format!(
+                        "saved snapshot {}: {} bytes, revision {}",
+                        it.name, it.size, it.revision
+                    ));
                 }
-                Outcome::OnOtherHost => log("another host has the snapshot of this slot"),
+                Outcome::OnOtherHost => {
+                    log("another host has already taken this scheduled snapshot");
+                }
             }
         }
         // This host is done with the slot, even if the cluster has not recorded it as covered.
@@ -151,7 +158,7 @@ impl BackupLoop<'_> {
         blocking(move || {
             let Some(on_disk) = SnapshotDir::open(&root, &path)? else { return Ok(false) };
             let all = on_disk.list(&root, settings.selection())?;
-            Ok(all.iter().any(|it| it.manifest.as_ref().is_ok_and(|it| it.slot == Some(of))))
+            Ok(all.iter().any(|found| found.manifest.as_ref().is_ok_and(|it| it.slot == Some(of))))
         })
         .await
     }

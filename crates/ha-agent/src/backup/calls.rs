@@ -12,13 +12,13 @@ use super::snapshot_dir::{SnapshotDir, find_disk};
 use super::store::Store;
 use super::take::{Outcome, take};
 use super::upload::upload;
-use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
 use crate::files::observe;
-use crate::path_handle::HostPath;
-use crate::program::ended;
+use crate::files::path_handle::HostPath;
+use crate::server::change::{Host, JournaledChange};
+use crate::system::program::ended;
 
-const MOST_SETTINGS: u64 = 1 << 20;
+const MAX_SETTINGS: u64 = 1 << 20;
 
 /// Takes a snapshot now, using the given settings file, and uploads it if the settings name a store.
 pub(crate) async fn back_up(
@@ -31,19 +31,19 @@ pub(crate) async fn back_up(
     let at = Arc::clone(host);
     let work = async move {
         let from = path.clone();
-        let read = move |it: &Host| {
-            let text = observe::read(&it.root.handle(&from)?, MOST_SETTINGS)?.1;
+        let read = move |agent: &Host| {
+            let text = observe::read(&agent.root.handle(&from)?, MAX_SETTINGS)?.1;
             Settings::parse(&text).map_err(|it| AgentError::Refused(format!("{from}: {it}")))
         };
         let (settings, schedule) = at.blocking(read).await?;
         let taken = take(&at.root, &settings, &schedule, None, Some(at.life.ending())).await?;
-        let superseded = || AgentError::Refused("another host has a later one".to_owned());
+        let superseded = || AgentError::Refused("another host has a newer snapshot".to_owned());
         let Outcome::Stored(manifest) = taken else { return Err(superseded()) };
         if settings.store.is_some() {
             let there = tokio::select! {
                 there = upload(&at.root, &settings, &schedule) => there?,
                 () = ended(Some(at.life.ending())) => {
-                    let why = "the snapshot waits on its host for the store: the agent ends";
+                    let why = "the agent is shutting down, so the snapshot stays on its host until it is uploaded";
                     return Err(AgentError::Refused(why.to_owned()));
                 }
             };
@@ -93,7 +93,7 @@ pub(crate) async fn forget(
     let resource = request.cluster_resource.clone();
     if [&cluster, &name, &resource].iter().any(|it| it.is_empty()) {
         return Err(AgentError::Invalid(
-            "only the snapshots of one backup can be removed".to_owned(),
+            "a request may remove only the snapshots of one backup".to_owned(),
         ));
     }
     let what = format!("remove the snapshots {name} of {cluster} from a store");
@@ -111,7 +111,8 @@ pub(crate) async fn forget(
 }
 
 pub(super) fn open(store: &ObjectStore) -> Result<Store, AgentError> {
-    let invalid = |it: &dyn std::fmt::Display| AgentError::Invalid(format!("the store: {it}"));
+    let invalid =
+        |it: &dyn std::fmt::Display| AgentError::Invalid(format!("invalid object store: {it}"));
     let bucket = Bucket::parse(&store.bucket).map_err(|it| invalid(&it))?;
     let keys = (!store.keys.is_empty()).then(|| Keys::parse(&store.keys)).transpose();
     Store::open(bucket, keys.map_err(|it| invalid(&it))?)

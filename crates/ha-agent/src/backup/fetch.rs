@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 use super::calls::open;
 use super::snapshot_dir::SnapshotDir;
 use super::store::Store;
-use crate::change::{Host, JournaledChange};
+use crate::backup::partial_file::Part;
+use crate::backup::snapshot::WAITING;
 use crate::error::AgentError;
-use crate::part::Part;
-use crate::path_handle::{HostPath, Root};
-use crate::snapshot::WAITING;
+use crate::files::path_handle::{HostPath, Root};
+use crate::server::change::{Host, JournaledChange};
 
 /// Downloads a snapshot and verifies it against the digest in its manifest.
 pub(crate) async fn fetch(
@@ -43,7 +43,8 @@ async fn download(
     path: HostPath,
 ) -> Result<FetchBackupReply, AgentError> {
     let found = store.find(&name).await?;
-    let found = found.ok_or_else(|| AgentError::Refused(format!("{name} is not in the store")))?;
+    let found =
+        found.ok_or_else(|| AgentError::Refused(format!("{name} is not in the object store")))?;
     let counts = found.manifest.map_err(|why| AgentError::Refused(format!("{name}: {why}")));
     let manifest = counts?;
     let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;
@@ -67,9 +68,9 @@ fn begin(
     manifest: &Manifest,
 ) -> Result<Option<(SnapshotDir, Part)>, AgentError> {
     let snapshot_dir = SnapshotDir::make(root, path)?;
-    let is_it = |it: &Found| it.manifest.as_ref().is_ok_and(|it| it == manifest);
+    let is_same = |found: &Found| found.manifest.as_ref().is_ok_and(|it| it == manifest);
     let Manifest { cluster, cluster_resource: resource, backup, .. } = manifest;
-    if snapshot_dir.list(root, Selection { cluster, resource, backup })?.iter().any(is_it) {
+    if snapshot_dir.list(root, Selection { cluster, resource, backup })?.iter().any(is_same) {
         return Ok(None);
     }
     let part = snapshot_dir.part(&manifest.name, manifest.size)?;

@@ -19,7 +19,7 @@ use crate::error::AgentError;
 /// The timeout for transferring one part.
 const STALL: Duration = Duration::from_mins(1);
 const RETRIES: usize = 3;
-const MOST_RETRYING: Duration = Duration::from_mins(1);
+const MAX_RETRYING: Duration = Duration::from_mins(1);
 
 /// An S3 client for one bucket.
 #[derive(Debug)]
@@ -51,11 +51,11 @@ impl Objects {
         let ca_bundle = bucket.ca_certificate.as_deref();
         let client = http::service(ring::default_provider(), ca_bundle, &proxy, STALL);
         let client = client.map_err(|error| {
-            AgentError::Invalid(format!("the bucket cannot be reached: {error}"))
+            AgentError::Invalid(format!("cannot set up a client for the bucket: {error}"))
         })?;
         let retry = RetryConfig {
             max_retries: RETRIES,
-            retry_timeout: MOST_RETRYING,
+            retry_timeout: MAX_RETRYING,
             ..RetryConfig::default()
         };
         let mut builder = begin
@@ -86,7 +86,9 @@ impl Objects {
                 }
                 None => builder.clone().with_virtual_hosted_style_request(!bucket.is_in_path()),
             };
-            let invalid = |it: Error| AgentError::Invalid(format!("the bucket: {}", describe(&it)));
+            let invalid = |it: Error| {
+                AgentError::Invalid(format!("invalid bucket settings: {}", describe(&it)))
+            };
             builder.build().map_err(invalid)
         };
         let current = connect(bucket.url())?;
@@ -163,7 +165,7 @@ impl Objects {
     pub(super) fn at(&self, name: &str) -> Result<Path, AgentError> {
         let text = format!("{}{name}", self.bucket.prefix);
         Path::parse(&text)
-            .map_err(|_| AgentError::Invalid(format!("{text:?} can be the name of no object")))
+            .map_err(|_| AgentError::Invalid(format!("{text:?} is not a valid object name")))
     }
 }
 

@@ -14,7 +14,7 @@ const STATUS: &str = "status code: ";
 /// The text that precedes the body of an error response that came with a success status.
 const RESPONSE: &str = "error response: ";
 /// The maximum length of a reported status or error code. No HTTP status has a longer name.
-const LONGEST: usize = 48;
+const MAX_CODE_LENGTH: usize = 48;
 
 /// Formats an error of the S3 client, omitting the response body.
 pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
@@ -44,11 +44,11 @@ fn answer(text: &str) -> String {
     let code = code(text).map(|it| format!(", {it}")).unwrap_or_default();
     if let Some((_, rest)) = text.split_once(STATUS) {
         let is_part = |it: &char| it.is_ascii_alphanumeric() || *it == ' ';
-        let status: String = rest.chars().take_while(is_part).take(LONGEST).collect();
+        let status: String = rest.chars().take_while(is_part).take(MAX_CODE_LENGTH).collect();
         return format!("the service answered with status {}{code}", status.trim_end());
     }
     if text.contains(RESPONSE) {
-        return format!("the service answered with a fault{code}");
+        return format!("the service answered with an error{code}");
     }
     // Cut the message off where an XML body would begin.
     text.split('<').next().unwrap_or_default().trim_end().to_owned()
@@ -58,7 +58,7 @@ fn answer(text: &str) -> String {
 fn code(text: &str) -> Option<&str> {
     let code = text.split_once("<Code>")?.1.split_once("</Code>")?.0;
     let is_word = !code.is_empty() && code.bytes().all(|it| it.is_ascii_alphanumeric());
-    (is_word && code.len() <= LONGEST).then_some(code)
+    (is_word && code.len() <= MAX_CODE_LENGTH).then_some(code)
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
         );
         check(
             &format!("{before} error response: {body}"),
-            "the service answered with a fault, InvalidAccessKeyId",
+            "the service answered with an error, InvalidAccessKeyId",
         );
         for body in ["", "hunter2", "<Code>", "<Code>hunter 2</Code>", "<Code></Code>"] {
             let text = format!("{before} non-2xx status code: 502 Bad Gateway: {body}");

@@ -7,20 +7,20 @@ use std::os::fd::OwnedFd;
 
 use agent_api::Record;
 use formats::backup::{
-    Found, MOST_MANIFEST, Manifest, MissingDisk, Selection, disk_record, own, together,
+    Found, MAX_MANIFEST, Manifest, MissingDisk, Selection, disk_record, own, together,
 };
 use formats::disk::Disk;
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, fsync, openat, statat, unlinkat};
 use rustix::io::Errno;
 
+use crate::backup::partial_file::{Part, names};
 use crate::error::AgentError;
 use crate::facts::disk;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};
 use crate::files::{directory, observe};
-use crate::part::{Part, names};
-use crate::path_handle::{HostPath, Root};
-use crate::record::{get_records, put_record};
+use crate::state::record::{get_records, put_record};
 
 /// The file that records why the last upload to the store failed.
 const WAITS: &str = "waits.txt";
@@ -58,7 +58,9 @@ pub(super) fn find_disk(root: &Root, path: &HostPath) -> Result<Option<Disk>, Ag
 /// Fails in the same cases as [`find_disk`].
 pub(super) fn note_disk(root: &Root, path: &HostPath) -> Result<(), AgentError> {
     let Some(disk) = find_disk(root, path)? else { return Ok(()) };
-    let content = serde_json::to_vec(&disk).map_err(AgentError::failed("note a disk"))?.into();
+    let content = serde_json::to_vec(&disk)
+        .map_err(AgentError::failed("record the disk of the snapshot directory"))?
+        .into();
     let name = disk_record(&path.to_string());
     put_record(root, &Record { name, format: 1, content }).map(drop)
 }
@@ -113,9 +115,9 @@ impl SnapshotDir {
         let (cluster, backup) = (manifest.cluster.as_str(), manifest.backup.as_str());
         let all = self.list(root, Selection { cluster, backup, resource: "" })?;
         // An unscheduled snapshot avoids all existing names, because two may be requested within one second.
-        let is_other = |it: &&Found| {
+        let is_other = |found: &&Found| {
             manifest.slot.is_none()
-                || it.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource)
+                || found.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource)
         };
         let others: BTreeSet<_> = all.iter().filter(is_other).map(|it| &it.name).collect();
         let free = manifest.names().find(|it| !others.contains(&it.name));
@@ -124,7 +126,7 @@ impl SnapshotDir {
 
     fn read(&self, root: &Root, file: &str) -> Result<Vec<u8>, AgentError> {
         let handle = root.handle(&self.path.join(OsStr::new(file)))?;
-        Ok(observe::read(&handle, MOST_MANIFEST)?.1)
+        Ok(observe::read(&handle, MAX_MANIFEST)?.1)
     }
 
     /// Opens a snapshot's data file. Returns `None` if it has been removed.
@@ -132,7 +134,7 @@ impl SnapshotDir {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         match openat(&self.directory, manifest.file(), flags, Mode::empty()) {
             Err(Errno::NOENT) => Ok(None),
-            file => file.map(|it| Some(it.into())).map_err(self.failed("read what is in")),
+            file => file.map(|it| Some(it.into())).map_err(self.failed("open a file in")),
         }
     }
 
@@ -151,7 +153,7 @@ impl SnapshotDir {
     ) -> Result<(), AgentError> {
         let file = manifest.file();
         part.make_durable()?;
-        let taken = || AgentError::Refused(format!("{file} is in {} already", self.path));
+        let taken = || AgentError::Refused(format!("{file} already exists in {}", self.path));
         if statat(&self.directory, &file, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
             return Err(taken());
         }
@@ -170,7 +172,7 @@ impl SnapshotDir {
     /// Removes all files of a snapshot.
     pub(super) fn forget(&self, found: &Found) -> Result<(), AgentError> {
         found.leaving().into_iter().try_for_each(|it| self.remove(it))?;
-        fsync(&self.directory).map_err(self.failed("make durable"))
+        fsync(&self.directory).map_err(self.failed("sync"))
     }
 
     fn remove(&self, file: &str) -> Result<(), AgentError> {
@@ -283,7 +285,7 @@ pub(super) mod tests {
         let data = at.dir.path().join("srv/backups/p.n.1.db.zst");
         fs::write(&data, "else").unwrap();
         let printed = tonic::Status::from(at.keep("p.n.1").unwrap_err());
-        assert_eq!(printed.message(), "p.n.1.db.zst is in /srv/backups already");
+        assert_eq!(printed.message(), "p.n.1.db.zst already exists in /srv/backups");
         assert_eq!(fs::read(&data).unwrap(), b"else");
         let all = at.snapshot_dir.list(&at.root, settings().0.selection()).unwrap();
         at.snapshot_dir.forget(&all[0]).unwrap();
@@ -305,9 +307,9 @@ pub(super) mod tests {
             at.listed(),
             [
                 "p.n.1: it has no manifest",
-                "p.n.2: its data is gone",
+                "p.n.2: its data file is missing",
                 "p.n.3: it has 6 bytes instead of 4",
-                "p.n.4: its manifest cannot be used: it is the manifest of \"p.n.5\"",
+                "p.n.4: its manifest is invalid: the manifest belongs to the snapshot \"p.n.5\"",
                 "p.n.5",
             ]
         );
@@ -334,7 +336,7 @@ pub(super) mod tests {
         fs::write(dir.join(".ha-agent-p.n.0.part"), "half").unwrap();
         let part = at.snapshot_dir.part("p.n.1", 4).unwrap();
         let printed = tonic::Status::from(at.snapshot_dir.part("p.n.1", 4).unwrap_err());
-        assert_eq!(printed.message(), "it is being taken by another process");
+        assert_eq!(printed.message(), "another process is already taking this snapshot");
         assert_eq!(at.files(), [".ha-agent-p.n.1.part"]);
         drop(part);
         assert_eq!(at.files(), [""; 0]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use formats::backup::{
-    Bucket, Found, Keys, MOST_MANIFEST, Manifest, Selection, object, own, together,
+    Bucket, Found, Keys, MAX_MANIFEST, Manifest, Selection, object, own, together,
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::AmazonS3Builder;
@@ -61,7 +61,7 @@ impl Store {
         let found = together(files, of).into_iter().map(async |(name, files)| {
             let manifest_file = Manifest::file_name_of(&name);
             let text = match files.get(&manifest_file) {
-                Some(size) if *size <= MOST_MANIFEST => self.get(&manifest_file).await?,
+                Some(size) if *size <= MAX_MANIFEST => self.get(&manifest_file).await?,
                 _ => None,
             };
             Ok(Found::of(name, files, text.as_deref(), object))
@@ -87,7 +87,9 @@ impl Store {
             }
         }
         let name = &manifest.name;
-        let why = format!("other clusters have all names that {name} could have in the bucket");
+        let why = format!(
+            "every name that {name} could have in the bucket is used by a snapshot of another cluster"
+        );
         Err(AgentError::Refused(why))
     }
 
@@ -106,7 +108,7 @@ impl Store {
         self.create(&Manifest::file_name_of(&manifest.name), text.into()).await?;
         let Some(there) = self.there_is(manifest).await? else {
             let name = &manifest.name;
-            let why = format!("{name} is not in the bucket, which has taken it");
+            let why = format!("{name} is missing from the bucket, although its upload succeeded");
             return Err(AgentError::Refused(why));
         };
         // Another host wrote its manifest first, so the data that was just uploaded is unused.
@@ -134,7 +136,7 @@ impl Store {
         let manifest_file = Manifest::file_name_of(name);
         let Some(text) = self.get(&manifest_file).await? else { return Ok(None) };
         let manifest = Manifest::parse(&text, name).map_err(|it| {
-            AgentError::Refused(format!("{manifest_file} in the bucket cannot be used: {it}"))
+            AgentError::Refused(format!("{manifest_file} in the bucket is invalid: {it}"))
         })?;
         let data = object(&manifest);
         let mut files = BTreeMap::from([(manifest_file, text.len() as u64)]);
@@ -182,7 +184,8 @@ impl Store {
         manifest: &Manifest,
         data: &str,
     ) -> Result<(), AgentError> {
-        let sending = || failed(format!("put {data} into the bucket {}", self.objects.bucket.name));
+        let sending =
+            || failed(format!("upload {data} to the bucket {}", self.objects.bucket.name));
         let at = self.objects.at(data)?;
         let mut digest = Sha256::new();
         let first = part(&file, 0, manifest.size).await?;
@@ -221,7 +224,8 @@ impl Store {
     async fn create(&self, name: &str, content: Bytes) -> Result<(), AgentError> {
         let at = self.objects.at(name)?;
         let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        let putting = || failed(format!("put {name} into the bucket {}", self.objects.bucket.name));
+        let putting =
+            || failed(format!("upload {name} to the bucket {}", self.objects.bucket.name));
         match self.objects.current.put_opts(&at, content.clone().into(), options).await {
             Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
             // The server does not support conditional writes. The caller has just checked that the object does not exist.
@@ -241,8 +245,8 @@ impl Store {
             }
             Err(error) => return Err(reading()(error)),
         };
-        if MOST_MANIFEST < found.meta.size {
-            return Err(AgentError::Refused(format!("{name} is too long for a manifest")));
+        if MAX_MANIFEST < found.meta.size {
+            return Err(AgentError::Refused(format!("{name} is too large to be a manifest")));
         }
         found.bytes().await.map(Some).map_err(reading())
     }
@@ -373,7 +377,7 @@ mod tests {
         // The server accepts the manifest and then reports it missing, which must be an error.
         let printed = store.upload(file.try_clone().unwrap(), &manifest).await.unwrap_err();
         let printed = tonic::Status::from(printed).message().to_owned();
-        assert_eq!(printed, "p.n.1 is not in the bucket, which has taken it");
+        assert_eq!(printed, "p.n.1 is missing from the bucket, although its upload succeeded");
         let line = |it: &String| it.lines().next().unwrap().to_owned();
         let mut lines: Vec<_> = asked.lock().unwrap().iter().map(line).collect();
         // The client retries the 501 response as a server error.

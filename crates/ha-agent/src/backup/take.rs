@@ -17,14 +17,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 
 use super::snapshot_dir::{SnapshotDir, note_disk};
-use crate::clock;
+use crate::backup::partial_file::Part;
+use crate::backup::snapshot::{WAITING, credentials, receive, send, snapshot_error};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
-use crate::forward;
-use crate::part::Part;
-use crate::path_handle::{HostPath, Root};
-use crate::record::get_records;
-use crate::snapshot::{WAITING, credentials, receive, send, unasked};
+use crate::files::path_handle::{HostPath, Root};
+use crate::network::forward;
+use crate::state::record::get_records;
+use crate::system::clock;
 
 /// The size of the read buffer.
 const CHUNK: usize = 64 << 10;
@@ -54,8 +54,8 @@ pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, 
     let credentials = blocking(read).await?;
     let (stream, address) = forward::connect(&member.endpoint).await?;
     let api = Api::open(stream, address.ip(), &credentials).await;
-    let api = api.map_err(|it| unasked(&member.endpoint, it))?;
-    let status = api.status().await.map_err(|it| unasked(&member.endpoint, it))?;
+    let api = api.map_err(|it| snapshot_error(&member.endpoint, it))?;
+    let status = api.status().await.map_err(|it| snapshot_error(&member.endpoint, it))?;
     Ok(Voter { api, status })
 }
 
@@ -75,11 +75,13 @@ pub(super) async fn take(
     let endpoint = &settings.member.endpoint;
     let Voter { api, status } = ask(root, settings).await?;
     if status.is_learner {
-        return Err(AgentError::Refused(format!("{endpoint} is a learner, whose data may be old")));
+        return Err(AgentError::Refused(format!(
+            "{endpoint} is a learner, whose data may be out of date"
+        )));
     }
     let key = CoverKey::of(&settings.name);
     // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
-    let before = api.cover(&key).await.map_err(|it| unasked(endpoint, it))?;
+    let before = api.cover(&key).await.map_err(|it| snapshot_error(endpoint, it))?;
     let taken = clock::seconds();
     let manifest = Manifest {
         name: format!("{}{}", settings.prefix(), stamp(slot.unwrap_or(taken))),
@@ -164,7 +166,7 @@ async fn encryption_keys(
 /// etcd cannot be updated, because a duplicate snapshot is better than none.
 pub(super) async fn note(root: &Arc<Root>, settings: &Settings, manifest: &Manifest) -> bool {
     cover(root, settings, manifest.covers()).await.unwrap_or_else(|error| {
-        log(&format!("the cluster takes no note of {}: {}", manifest.name, chain(&error)));
+        log(&format!("cannot record the snapshot {} in etcd: {}", manifest.name, chain(&error)));
         true
     })
 }
@@ -175,7 +177,7 @@ async fn cover(
     until: UnixSeconds,
 ) -> Result<bool, AgentError> {
     let key = &CoverKey::of(&settings.name);
-    let explain = |it| unasked(&settings.member.endpoint, it);
+    let explain = |it| snapshot_error(&settings.member.endpoint, it);
     // Reconnect, because the earlier connection may have broken during the transfer.
     let api = ask(root, settings).await?.api;
     loop {
@@ -292,7 +294,7 @@ impl<R: Read> Read for Hashing<R> {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
 ) -> Result<T, AgentError> {
-    spawn_blocking(work).await.map_err(AgentError::failed("finish the work"))?
+    spawn_blocking(work).await.map_err(AgentError::failed("complete a background task"))?
 }
 
 #[cfg(test)]

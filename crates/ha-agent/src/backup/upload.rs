@@ -10,9 +10,9 @@ use super::take::{blocking, note};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
 use crate::files::observe;
-use crate::path_handle::{HostPath, Root};
+use crate::files::path_handle::{HostPath, Root};
 
-const MOST_KEYS: u64 = 64 << 10;
+const MAX_KEYS: u64 = 64 << 10;
 
 /// Uploads all pending snapshots, newest first. Returns the names of the snapshots that another host had already uploaded.
 ///
@@ -62,14 +62,14 @@ async fn upload_waiting(
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
         match store.upload(data, &manifest).await {
             Ok(Brought::Stored) => {
-                log(&format!("the store has {}", manifest.name));
+                log(&format!("uploaded {} to the object store", manifest.name));
                 // A snapshot of an earlier cluster does not cover a slot of the current cluster.
                 if manifest.cluster_resource == settings.cluster.resource {
                     note(root, settings, &manifest).await;
                 }
             }
             Ok(Brought::OnOtherHost) => {
-                log(&format!("the store has {} from another host", manifest.name));
+                log(&format!("another host has already uploaded {}", manifest.name));
                 uploaded.push(manifest.name);
             }
             // This error concerns only this snapshot, so continue with the others.
@@ -84,7 +84,7 @@ async fn upload_waiting(
     }
     // The credentials may not permit deletes. That is not an error: the surplus snapshots remain.
     if let Err(error) = tidy(&store, settings, schedule).await {
-        log(&format!("surplus snapshots stay: {}", chain(&error)));
+        log(&format!("cannot delete old snapshots from the object store: {}", chain(&error)));
     }
     refused.map_or(Ok(uploaded), Err)
 }
@@ -99,7 +99,8 @@ async fn tidy(store: &Store, settings: &Settings, schedule: &Schedule) -> Result
 
 async fn open(root: &Arc<Root>, settings: &Settings) -> Result<Store, AgentError> {
     let store = settings.store.clone();
-    let store = store.ok_or_else(|| AgentError::Invalid("there is no store".to_owned()))?;
+    let store =
+        store.ok_or_else(|| AgentError::Invalid("no object store is configured".to_owned()))?;
     let keys = match store.keys {
         Some(path) => {
             let at = Arc::clone(root);
@@ -112,7 +113,7 @@ async fn open(root: &Arc<Root>, settings: &Settings) -> Result<Store, AgentError
 
 fn read(root: &Root, path: &str) -> Result<Keys, AgentError> {
     let at = HostPath::parse(path.as_bytes())?;
-    let text = observe::read(&root.handle(&at)?, MOST_KEYS)?.1;
+    let text = observe::read(&root.handle(&at)?, MAX_KEYS)?.1;
     Keys::parse(&text).map_err(|it| AgentError::Refused(format!("{path}: {it}")))
 }
 

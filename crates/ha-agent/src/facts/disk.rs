@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use super::system;
 use crate::error::AgentError;
 use crate::files::mount::is_mount_point;
-use crate::path_handle::{HostPath, Root};
+use crate::files::path_handle::{HostPath, Root};
 
 /// Describes the file system that holds `path`. The path need not exist yet, because the provider asks before creating it.
 pub(crate) fn observe(root: &Root, path: &[u8]) -> Disk {

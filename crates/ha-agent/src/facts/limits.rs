@@ -2,8 +2,8 @@
 
 use super::system;
 use crate::error::AgentError;
-use crate::path_handle::Root;
-use crate::services;
+use crate::files::path_handle::Root;
+use crate::system::services;
 
 /// The bit of `CAP_SYS_RESOURCE`, which permits raising hard limits (`capabilities(7)`).
 const MAY_RAISE: u64 = 1 << 24;

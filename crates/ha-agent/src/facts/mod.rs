@@ -1,9 +1,9 @@
 //! The `Facts` call, which returns all requested observations of the host in one reply.
 
+mod directory_access;
 pub(super) mod disk;
 mod limits;
 pub(super) mod network;
-mod passage;
 pub(super) mod system;
 
 use std::sync::Arc;
@@ -13,11 +13,12 @@ use tokio::task::spawn_blocking;
 
 use super::error::AgentError;
 use super::files::{directory, observe, tree_owner};
-use super::path_handle::Root;
-use super::{artifacts, clock, machine, packages, pki, services};
+use super::{artifacts, packages, pki};
+use crate::files::path_handle::Root;
+use crate::system::{clock, machine_id, services};
 
 /// The maximum number of items in one request. A larger message would delay the client's heartbeats.
-const MOST_SUBJECTS: usize = 10_000;
+const MAX_SUBJECTS: usize = 10_000;
 
 /// Collects the requested facts. Files, services and packages are inspected concurrently.
 pub(super) async fn observe(
@@ -47,15 +48,17 @@ pub(super) async fn observe(
         passages.len(),
         owned_trees.len(),
     ];
-    if subjects.iter().sum::<usize>() > MOST_SUBJECTS {
-        return Err(AgentError::Invalid(format!("more than {MOST_SUBJECTS} things are asked for")));
+    if subjects.iter().sum::<usize>() > MAX_SUBJECTS {
+        return Err(AgentError::Invalid(format!(
+            "the request asks for more than {MAX_SUBJECTS} items"
+        )));
     }
     let are_versions_asked = !projects.is_empty();
     let seen = spawn_blocking({
         let root = Arc::clone(root);
         move || {
             let mut reply = system::observe()?;
-            reply.machine_id = machine::id(&root)?;
+            reply.machine_id = machine_id::id(&root)?;
             reply.addresses = network::addresses()?;
             reply.links = network::links()?;
             reply.open_files = limits::open_files(&root)?;
@@ -66,7 +69,8 @@ pub(super) async fn observe(
             reply.files = files.iter().map(|it| observe::describe(&root, it)).collect();
             reply.directories = directories.iter().map(|it| directory::list(&root, it)).collect();
             reply.projects = projects.iter().map(|it| artifacts::observe(&root, it)).collect();
-            reply.obstacles = passages.iter().map(|it| passage::obstacle(&root, it)).collect();
+            reply.obstacles =
+                passages.iter().map(|it| directory_access::obstacle(&root, it)).collect();
             reply.misowned =
                 owned_trees.iter().filter_map(|it| tree_owner::first_misowned(&root, it)).collect();
             reply.keys = keys.iter().map(|it| pki::describe(&root, it)).collect();

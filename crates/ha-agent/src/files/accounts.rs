@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use super::observe;
 use crate::error::AgentError;
-use crate::path_handle::{HostPath, Root};
-use crate::program;
+use crate::files::path_handle::{HostPath, Root};
+use crate::system::program;
 
 /// The maximum size to read, which exceeds any real account file.
-const MOST_BYTES: u64 = 16 << 20;
+const MAX_BYTES: u64 = 16 << 20;
 /// The timeout of `getent`, which hangs while a directory server is down.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -60,7 +60,7 @@ pub(crate) fn account(
 ) -> Result<Option<Account>, AgentError> {
     let path = HostPath::parse(format!("/etc/{}", database.name()).as_bytes())?;
     if let Some(handle) = root.find(&path)?
-        && let Some(content) = observe::follow(&handle, MOST_BYTES)?
+        && let Some(content) = observe::follow(&handle, MAX_BYTES)?
         && let Some(found) = find(&String::from_utf8_lossy(&content), name)
     {
         return Ok(Some(found));
@@ -77,7 +77,7 @@ pub(crate) fn account(
 /// Returns the IDs of the groups whose entry in `/etc/group` lists `user`.
 pub(crate) fn memberships(root: &Root, user: &str) -> Result<Vec<u32>, AgentError> {
     let Some(handle) = root.find(&HostPath::parse(b"/etc/group")?)? else { return Ok(Vec::new()) };
-    let content = observe::follow(&handle, MOST_BYTES)?.unwrap_or_default();
+    let content = observe::follow(&handle, MAX_BYTES)?.unwrap_or_default();
     Ok(listing(&String::from_utf8_lossy(&content), user))
 }
 
@@ -92,7 +92,7 @@ fn listing(text: &str, user: &str) -> Vec<u32> {
 
 /// Runs a `getent` command and parses the entry that it prints. Exit status 2 means that the name does not exist (getent(1)).
 fn ask(mut command: Command, limit: Duration) -> Result<Option<Account>, AgentError> {
-    let failed = || AgentError::failed::<io::Error>("look an account up by getent");
+    let failed = || AgentError::failed::<io::Error>("look up an account with getent");
     let mut child = command
         .env_clear()
         .env("PATH", program::DIRECTORIES.join(":"))
@@ -126,7 +126,7 @@ fn ask(mut command: Command, limit: Duration) -> Result<Option<Account>, AgentEr
         Some(0) => Ok(String::from_utf8_lossy(&text).lines().next().and_then(entry)),
         Some(2) => Ok(None),
         _ => Err(AgentError::Refused(format!(
-            "the name service of the host cannot be asked: getent: {}",
+            "the host's name service lookup failed: getent: {}",
             program::describe(status)
         ))),
     }

@@ -10,13 +10,13 @@ use rustix::fs::Mode;
 
 use super::owner::Owner;
 use super::put::Wanted;
-use super::{aside, directory, observe, put as files_put, remove as files_remove, tree_owner};
-use crate::change::{Host, JournaledChange};
+use super::{directory, move_aside, observe, put as files_put, remove as files_remove, tree_owner};
 use crate::error::AgentError;
-use crate::path_handle::{HostPath, Root};
+use crate::files::path_handle::{HostPath, Root};
+use crate::server::change::{Host, JournaledChange};
 
 /// The maximum size of a file that fits into one message.
-const LARGEST: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 fn mode(bits: u32) -> Result<Mode, AgentError> {
     if bits == 0 || bits > 0o7777 {
@@ -40,7 +40,7 @@ pub(crate) async fn put(host: &Arc<Host>, mut request: PutRequest) -> Result<Put
 pub(crate) async fn read(host: &Arc<Host>, request: ReadRequest) -> Result<ReadReply, AgentError> {
     let ReadRequest { path, limit } = request;
     let parsed = HostPath::parse(&path)?;
-    let limit = if limit == 0 { LARGEST } else { limit.min(LARGEST) };
+    let limit = if limit == 0 { MAX_FILE_BYTES } else { limit.min(MAX_FILE_BYTES) };
     let work = move |host: &Host| match host.root.find(&parsed)? {
         Some(handle) => observe::read(&handle, limit),
         None => Ok((observe::describe(&host.root, &path), Vec::new())),
@@ -70,7 +70,7 @@ pub(crate) async fn move_aside(
     let journaled =
         JournaledChange::new(format!("move {path} aside as {}", request.label), &request);
     let work = move |root: &Root| match root.find(&path)? {
-        Some(handle) => aside::move_aside(&handle, &request.label),
+        Some(handle) => move_aside::move_aside(&handle, &request.label),
         None => Ok((false, None)),
     };
     let (changed, path) = host.change_files(claim, journaled, work).await?;

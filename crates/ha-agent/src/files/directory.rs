@@ -5,9 +5,9 @@ use rustix::fs::{Mode, OFlags, fchmod, fchown, fstat, fsync, mkdirat, openat};
 use rustix::io::Errno;
 
 use super::owner::Owner;
+use crate::backup::partial_file::names;
 use crate::error::AgentError;
-use crate::part::names;
-use crate::path_handle::{HostPath, PathHandle, Root};
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 
 /// Ensures that a directory exists with the given mode and owner. Returns true if anything changed. Calling it again completes an
 /// interrupted call.
@@ -18,13 +18,13 @@ pub(crate) fn make(handle: &PathHandle, mode: Mode, owner: Owner) -> Result<bool
     let is_new = match mkdirat(handle.parent(), handle.name(), Mode::RWXU) {
         Ok(()) => true,
         Err(Errno::EXIST) => false,
-        Err(error) => return Err(handle.failed("make the directory")(error)),
+        Err(error) => return Err(handle.failed("create the directory")(error)),
     };
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let opened = match openat(handle.parent(), handle.name(), flags, Mode::empty()) {
         Err(Errno::NOTDIR | Errno::LOOP) => {
             return Err(AgentError::Refused(format!(
-                "{} is there, and is not a directory",
+                "{} exists, but is not a directory",
                 handle.path()
             )));
         }
@@ -35,11 +35,11 @@ pub(crate) fn make(handle: &PathHandle, mode: Mode, owner: Owner) -> Result<bool
         && (stat.st_uid, stat.st_gid) == (owner.user.as_raw(), owner.group.as_raw());
     if !is_so {
         let (user, group) = (owner.user, owner.group);
-        fchown(&opened, Some(user), Some(group)).map_err(handle.failed("give an owner to"))?;
-        fchmod(&opened, mode).map_err(handle.failed("give a mode to"))?;
+        fchown(&opened, Some(user), Some(group)).map_err(handle.failed("set the owner of"))?;
+        fchmod(&opened, mode).map_err(handle.failed("set the mode of"))?;
     }
     if is_new {
-        fsync(handle.parent()).map_err(handle.failed("make the directory durable above"))?;
+        fsync(handle.parent()).map_err(handle.failed("sync the parent directory of"))?;
     }
     Ok(is_new || !is_so)
 }

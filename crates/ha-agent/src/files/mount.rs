@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::path::Arg;
 
 use crate::error::AgentError;
-use crate::path_handle::{HostPath, PathHandle, Root};
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 
 /// The text between the original name and the label of an entry that was moved aside.
 pub(super) const ASIDE: &str = ".aside-";
@@ -43,7 +43,7 @@ fn is_mounted(parent: BorrowedFd<'_>, name: impl Arg + Copy) -> rustix::io::Resu
 /// that is a mount point.
 pub(crate) fn sibling(root: &Root, path: &HostPath, end: &str) -> Result<HostPath, AgentError> {
     let Some((above, name)) = path.split() else {
-        return Err(AgentError::Invalid("nothing is next to the root".to_owned()));
+        return Err(AgentError::Invalid("the root directory has no parent directory".to_owned()));
     };
     let name = with_end(name, end);
     let is_fixed = root.find(path)?.map(|it| is_mount_point(&it)).transpose()?.unwrap_or_default();
@@ -73,8 +73,9 @@ pub(crate) fn entries(directory: &OwnedFd) -> rustix::io::Result<Vec<CString>> {
 
 /// Lists the entries of the mount point `name`, except `lost+found`, the [`sibling`] entries and nested mount points.
 pub(crate) fn content(directory: &OwnedFd, name: &OsStr) -> rustix::io::Result<Vec<CString>> {
-    let is_sibling = |it: &[u8]| {
-        it.strip_prefix(name.as_bytes())
+    let is_sibling = |entry: &[u8]| {
+        entry
+            .strip_prefix(name.as_bytes())
             .is_some_and(|it| it == PREPARED.as_bytes() || it.starts_with(ASIDE.as_bytes()))
     };
     let mut content = Vec::new();

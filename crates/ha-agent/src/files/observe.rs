@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use sha256::Sha256;
 
 use crate::error::AgentError;
-use crate::path_handle::{HostPath, PathHandle, Root};
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 
 /// The size of the read buffer.
 const CHUNK: usize = 256 << 10;

@@ -5,7 +5,7 @@ use rustix::process::{getegid, geteuid};
 
 use super::accounts::{Database, account};
 use crate::error::AgentError;
-use crate::path_handle::Root;
+use crate::files::path_handle::Root;
 
 /// The owner of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use sha256::{Sha256, hex};
 use super::observe;
 use super::owner::Owner;
 use crate::error::AgentError;
-use crate::path_handle::{OWN, PathHandle};
+use crate::files::path_handle::{OWN, PathHandle};
 
 /// The desired content, mode and owner of a file.
 #[derive(Clone, Copy, Debug)]
@@ -39,14 +39,14 @@ pub(crate) fn put(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, Agent
     let (temporary, name) = temporary(handle)?;
     let written = write(handle, temporary, wanted).and_then(|()| {
         renameat(handle.parent(), &name, handle.parent(), handle.name())
-            .map_err(handle.failed("put in its place"))
+            .map_err(handle.failed("rename the temporary file to"))
     });
     if let Err(error) = written {
         // Report the first error. A leftover temporary file is harmless.
         let _ = unlinkat(handle.parent(), &name, AtFlags::empty());
         return Err(error);
     }
-    fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))?;
+    fsync(handle.parent()).map_err(handle.failed("sync the parent directory of"))?;
     Ok(true)
 }
 
@@ -72,11 +72,11 @@ fn is_as_wanted(handle: &PathHandle, wanted: Wanted<'_>) -> Result<bool, AgentEr
 fn write(handle: &PathHandle, mut file: File, wanted: Wanted<'_>) -> Result<(), AgentError> {
     let (user, group) = (wanted.owner.user, wanted.owner.group);
     // Set the owner first, because changing it clears the setuid and setgid bits.
-    fchown(&file, Some(user), Some(group)).map_err(handle.failed("give an owner to"))?;
-    fchmod(&file, wanted.mode).map_err(handle.failed("give a mode to"))?;
+    fchown(&file, Some(user), Some(group)).map_err(handle.failed("set the owner of"))?;
+    fchmod(&file, wanted.mode).map_err(handle.failed("set the mode of"))?;
     file.write_all(wanted.content)
         .map_err(AgentError::failed(format!("write {}", handle.path())))?;
-    fsync(&file).map_err(handle.failed("make durable"))
+    fsync(&file).map_err(handle.failed("sync"))
 }
 
 /// Creates and locks the temporary file next to the target. An unlocked file with the same name is the leftover of a killed agent, and
@@ -90,7 +90,7 @@ fn temporary(handle: &PathHandle) -> Result<(File, OsString), AgentError> {
         match openat(handle.parent(), &name, new, owner_only) {
             Ok(file) => {
                 flock(&file, FlockOperation::NonBlockingLockExclusive)
-                    .map_err(handle.failed("lock the new file for"))?;
+                    .map_err(handle.failed("lock the temporary file for"))?;
                 return Ok((file.into(), name));
             }
             Err(Errno::EXIST) => {}
@@ -125,7 +125,7 @@ mod tests {
     use tempfile::{TempDir, tempdir};
 
     use super::*;
-    use crate::path_handle::{HostPath, Root};
+    use crate::files::path_handle::{HostPath, Root};
 
     fn handle(dir: &TempDir, name: &[u8]) -> Result<PathHandle, AgentError> {
         let root = Root::open(Some(dir.path()))?;

@@ -8,7 +8,7 @@ use rustix::path::Arg;
 
 use super::mount;
 use crate::error::AgentError;
-use crate::path_handle::PathHandle;
+use crate::files::path_handle::PathHandle;
 
 /// Removes the entry, recursively if `tree` is set, and returns true if anything was removed. A symlink is removed, not followed. A
 /// mount point is emptied instead, except for entries that were moved aside there.
@@ -39,7 +39,7 @@ pub(crate) fn remove(handle: &PathHandle, tree: bool) -> Result<bool, AgentError
         }
         removed => removed.map_err(handle.failed("remove"))?,
     };
-    fsync(handle.parent()).map_err(handle.failed("make durable the removal of"))?;
+    fsync(handle.parent()).map_err(handle.failed("persist the removal of"))?;
     Ok(removed)
 }
 
@@ -97,7 +97,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::path_handle::{HostPath, Root};
+    use crate::files::path_handle::{HostPath, Root};
 
     #[test]
     fn removes_tree_but_not_symlink_targets() {

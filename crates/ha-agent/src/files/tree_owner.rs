@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use super::mount;
 use super::owner::Owner;
 use crate::error::AgentError;
-use crate::path_handle::{HostPath, Root};
+use crate::files::path_handle::{HostPath, Root};
 
 /// The maximum recursion depth. A data directory of etcd is three levels deep.
 const MAX_DEPTH: usize = 8;

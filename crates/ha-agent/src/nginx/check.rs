@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// The maximum number of bytes to read, which is enough for a status line.
-const MOST: u64 = 64;
+const MAX_RESPONSE_BYTES: u64 = 64;
 
 /// The timeout and the optional HTTPS request with which all backends are checked.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ impl Checker {
             let mut stream = connector.connect(name.clone(), stream).await?;
             stream.write_all(question.as_bytes()).await?;
             let mut line = Vec::new();
-            BufReader::new(stream).take(MOST).read_until(b'\n', &mut line).await?;
+            BufReader::new(stream).take(MAX_RESPONSE_BYTES).read_until(b'\n', &mut line).await?;
             Ok::<_, io::Error>(line)
         };
         judge(&timeout(self.limit, asked).await.map_err(|_| late())??)
@@ -85,7 +85,7 @@ fn judge(answer: &[u8]) -> io::Result<()> {
     if line.split(' ').nth(1) == Some("200") {
         return Ok(());
     }
-    Err(io::Error::other(format!("it answers {line:?}")))
+    Err(io::Error::other(format!("the backend responded with {line:?}")))
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Watch {
             if changes {
                 match found {
                     Ok(()) => log(&format!("{at} is healthy")),
-                    Err(error) => log(&format!("{at} fails: {error}")),
+                    Err(error) => log(&format!("{at} is unhealthy: {error}")),
                 }
             }
             self.apply();

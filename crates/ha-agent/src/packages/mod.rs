@@ -12,12 +12,13 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use self::manager::Manager;
-use super::change::{Host, JournaledChange};
 use super::error::AgentError;
 use super::facts::system;
-use super::path_handle::Root;
-use super::program::{self, Call, Ended};
-use super::{mutex, name};
+use crate::files::name;
+use crate::files::path_handle::Root;
+use crate::server::change::{Host, JournaledChange};
+use crate::system::mutex;
+use crate::system::program::{self, Call, Ended};
 
 /// The timeout of an installation, which allows for a slow link. After it the package manager is killed and needs repair.
 const LIMIT: Duration = Duration::from_mins(30);
@@ -26,7 +27,7 @@ const OBSERVATION_LIMIT: Duration = Duration::from_mins(1);
 const LOCK_LIMIT: Duration = Duration::from_mins(5);
 /// The polling interval for the package lock. Waiters are not notified when it becomes free.
 const LOCK_PAUSE: Duration = Duration::from_millis(500);
-const MOST_PACKAGES: usize = 200;
+const MAX_PACKAGES: usize = 200;
 
 /// Installs the requested packages that are missing.
 pub(super) async fn ensure(
@@ -55,7 +56,9 @@ pub(super) async fn ensure(
             [] => Ok(EnsurePackagesReply { changed: !missing.is_empty(), packages }),
             still => {
                 let still = still.join(" ");
-                Err(AgentError::Refused(format!("{still} was installed and is not there")))
+                Err(AgentError::Refused(format!(
+                    "still missing after the package manager reported success: {still}"
+                )))
             }
         }
     };
@@ -81,8 +84,10 @@ pub(super) async fn observe(root: &Root, names: &[String]) -> Vec<Package> {
 }
 
 fn check(names: &[String]) -> Result<(), AgentError> {
-    if names.len() > MOST_PACKAGES {
-        return Err(AgentError::Invalid(format!("more than {MOST_PACKAGES} packages are named")));
+    if names.len() > MAX_PACKAGES {
+        return Err(AgentError::Invalid(format!(
+            "the request names more than {MAX_PACKAGES} packages"
+        )));
     }
     names.iter().try_for_each(|it| name::package(it))
 }
@@ -90,7 +95,7 @@ fn check(names: &[String]) -> Result<(), AgentError> {
 fn manager(root: &Root) -> Result<Manager, AgentError> {
     if root.is_own() {
         return Err(AgentError::Refused(
-            "a host in a directory has no packages of its own".to_owned(),
+            "packages cannot be installed on a local host that has a `root` directory".to_owned(),
         ));
     }
     let os = system::release()?;
@@ -105,8 +110,8 @@ async fn query(manager: Manager, names: &[String]) -> Result<Vec<Package>, Agent
     }
     let ended = call(&[manager.query(), &words(names)].concat(), OBSERVATION_LIMIT).await?;
     if !manager.is_answer(ended.status.code(), &ended.stderr) {
-        ended.success("ask which packages are installed")?;
-        return Err(AgentError::Refused("the package manager could not be asked".to_owned()));
+        ended.success("query the installed packages")?;
+        return Err(AgentError::Refused("the package manager's query failed".to_owned()));
     }
     let text = String::from_utf8_lossy(&ended.stdout);
     let package = |name: &String| Package {
@@ -129,7 +134,7 @@ async fn install(manager: Manager, names: &[String]) -> Result<(), AgentError> {
     let Some(refresh) = manager.refresh().filter(|_| !first.status.success()) else {
         return success(first, &format!("install {}", names.join(" ")));
     };
-    success(call_unlocked(refresh, LOCK_LIMIT).await?, "refresh the lists of packages")?;
+    success(call_unlocked(refresh, LOCK_LIMIT).await?, "refresh the package lists")?;
     success(call_unlocked(&command, LOCK_LIMIT).await?, &format!("install {}", names.join(" ")))
 }
 
@@ -142,7 +147,7 @@ async fn call_unlocked(command: &[&str], limit: Duration) -> Result<Ended, Agent
         let Some(locked) = locked else { return Ok(ended) };
         if limit <= began.elapsed() {
             return Err(AgentError::Refused(format!(
-                "another process has been at the packages of this host for {limit:?}. Wait for it to end, or end it, and \
+                "another process has held the package manager's lock for {limit:?}. Wait for it to finish, or stop it, and \
                  apply again: {locked}"
             )));
         }
@@ -165,7 +170,7 @@ fn words(names: &[String]) -> Vec<&str> {
 /// Runs `command`, whose first word names the binary.
 async fn call(command: &[&str], limit: Duration) -> Result<Ended, AgentError> {
     let [name, arguments @ ..] = command else {
-        return Err(AgentError::Invalid("no binary is named".to_owned()));
+        return Err(AgentError::Invalid("the command is empty".to_owned()));
     };
     let program = program::find(name).or_else(|error| match manager::other_name(name) {
         Some(other) => program::find(other).map_err(|_| error),
@@ -199,7 +204,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
         let seen = observe(&root, &["haproxy".to_owned()]).await;
-        let error = "a host in a directory has no packages of its own".to_owned();
+        let error =
+            "packages cannot be installed on a local host that has a `root` directory".to_owned();
         let name = "haproxy".to_owned();
         assert_eq!(seen, [Package { name, version: String::new(), error }]);
         let seen = observe(&Root::open(None).unwrap(), &["--purge".to_owned()]).await;

@@ -1,4 +1,4 @@
-//! Approves the serving certificates of kubelets, which no controller of Kubernetes does (ADR 0024).
+//! Approver of kubelet serving certificates, for which Kubernetes has no built-in controller (ADR 0024).
 #![expect(clippy::disallowed_methods, reason = "measures for how long a Lease has not changed")]
 
 use std::collections::BTreeSet;
@@ -13,43 +13,43 @@ use time::OffsetDateTime;
 use tokio::time::{Instant, sleep};
 
 use super::serving_request::{Reserved, check, items, names_in};
+use crate::backup::snapshot::read_pem;
 use crate::daemon::log;
 use crate::error::chain;
-use crate::path_handle::{HostPath, Root};
-use crate::snapshot::read_pem;
-use crate::{clock, forward};
+use crate::files::path_handle::{HostPath, Root};
+use crate::network::forward;
+use crate::system::clock;
 
-const PAUSE: Duration = Duration::from_secs(2);
-const LEASE: Duration = Duration::from_secs(15);
-/// Of a connection: less than its certificate is valid.
-const SESSION: Duration = Duration::from_mins(4);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LEASE_DURATION: Duration = Duration::from_secs(15);
+/// Maximum age of a connection. It is shorter than the lifetime of the connection's client certificate.
+const MAX_SESSION_AGE: Duration = Duration::from_mins(4);
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
 struct State<'a> {
     root: &'a Root,
     settings: &'a Approver,
-    /// The Lease as it was seen last, and since when. Clocks of other hosts do not matter so.
+    /// The Lease's last observed resource version, and the local time at which it was first seen. Expiry is therefore independent of
+    /// other hosts' clocks.
     lease: (Value, Instant),
-    /// Why requests are pending, as it was logged.
+    /// Log lines already written about pending requests, so that each is logged once.
     pending: BTreeSet<String>,
 }
 
-/// Never ends.
+/// Approves certificate requests while this host holds the approver's Lease. Never returns.
 pub(super) async fn run(root: &Root, settings: &Approver) {
     let mut state =
         State { root, settings, lease: (Value::Null, Instant::now()), pending: BTreeSet::new() };
     let mut logged = String::new();
     loop {
-        let error = state
-            .session()
-            .await
-            .err()
-            .map(|it| format!("certificates of kubelets are not checked: {}", chain(&*it)));
+        let error = state.session().await.err().map(|it| {
+            format!("cannot check the certificate requests of kubelets: {}", chain(&*it))
+        });
         if let Some(error) = error.filter(|it| *it != logged) {
             log(&error);
             logged = error;
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -61,12 +61,12 @@ impl State<'_> {
         let trusted = read_pem(self.root, format!("{pki}/ca.crt").as_bytes())?;
         let credentials = super::credentials(&ca, &trusted, group, clock::now())?;
         let (api, began) = (Api::open(stream, server.ip(), &credentials).await?, Instant::now());
-        while began.elapsed() < SESSION {
+        while began.elapsed() < MAX_SESSION_AGE {
             if self.leads(&api).await? {
                 self.approve(&api).await?;
             }
-            // Each request is a line in the audit log, also of a cluster without nodes.
-            sleep(if self.lease.0.is_null() { 5 * PAUSE } else { PAUSE }).await;
+            // Every request adds a line to the audit log, so poll less often until the Lease exists, as in a cluster without nodes.
+            sleep(if self.lease.0.is_null() { 5 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
         Ok(())
     }
@@ -81,8 +81,8 @@ impl State<'_> {
             self.lease = (version.clone(), Instant::now());
         }
         match (lease["spec"]["holderIdentity"].as_str(), self.lease.1.elapsed()) {
-            (Some(holder), age) if holder == own && age < LEASE / 3 => return Ok(true),
-            (Some(holder), age) if holder != own && age < LEASE => return Ok(false),
+            (Some(holder), age) if holder == own && age < LEASE_DURATION / 3 => return Ok(true),
+            (Some(holder), age) if holder != own && age < LEASE_DURATION => return Ok(false),
             _ => {}
         }
         let now = OffsetDateTime::UNIX_EPOCH + time::Duration::nanoseconds(clock::now());
@@ -95,7 +95,7 @@ impl State<'_> {
         );
         let change = json!({
             "metadata": { "resourceVersion": version },
-            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE.as_secs(), "renewTime": now },
+            "spec": { "holderIdentity": own, "leaseDurationSeconds": LEASE_DURATION.as_secs(), "renewTime": now },
         });
         match api.request(Request::Patch(&change), &path).await {
             Err(error) if error.status() == Some(409) => Ok(false),
@@ -103,7 +103,8 @@ impl State<'_> {
         }
     }
 
-    /// What is not approved stays pending: its node may report the address later, or an administrator may approve it.
+    /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
+    /// them.
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
         let mut requests =
             api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
@@ -113,7 +114,7 @@ impl State<'_> {
         }
         let nodes = api.list("/api/v1/nodes", "").await?;
         let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
-        let api_names = names_in(&own).ok_or("the certificate of the API server cannot be read")?;
+        let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
         let servers = api
             .request(
                 Request::Get,
@@ -136,7 +137,7 @@ impl State<'_> {
                 &request["spec"]["username"],
             );
             if let Err(why) = check(&request, &nodes, &reserved) {
-                let line = format!("{name:?} of {user} is not approved: {why}");
+                let line = format!("certificate request {name:?} of {user} is not approved: {why}");
                 if !logged.contains(&line) {
                     log(&line);
                 }
@@ -148,7 +149,7 @@ impl State<'_> {
                 "status": { "conditions": [{ "type": "Approved", "status": "True", "reason": "NodeVerified" }] },
             });
             api.request(Request::Patch(&change), &format!("{REQUESTS}/{name}/approval")).await?;
-            log(&format!("approved {name} of {user}"));
+            log(&format!("approved certificate request {name} of {user}"));
         }
         Ok(())
     }

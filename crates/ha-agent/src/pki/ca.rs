@@ -13,14 +13,14 @@ use x509_parser::pem::Pem;
 use super::{failed, key, subject};
 use crate::error::AgentError;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 use crate::files::put::{Wanted, put, temporary_name};
 use crate::files::{directory, observe, remove};
-use crate::path_handle::{HostPath, PathHandle, Root};
 
 const KEY: &str = "ca.key";
 const CERTIFICATE: &str = "ca.crt";
 /// The maximum file size. A certificate has about 600 bytes.
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 
 /// A CA's private key and certificate. It does not implement `Debug`, so that the key cannot be printed.
 pub(super) struct Ca {
@@ -41,30 +41,35 @@ impl Ca {
         let (Some(at_key), Some(at_certificate)) = (handle(KEY)?, handle(CERTIFICATE)?) else {
             return Ok(None);
         };
-        let (seen, content) = observe::read(&at_certificate, MOST_BYTES)?;
+        let (seen, content) = observe::read(&at_certificate, MAX_BYTES)?;
         let is_certified = seen.kind() != Kind::Absent;
         match key::find(&at_key)? {
             None if !is_certified => Ok(None),
             Some(key) if is_certified => Self::join(key, &content).map(Some).ok_or_else(|| {
                 AgentError::Refused(format!(
-                    "{} is not the certificate of a CA with the key next to it",
+                    "{} is not a CA certificate that matches the key in its directory",
                     at_certificate.path()
                 ))
             }),
-            _ => Err(AgentError::Refused(format!("only half of a CA is in {directory}"))),
+            _ => Err(AgentError::Refused(format!(
+                "the CA in {directory} is incomplete: its certificate or its key is missing"
+            ))),
         }
     }
 
     /// Generates a self-signed CA that is valid for `days` days.
     pub(super) fn generate(common_name: &str, days: u32, now: i64) -> Result<Self, AgentError> {
         if days == 0 {
-            return Err(AgentError::Invalid("a CA lives for a day at least".to_owned()));
+            return Err(AgentError::Invalid(
+                "the lifetime of a CA must be at least one day".to_owned(),
+            ));
         }
         let mut params = CertificateParams::default();
         let now = subject::begin(&mut params, now)?;
         let ends = now.checked_add(Duration::days(days.into()));
-        params.not_after =
-            ends.ok_or_else(|| AgentError::Invalid(format!("{days} days end beyond all years")))?;
+        params.not_after = ends.ok_or_else(|| {
+            AgentError::Invalid(format!("a lifetime of {days} days is out of range"))
+        })?;
         params.distinguished_name = DistinguishedName::new();
         params
             .distinguished_name
@@ -72,7 +77,7 @@ impl Ca {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = key::generate()?;
-        let made = params.self_signed(&key).map_err(failed("sign the certificate of itself"))?;
+        let made = params.self_signed(&key).map_err(failed("self-sign the CA certificate"))?;
         Ok(Self { key, certificate: made.pem(), der: made.der().to_vec() })
     }
 
@@ -89,10 +94,10 @@ impl Ca {
             renameat(sibling.parent(), sibling.name(), handle.parent(), handle.name()).map_err(
                 |it| match it {
                     Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR => AgentError::Refused(format!(
-                        "{} holds something that is not a CA",
+                        "{} already exists and does not contain a CA",
                         handle.path()
                     )),
-                    error => handle.failed("put in its place")(error),
+                    error => handle.failed("move the new CA to")(error),
                 },
             )
         });
@@ -101,7 +106,7 @@ impl Ca {
             let _ = remove::remove(&sibling, true);
             return Err(error);
         }
-        fsync(handle.parent()).map_err(handle.failed("make the directory durable of"))
+        fsync(handle.parent()).map_err(handle.failed("sync the parent directory of"))
     }
 
     fn write(&self, sibling: &PathHandle) -> Result<(), AgentError> {

@@ -24,7 +24,7 @@ use crate::error::AgentError;
 /// Fails if the CA is not currently valid, or if the CSR is not signed with its own key or that key is not ECDSA P-256.
 pub(super) fn sign(ca: &Ca, request: &SignRequest, now: i64) -> Result<String, AgentError> {
     let key = public_key(request.csr.as_bytes()).ok_or_else(|| {
-        AgentError::Invalid("the CSR is none for a key of ECDSA P-256".to_owned())
+        AgentError::Invalid("the CSR is not a valid request for an ECDSA P-256 key".to_owned())
     })?;
     sign_key(ca, &key, request, now)
 }
@@ -39,7 +39,9 @@ pub(super) fn sign_key(
     let mut params = subject::params(request.subject.as_ref())?;
     let now = subject::begin(&mut params, now)?;
     if request.lifetime == 0 {
-        return Err(AgentError::Invalid("a certificate lives for a second at least".to_owned()));
+        return Err(AgentError::Invalid(
+            "the lifetime of a certificate must be at least one second".to_owned(),
+        ));
     }
     let (_, issuer) = parse_x509_certificate(&ca.der)
         .map_err(|_| AgentError::Refused("the CA certificate is not valid".to_owned()))?;
@@ -47,7 +49,7 @@ pub(super) fn sign_key(
     let (begins, ends) = (validity.not_before.to_datetime(), validity.not_after.to_datetime());
     if now < begins || ends <= now {
         return Err(AgentError::Refused(format!(
-            "the CA is valid from {begins} to {ends}, and it is {now} here"
+            "the CA is valid from {begins} to {ends}, but this host's clock shows {now}"
         )));
     }
     let specified = now.checked_add(Duration::seconds(request.lifetime.into()));
@@ -64,7 +66,7 @@ pub(super) fn sign_key(
     // A certificate without an extended key usage would be valid for every purpose.
     if params.extended_key_usages.is_empty() {
         return Err(AgentError::Invalid(
-            "a certificate is for a server, a client or both".to_owned(),
+            "a certificate must be for a server, a client or both".to_owned(),
         ));
     }
     let issuer = Issuer::from_ca_cert_der(&ca.der.as_slice().into(), &ca.key);

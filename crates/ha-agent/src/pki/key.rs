@@ -9,19 +9,19 @@ use super::{failed, public_digest};
 use crate::error::AgentError;
 use crate::files::observe;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 use crate::files::put::{self, Wanted};
-use crate::path_handle::{HostPath, PathHandle, Root};
 
 /// The maximum file size. A key has about 250 bytes.
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 
 pub(super) fn generate() -> Result<KeyPair, AgentError> {
-    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("make a key"))
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed("generate a key"))
 }
 
 /// Loads a private key. Returns `None` if the file does not exist.
 pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
-    let (seen, content) = observe::read(handle, MOST_BYTES)?;
+    let (seen, content) = observe::read(handle, MAX_BYTES)?;
     if seen.kind() == agent_api::file::Kind::Absent {
         return Ok(None);
     }
@@ -34,7 +34,9 @@ pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     let key = text.and_then(|it| KeyPair::from_pem(it).ok()).filter(is_allowed);
     key.map(Some).ok_or_else(|| {
         let path = handle.path();
-        AgentError::Refused(format!("{path} is not a private key, ECDSA P-256 in PKCS#8 PEM"))
+        AgentError::Refused(format!(
+            "{path} is not an ECDSA P-256 private key in PKCS#8 PEM format"
+        ))
     })
 }
 

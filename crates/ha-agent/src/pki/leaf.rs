@@ -33,8 +33,8 @@ impl Leaf {
         let (own, ca) = (own?.1, ca?.1);
         let (own, ca) = (own.parse_x509().ok()?, ca.parse_x509().ok()?);
         own.verify_signature(Some(ca.public_key())).ok()?;
-        let text = |it: Option<&AttributeTypeAndValue>| {
-            it.and_then(|it| it.as_str().ok()).unwrap_or_default().to_owned()
+        let text = |attribute: Option<&AttributeTypeAndValue>| {
+            attribute.and_then(|it| it.as_str().ok()).unwrap_or_default().to_owned()
         };
         let mut subject = Subject {
             common_name: text(own.subject().iter_common_name().next()),

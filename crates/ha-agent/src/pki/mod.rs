@@ -2,11 +2,13 @@
 //!
 //! Private keys are read from and written to files, and never appear in a reply, an error or the journal.
 
+pub(crate) mod admin_bindings;
 mod approver;
 mod ca;
 mod certificate;
 mod key;
 mod leaf;
+pub(crate) mod recovery;
 mod renewal;
 mod serving_request;
 mod subject;
@@ -22,7 +24,7 @@ use sha256::Sha256;
 use self::ca::Ca;
 use super::error::AgentError;
 use super::files::owner::Owner;
-use super::path_handle::{HostPath, Root};
+use crate::files::path_handle::{HostPath, Root};
 
 pub(super) use self::key::describe;
 pub(super) use self::renewal::renew_certificates;
@@ -50,10 +52,10 @@ pub(super) fn make_csr(root: &Root, request: &MakeCsrRequest) -> Result<MakeCsrR
     let handle = root.find(&path)?;
     let found = handle.as_ref().map(key::find).transpose()?.flatten();
     let Some(key) = found else {
-        return Err(AgentError::Refused(format!("there is no key {path}")));
+        return Err(AgentError::Refused(format!("the key {path} does not exist")));
     };
     let csr = params.serialize_request(&key).and_then(|it| it.pem());
-    Ok(MakeCsrReply { csr: csr.map_err(failed("make a request for a certificate"))? })
+    Ok(MakeCsrReply { csr: csr.map_err(failed("create a certificate signing request"))? })
 }
 
 /// Creates a CA in `directory` unless one exists. `now` is the Unix time in nanoseconds.
@@ -94,7 +96,9 @@ pub(super) fn sign(
 ) -> Result<SignReply, AgentError> {
     let organization = request.subject.as_ref().map_or("", |it| &it.organization);
     if organization == MASTERS {
-        return Err(AgentError::Refused(format!("no certificate of {MASTERS} is handed out")));
+        return Err(AgentError::Refused(format!(
+            "the agent does not hand out certificates for the group {MASTERS}"
+        )));
     }
     let ca = find(root, directory)?;
     Ok(SignReply { certificate: certificate::sign(&ca, request, now)? })
@@ -119,12 +123,13 @@ fn credentials(ca: &Ca, trusted: &str, group: &str, now: i64) -> Result<Credenti
         ..Subject::default()
     });
     let csr = subject::params(subject.as_ref())?.serialize_request(&key);
-    let csr = csr.and_then(|it| it.pem()).map_err(failed("make a request for a certificate"))?;
+    let csr =
+        csr.and_then(|it| it.pem()).map_err(failed("create a certificate signing request"))?;
     let request =
         SignRequest { csr, subject, client: true, lifetime: MINUTES, ..SignRequest::default() };
     let certificate = certificate::sign(ca, &request, now)?;
     Credentials::new(trusted, &certificate, &key.serialize_pem()).map_err(|it| {
-        AgentError::Refused(format!("there is nothing to ask an API server with: {it}"))
+        AgentError::Refused(format!("cannot build client credentials for the API server: {it}"))
     })
 }
 
@@ -170,6 +175,9 @@ mod tests {
             Some(Subject { common_name: "a".to_owned(), organization, ..Subject::default() });
         let request = SignRequest { subject, client: true, lifetime: 60, ..SignRequest::default() };
         let refused = sign(&root, &directory, &request, NOW).unwrap_err();
-        assert_eq!(refused.to_string(), "no certificate of system:masters is handed out");
+        assert_eq!(
+            refused.to_string(),
+            "the agent does not hand out certificates for the group system:masters"
+        );
     }
 }

@@ -13,13 +13,14 @@ use tokio::time::{sleep, timeout};
 
 use super::ca::Ca;
 use super::leaf::Leaf;
+use crate::backup::snapshot::{credentials, read_pem};
 use crate::daemon::{self, log};
 use crate::error::{AgentError, chain};
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};
-use crate::path_handle::{HostPath, Root};
-use crate::snapshot::{credentials, read_pem};
-use crate::{clock, lock};
+use crate::server::lock;
+use crate::system::clock;
 
 /// The connection timeout, after which the next etcd member is tried.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -57,7 +58,7 @@ impl Renewal<'_> {
         let mut errors = Vec::new();
         for (path, ca) in &self.settings.certificates {
             let error = self.renew(path, ca).await.err();
-            errors.extend(error.map(|it| format!("{path} is not renewed: {}", chain(&it))));
+            errors.extend(error.map(|it| format!("cannot renew {path}: {}", chain(&it))));
         }
         if let Some(ca) = &self.settings.signs_with {
             errors.extend(self.answer_requests(ca).await.err().map(|it| chain(&it)));
@@ -91,7 +92,10 @@ impl Renewal<'_> {
     async fn request(&self, present: &str) -> Result<Option<String>, AgentError> {
         let ca = read_pem(&self.root, self.settings.credentials[0].as_bytes())?;
         let leaf = Leaf::parse(present, &ca).ok_or_else(|| {
-            AgentError::Refused("it is missing, or of another CA: run `terraform apply`".to_owned())
+            AgentError::Refused(
+                "the certificate is missing, or was issued by another CA: run `terraform apply`"
+                    .to_owned(),
+            )
         })?;
         if !leaf.is_due(clock::now()) {
             return Ok(None);
@@ -105,7 +109,7 @@ impl Renewal<'_> {
             }
             if found.as_deref() != Some(present) {
                 api.set_renewal(id, Some(present)).await?;
-                log("asked the hosts of etcd for a new certificate");
+                log("requested a new certificate from the etcd hosts");
             }
             Ok(None)
         };
@@ -137,7 +141,7 @@ impl Renewal<'_> {
     ) -> Result<T, AgentError> {
         let files = self.settings.credentials.each_ref().map(String::as_bytes);
         let credentials = credentials(&self.root, files)?;
-        let mut answer = Err(AgentError::Invalid("no member of etcd is known".to_owned()));
+        let mut answer = Err(AgentError::Invalid("no etcd endpoint is configured".to_owned()));
         for address in &self.settings.endpoints {
             let endpoint = address.to_string();
             let attempt = async {
@@ -149,7 +153,7 @@ impl Renewal<'_> {
                 called
                     .await
                     .map_err(io::Error::other)
-                    .map_err(AgentError::failed(format!("ask etcd at {endpoint}")))
+                    .map_err(AgentError::failed(format!("query etcd at {endpoint}")))
             };
             answer = attempt.await;
             if answer.is_ok() {

@@ -1,7 +1,7 @@
-//! Whether a kubelet may have the serving certificate that it asks for. Pure.
+//! Validation of a kubelet's request for a serving certificate. Performs no I/O.
 //!
-//! The CA of the API servers signs it, and a kubelet writes its addresses into its Node object itself. So it must not get a name of
-//! the API or of another node, whatever that object contains.
+//! The API servers' CA signs the certificate, and a kubelet writes the addresses in its Node object itself. So a kubelet must never get
+//! a name of the API or of another node, whatever its Node object contains.
 
 use std::net::IpAddr;
 
@@ -39,12 +39,12 @@ fn matches_wildcard(patterns: &[String], name: &str) -> bool {
     name.split_once('.').is_some_and(|(_, parent)| patterns.contains(&format!("*.{parent}")))
 }
 
-/// The elements of a list that may be left out.
+/// Iterates over a JSON array. A missing array counts as empty.
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The DNS names and addresses of a certificate in PEM.
+/// Returns the DNS names and IP addresses of a PEM certificate.
 pub(super) fn names_in(certificate: &str) -> Option<Vec<String>> {
     let pem = parse_x509_pem(certificate.as_bytes()).ok()?.1;
     pem.parse_x509()
@@ -54,12 +54,12 @@ pub(super) fn names_in(certificate: &str) -> Option<Vec<String>> {
         .value
         .general_names
         .iter()
-        .map(spelled)
+        .map(normalised)
         .collect()
 }
 
-/// In the one spelling that names are compared by. None: it is of another kind.
-fn spelled(name: &GeneralName<'_>) -> Option<String> {
+/// Normalises a DNS name or an IP address for comparison. Returns `None` for other kinds of names.
+fn normalised(name: &GeneralName<'_>) -> Option<String> {
     match name {
         GeneralName::DNSName(it) => Some(it.trim_end_matches('.').to_ascii_lowercase()),
         GeneralName::IPAddress(it) => Some(super::leaf::address(it)?.to_canonical().to_string()),
@@ -67,52 +67,54 @@ fn spelled(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// The names in a CSR, if its subject is this user in the group of nodes.
+/// Returns the names that a CSR requests, if its subject is `user` in the group `system:nodes`.
 fn requested(base64: &str, user: &str) -> Option<Vec<String>> {
     let pem = parse_x509_pem(&BASE64_STANDARD.decode(base64).ok()?).ok()?.1;
     let csr = X509CertificationRequest::from_der(&pem.contents).ok()?.1;
     let info = &csr.certification_request_info;
-    // Of several attributes with extensions the signer reads all, and this parser the first.
+    // If a CSR has several extension attributes, the signer reads all of them but this parser only the first.
     let is_own = info.attributes().len() == 1
         && info.subject.iter_common_name().map(|it| it.as_str().ok()).eq([Some(user)])
         && info.subject.iter_organization().map(|it| it.as_str().ok()).eq([Some("system:nodes")]);
     match csr.requested_extensions()?.collect::<Vec<_>>()[..] {
         [ParsedExtension::SubjectAlternativeName(it)] if is_own => {
-            it.general_names.iter().map(spelled).collect()
+            it.general_names.iter().map(normalised).collect()
         }
         _ => None,
     }
 }
 
-/// Why a CertificateSigningRequest is not approved.
+/// Checks a `CertificateSigningRequest`. The error is the reason why it must not be approved.
 pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Result<(), String> {
     let is_plain =
-        |it: &str| it.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
+        |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-.:".contains(&it));
     let spec = &request["spec"];
     let user = spec["username"].as_str().unwrap_or_default();
     let name = user
         .strip_prefix("system:node:")
         .filter(|_| items(&spec["groups"]).any(|it| it == "system:nodes"));
-    let name = name.ok_or("that user is not a node")?;
+    let name = name.ok_or("the requesting user is not a node")?;
     let (own, others): (Vec<_>, Vec<_>) =
         nodes.iter().partition(|it| it["metadata"]["name"] == name);
-    let own = own.first().ok_or("its node is not registered")?;
-    // It becomes part of a URL.
+    let own = own.first().ok_or("the requesting node is not registered")?;
+    // The request's name becomes part of a URL.
     if !request["metadata"]["name"].as_str().is_some_and(is_plain) {
-        return Err("it is not named as kubelets name theirs".to_owned());
+        return Err("the request's name has characters that kubelets do not use".to_owned());
     }
     if !items(&spec["usages"]).all(|it| USAGES.iter().any(|usage| it == usage)) {
-        return Err("it has other usages than those of a server".to_owned());
+        return Err(
+            "the request has key usages that a serving certificate does not need".to_owned()
+        );
     }
     let names = spec["request"].as_str().and_then(|it| requested(it, user));
-    for asked in names.ok_or("its subject or its extensions are not those of that kubelet")? {
+    for asked in names.ok_or("the request's subject or extensions do not match that kubelet")? {
         let reports =
             |node: &&Value| items(&node["status"]["addresses"]).any(|it| it["address"] == asked);
         let is_granted =
             match (own["metadata"]["labels"][ADDRESS_LABEL].as_str(), asked.parse::<IpAddr>()) {
-                // Its pool vouches for it, also on a host of the control plane.
+                // The node pool has set this address in the label, so it is allowed even on a control plane host.
                 (Some(label), Ok(address)) => label == address_label(address),
-                // A host of the control plane has the key of the API server anyway.
+                // A control plane host may use a reserved name, because it already has the API server's key.
                 (Some(label), Err(_)) => {
                     let is_server = reserved.servers.iter().any(|it| label == address_label(*it));
                     asked == name && (is_server || !reserved.contains(&asked))
@@ -127,7 +129,7 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Re
             };
         if !is_granted {
             return Err(format!(
-                "{asked:?} is reserved for the control plane, or is not a name or address of that node alone"
+                "{asked:?} is reserved for the control plane, or does not belong exclusively to that node"
             ));
         }
     }

@@ -10,16 +10,16 @@ use time::{Duration, OffsetDateTime};
 use crate::error::AgentError;
 
 /// The maximum length of a common name or an organisation: `ub-common-name` and `ub-organization-name` in RFC 5280.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_LENGTH: usize = 64;
 /// The maximum length of a DNS name (RFC 1035).
-const LONGEST_DNS_NAME: usize = 253;
+const MAX_DNS_NAME_LENGTH: usize = 253;
 /// The time by which certificates are backdated, because the clocks of other hosts may be behind.
 pub(super) const BACKDATED: Duration = Duration::minutes(5);
 
 /// Validates a subject and returns certificate parameters that contain only its names.
 pub(super) fn params(subject: Option<&Subject>) -> Result<CertificateParams, AgentError> {
     let Some(subject) = subject else {
-        return Err(AgentError::Invalid("there is no subject in the request".to_owned()));
+        return Err(AgentError::Invalid("the request has no subject".to_owned()));
     };
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -46,7 +46,7 @@ pub(super) fn begin(
     now: i64,
 ) -> Result<OffsetDateTime, AgentError> {
     let now = OffsetDateTime::from_unix_timestamp(now / 1_000_000_000)
-        .map_err(|_| AgentError::Refused("the clock of the host is beyond all years".to_owned()))?;
+        .map_err(|_| AgentError::Refused("the host's clock is out of range".to_owned()))?;
     params.not_before = now - BACKDATED;
     params.serial_number = Some(serial()?);
     Ok(now)
@@ -63,23 +63,25 @@ fn serial() -> Result<SerialNumber, AgentError> {
 }
 
 pub(super) fn name<'a>(kind: &str, text: &'a str) -> Result<&'a str, AgentError> {
-    if text.is_empty() || text.chars().count() > LONGEST_NAME || text.chars().any(char::is_control)
+    if text.is_empty()
+        || text.chars().count() > MAX_NAME_LENGTH
+        || text.chars().any(char::is_control)
     {
         return Err(AgentError::Invalid(format!(
-            "the {kind} {text:?} has not 1 to {LONGEST_NAME} characters, or a control character"
+            "the {kind} {text:?} must have 1 to {MAX_NAME_LENGTH} characters and no control characters"
         )));
     }
     Ok(text)
 }
 
 fn dns_name(text: &str) -> Result<SanType, AgentError> {
-    let is_label = |it: &str| {
+    let is_label = |label: &str| {
         let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '-';
-        !it.is_empty() && it.len() < LONGEST_NAME && it.chars().all(is_allowed)
+        !label.is_empty() && label.len() < MAX_NAME_LENGTH && label.chars().all(is_allowed)
     };
     let plain = text.strip_prefix("*.").unwrap_or(text);
     match text.try_into() {
-        Ok(name) if text.len() <= LONGEST_DNS_NAME && plain.split('.').all(is_label) => {
+        Ok(name) if text.len() <= MAX_DNS_NAME_LENGTH && plain.split('.').all(is_label) => {
             Ok(SanType::DnsName(name))
         }
         _ => Err(AgentError::Invalid(format!("{text:?} is not a DNS name"))),

@@ -11,21 +11,21 @@ use bytes::Bytes;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, chownat, fsync, openat, statat};
 use rustix::path::Arg;
 
-use super::draft::has_digest;
+use super::temp_file::has_digest;
 use crate::artifacts::{available, full};
-use crate::change::{Host, JournaledChange};
+use crate::backup::partial_file::SPARE;
 use crate::error::AgentError;
 use crate::files::mount::{PREPARED, sibling};
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};
 use crate::files::{directory, observe, remove};
-use crate::part::SPARE;
-use crate::path_handle::{HostPath, Root};
-use crate::run;
+use crate::server::change::{Host, JournaledChange};
+use crate::system::run;
 
 /// The marker file of a completely prepared directory. It is inside `member`, where etcd ignores it.
 const MARK: &str = "member/ha-restored";
-const MOST_MARK: u64 = 4 << 10;
+const MAX_MARK: u64 = 4 << 10;
 /// The timeout of `etcdutl` in seconds, sized for a database of at most 8 GiB.
 const LIMIT: u32 = 1_800;
 
@@ -48,9 +48,9 @@ pub(crate) async fn prepare(
         let ended = ended.await?;
         if ended.end != Some(End::Status(0)) {
             let printed = String::from_utf8_lossy(&ended.stderr);
-            let last = printed.lines().last().unwrap_or("it sends nothing").to_owned();
+            let last = printed.lines().last().unwrap_or("it printed no error message").to_owned();
             return Err(AgentError::Refused(format!(
-                "etcdutl does not restore the snapshot: {last}"
+                "etcdutl failed to restore the snapshot: {last}"
             )));
         }
         here.blocking(move |it| finish(&it.root, &request)).await.map(|()| true)
@@ -79,7 +79,7 @@ pub(super) fn has_mark(root: &Root, directory: &HostPath, mark: &str) -> Result<
     let Some(handle) = root.find(&with_end(directory, &format!("/{MARK}"))?)? else {
         return Ok(false);
     };
-    Ok(observe::read(&handle, MOST_MARK)?.1 == mark.as_bytes())
+    Ok(observe::read(&handle, MAX_MARK)?.1 == mark.as_bytes())
 }
 
 /// Removes the leftovers of an earlier attempt, and verifies the snapshot's digest and the free space. Returns false if the directory is
@@ -96,7 +96,9 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
     }
     let snapshot = HostPath::parse(&request.snapshot)?;
     if !has_digest(root, &snapshot, &request.digest)? {
-        return Err(AgentError::Refused(format!("{snapshot} has another digest, or is not there")));
+        return Err(AgentError::Refused(format!(
+            "{snapshot} is missing or does not have the expected digest"
+        )));
     }
     let size = observe::open(&root.handle(&snapshot)?)?.map_or(0, |it| it.1.st_size);
     let size = u64::try_from(size).unwrap_or_default();
@@ -105,7 +107,8 @@ fn begin(root: &Root, request: &PrepareMemberRequest) -> Result<bool, AgentError
         let needed = if prepared == data { size.saturating_add(SPARE) } else { SPARE };
         let handle = root.handle(&prepared)?;
         if available(handle.parent()) < needed {
-            let remedy = "delete what is not needed any more of `*.aside-*` there";
+            let remedy =
+                "to free space, delete any `*.aside-*` entries there that you no longer need";
             return Err(full(handle.parent(), &format!("{prepared} ({remedy})"), needed));
         }
     }
@@ -156,7 +159,7 @@ fn finish(root: &Root, request: &PrepareMemberRequest) -> Result<(), AgentError>
     for path in directories(&request.data_dir, &request.wal_dir)? {
         let handle = root.handle(&sibling(root, &path, PREPARED)?)?;
         hand_over(handle.parent(), handle.name(), owner)
-            .map_err(handle.failed("give an owner to"))?;
+            .map_err(handle.failed("set the owner of"))?;
         directory::make(&handle, Mode::RWXU, owner)?;
     }
     let data = sibling(root, &HostPath::parse(&request.data_dir)?, PREPARED)?;

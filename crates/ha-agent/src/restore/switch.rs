@@ -8,12 +8,12 @@ use rustix::fs::{Mode, RenameFlags, fsync, mkdirat, renameat, renameat_with};
 use rustix::io::Errno;
 
 use super::member::{directories, has_mark};
-use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
-use crate::files::aside::{move_aside, move_content};
 use crate::files::mount::{self, PREPARED, is_mount_point, sibling};
+use crate::files::move_aside::{move_aside, move_content};
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 use crate::files::remove::remove;
-use crate::path_handle::{HostPath, PathHandle, Root};
+use crate::server::change::{Host, JournaledChange};
 
 /// A marker in the prepared directory, created once all old data in the mount point has been moved aside.
 const CLEARED: &CStr = c"ha-cleared";
@@ -34,7 +34,9 @@ fn swap_in(root: &Root, request: &SwitchMemberRequest) -> Result<SwitchMemberRep
     let prepared = sibling(root, &data, PREPARED)?;
     let is_done = has_mark(root, &data, &request.mark)?;
     if !is_done && !has_mark(root, &prepared, &request.mark)? {
-        return Err(AgentError::Refused(format!("{prepared} was not prepared as a whole")));
+        return Err(AgentError::Refused(format!(
+            "the restored data in {prepared} is missing or incomplete"
+        )));
     }
     let mut reply = SwitchMemberReply::default();
     for path in directories(&request.data_dir, &request.wal_dir)? {
@@ -68,16 +70,16 @@ fn replace(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Pu
         Ok(()) => true,
         // An earlier call has already moved the directory.
         Err(Errno::NOENT) => false,
-        Err(error) => return Err(handle.failed("put what was prepared in the place of")(error)),
+        Err(error) => return Err(handle.failed("move the restored data to")(error)),
     };
-    fsync(handle.parent()).map_err(handle.failed("make durable the move of"))?;
+    fsync(handle.parent()).map_err(handle.failed("persist the move of"))?;
     Ok((changed, aside))
 }
 
 /// Like [`replace`], for a mount point, which cannot be renamed: moves the entries one by one. Calling it again completes an interrupted
 /// call.
 fn fill(handle: &PathHandle, prepared: &PathHandle, label: &str) -> Result<Put, AgentError> {
-    let failed = || handle.failed("put what was prepared into");
+    let failed = || handle.failed("move the restored data into");
     let from = match mount::open(prepared.parent(), prepared.name()) {
         Err(Errno::NOENT) => return Ok((false, None)),
         from => from.map_err(failed())?,
@@ -147,7 +149,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         make(dir, &["data/member/old", "log/old.wal"]);
-        let why = "/data.restore was not prepared as a whole";
+        let why = "the restored data in /data.restore is missing or incomplete";
         assert_eq!(switch(dir).unwrap_err(), why);
         make(dir, &["log.restore/0.wal", "data.restore/member/other"]);
         assert_eq!(switch(dir).unwrap_err(), why);

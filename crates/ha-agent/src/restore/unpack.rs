@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use agent_api::{UnpackSnapshotReply, UnpackSnapshotRequest};
 use formats::backup::pages::check;
-use formats::backup::{Compression, MOST_MANIFEST, Manifest, Proof};
+use formats::backup::{Compression, MAX_MANIFEST, Manifest, Proof};
 use sha256::{Sha256, hex};
 
-use super::draft::Draft;
+use super::temp_file::Draft;
+use crate::backup::snapshot::{DIGEST, Pages};
 use crate::backup::{Hashing, unpack};
-use crate::change::{Host, JournaledChange};
 use crate::error::AgentError;
 use crate::files::observe;
-use crate::path_handle::{HostPath, Root};
-use crate::snapshot::{DIGEST, Pages};
+use crate::files::path_handle::{HostPath, Root};
+use crate::server::change::{Host, JournaledChange};
 
 /// Verifies a stored snapshot by its digest, its pages and its manifest, if there is one, and writes the decompressed data to a file.
 pub(crate) async fn unpack_snapshot(
@@ -44,7 +44,7 @@ fn lay_open(
         path => Some(described(root, from, &HostPath::parse(path)?)?),
     };
     let Some((file, stat)) = observe::open(&root.handle(from)?)? else {
-        return Err(damaged(&"it is not there"));
+        return Err(damaged(&"the file does not exist"));
     };
     let known = manifest.as_ref().map(|it| it.database_size);
     let stored = u64::try_from(stat.st_size).unwrap_or_default();
@@ -57,14 +57,14 @@ fn lay_open(
     if let Some(manifest) = &manifest
         && (size != manifest.size || hex(&sha256) != manifest.sha256)
     {
-        return Err(damaged(&"it is not what its manifest describes"));
+        return Err(damaged(&"the file does not match its manifest"));
     }
     let size = proof.finish().map_err(|it| damaged(&it))?;
     let facts = check(&Pages(draft.part.file()), size - DIGEST).map_err(|it| damaged(&it))?;
     if let Some(manifest) = &manifest
         && (size != manifest.database_size || facts.revision != manifest.revision)
     {
-        return Err(damaged(&"its data is not what its manifest describes"));
+        return Err(damaged(&"the database in the file does not match its manifest"));
     }
     draft.keep()?;
     let text = manifest.map(|it| it.print()).transpose();
@@ -81,12 +81,14 @@ fn lay_open(
 fn described(root: &Root, from: &HostPath, manifest: &HostPath) -> Result<Manifest, AgentError> {
     let file = from.split().map(|it| it.1.to_string_lossy().into_owned()).unwrap_or_default();
     let name = Compression::before_end(&file).unwrap_or(&file);
-    let text = observe::read(&root.handle(manifest)?, MOST_MANIFEST)?.1;
+    let text = observe::read(&root.handle(manifest)?, MAX_MANIFEST)?.1;
     let found = Manifest::parse(&text, name);
-    let found =
-        found.map_err(|it| AgentError::Refused(format!("{manifest} cannot be used: {it}")))?;
+    let found = found.map_err(|it| AgentError::Refused(format!("{manifest} is invalid: {it}")))?;
     if found.file() != file {
-        return Err(AgentError::Refused(format!("{manifest} describes {}", found.file())));
+        return Err(AgentError::Refused(format!(
+            "{manifest} is the manifest of another file, {}",
+            found.file()
+        )));
     }
     Ok(found)
 }
@@ -102,7 +104,7 @@ fn lay(
     unpack(stored, compression, |part| {
         done += part.len() as u64;
         if most < done {
-            return Err(io::Error::other(format!("it has more than {most} bytes")));
+            return Err(io::Error::other(format!("the unpacked snapshot exceeds {most} bytes")));
         }
         proof.push(part);
         digest.update(part);
@@ -194,12 +196,18 @@ mod tests {
                 let printed = open(&dir, &manifest.file()).unwrap_err();
                 assert!(printed.contains(expected), "{printed}");
             };
-            check(|it| it.name = "p.n.2".to_owned(), "it is the manifest of \"p.n.2\"");
-            check(|it| it.sha256 = "0".repeat(64), "it is not what its manifest describes");
-            check(|it| it.size += 1, "it is not what its manifest describes");
-            check(|it| it.revision = 8, "its data is not what its manifest describes");
-            check(|it| it.database_size -= 1, "it has more than");
-            check(|it| it.database_size += 1, "its data is not what its manifest describes");
+            check(
+                |it| it.name = "p.n.2".to_owned(),
+                "the manifest belongs to the snapshot \"p.n.2\"",
+            );
+            check(|it| it.sha256 = "0".repeat(64), "the file does not match its manifest");
+            check(|it| it.size += 1, "the file does not match its manifest");
+            check(|it| it.revision = 8, "the database in the file does not match its manifest");
+            check(|it| it.database_size -= 1, "the unpacked snapshot exceeds");
+            check(
+                |it| it.database_size += 1,
+                "the database in the file does not match its manifest",
+            );
             fs::remove_file(dir.path().join("p.n.1.json")).unwrap();
             open(&dir, &manifest.file()).unwrap_err();
         }

@@ -13,8 +13,8 @@ use super::units::make_directories;
 use crate::error::AgentError;
 use crate::files::accounts::{Database, account};
 use crate::files::owner::Owner;
-use crate::path_handle::Root;
-use crate::program::DIRECTORIES;
+use crate::files::path_handle::Root;
+use crate::system::program::DIRECTORIES;
 
 /// The parents of `StateDirectory=` and `RuntimeDirectory=`, as in systemd.
 const STATE: &str = "/var/lib";

@@ -14,13 +14,13 @@ use tokio::time::{sleep, timeout};
 
 use super::identity::{Process, boot};
 use super::lock::remove_leftovers;
+use super::protocol::{FAILED, STARTED, TAKEN};
 use super::state::{self, Phase, State};
 use super::units;
-use super::words::{FAILED, STARTED, TAKEN};
 use crate::error::AgentError;
-use crate::path_handle::Root;
-use crate::program::ended;
-use crate::services::GRACE;
+use crate::files::path_handle::Root;
+use crate::system::program::ended;
+use crate::system::services::GRACE;
 
 /// The polling interval while waiting for a state change.
 const STEP: Duration = Duration::from_millis(5);
@@ -29,7 +29,7 @@ const SHORT_TIME: Duration = Duration::from_millis(100);
 /// The maximum wait for supervisors to reread their unit files.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
 /// The maximum size of a supervisor's start report, which is normally one sentence.
-const LONGEST: u64 = 64 << 10;
+const MAX_REPORT_BYTES: u64 = 64 << 10;
 
 /// Performs `action` on `unit` and waits for it to complete.
 pub(crate) async fn act(
@@ -64,10 +64,10 @@ pub(crate) async fn act(
     let name = action.as_str_name();
     tokio::select! {
         done = timeout(limit, work) => done.unwrap_or_else(|_| {
-            Err(AgentError::Refused(format!("{name} of {unit} is not done after {limit:?}, and continues")))
+            Err(AgentError::Refused(format!("{name} of {unit} has not finished after {limit:?}, and continues in the background")))
         }),
         () = ended(Some(ending)) => {
-            Err(AgentError::Refused(format!("{name} of {unit} continues, while the agent ends")))
+            Err(AgentError::Refused(format!("the agent is shutting down; {name} of {unit} continues in the background")))
         }
     }
 }
@@ -114,7 +114,8 @@ async fn start(root: &Root, unit: &str) -> Result<(), AgentError> {
             // Another supervisor took the unit's lock first.
             TAKEN => sleep(STEP).await,
             text => {
-                let why = text.strip_prefix(FAILED).unwrap_or("its supervisor has ended");
+                let why =
+                    text.strip_prefix(FAILED).unwrap_or("the service's supervisor has exited");
                 return Err(AgentError::Refused(why.to_owned()));
             }
         }
@@ -136,7 +137,7 @@ async fn begin(root: &Root, unit: &str) -> std::io::Result<String> {
     tokio::spawn(async move { child.wait().await });
     let mut reported = String::new();
     if let Some(output) = output {
-        output.take(LONGEST).read_to_string(&mut reported).await?;
+        output.take(MAX_REPORT_BYTES).read_to_string(&mut reported).await?;
     }
     Ok(reported)
 }
@@ -204,10 +205,12 @@ async fn left(state: &State) -> Result<(), AgentError> {
 async fn reload(root: &Root, unit: &str) -> Result<(), AgentError> {
     let (definition, _) = units::load(root, unit)?.definition(unit)?;
     if definition.reload.is_none() {
-        return Err(AgentError::Refused(format!("{unit} cannot be reloaded")));
+        return Err(AgentError::Refused(format!("{unit} does not support reloading")));
     }
     let Some(before) = live(root, unit)?.filter(|it| it.phase == Phase::Running) else {
-        return Err(AgentError::Refused(format!("{unit} does not run, and cannot be reloaded")));
+        return Err(AgentError::Refused(format!(
+            "{unit} is not running, so it cannot be reloaded"
+        )));
     };
     before.supervisor.signal(Signal::HUP)?;
     sleep(SHORT_TIME).await;
@@ -215,7 +218,7 @@ async fn reload(root: &Root, unit: &str) -> Result<(), AgentError> {
     if after.is_some_and(|it| it.main == before.main) {
         return Ok(());
     }
-    Err(AgentError::Refused(format!("{unit} has ended while it was reloaded")))
+    Err(AgentError::Refused(format!("{unit} exited during the reload")))
 }
 
 /// Tells each supervisor whose unit file has changed to reread it. If the new file cannot be run, the supervisor keeps the last valid
@@ -238,7 +241,8 @@ async fn read_units(root: &Root) -> Result<(), AgentError> {
         }
         Ok(())
     };
-    let late = || Err(AgentError::Refused("a supervisor did not read its unit again".to_owned()));
+    let late =
+        || Err(AgentError::Refused("a supervisor did not reread its unit file in time".to_owned()));
     timeout(WAIT_LIMIT, read).await.unwrap_or_else(|_| late())
 }
 

@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::error::AgentError;
-use crate::process::{self, Stat};
+use crate::system::process::{self, Stat};
 
 /// A process, uniquely identified within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Process {
 /// Returns the ID of the current boot. PIDs and start times are valid only within one boot.
 pub(super) fn boot() -> Result<String, AgentError> {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id");
-    Ok(text.map_err(AgentError::failed("read the id of the boot"))?.trim().to_owned())
+    Ok(text.map_err(AgentError::failed("read the boot ID"))?.trim().to_owned())
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ fn prepare(args: &Launch) -> io::Result<()> {
     // This setting survives `exec`. Changing the user would clear it, but the user was changed before this process started.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid().map(|it| it.as_raw_nonzero().get()) != Some(args.parent) {
-        return Err(io::Error::other("the supervisor is gone"));
+        return Err(io::Error::other("the supervisor has exited"));
     }
     // A separate session lets the supervisor find the processes that the binary leaves behind.
     setsid()?;

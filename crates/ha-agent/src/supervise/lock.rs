@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use super::identity::{Process, boot};
 use super::state::{SUBDIRECTORY, State};
 use crate::error::AgentError;
-use crate::path_handle::Root;
-use crate::state;
+use crate::files::path_handle::Root;
+use crate::state::directory;
 
 /// The maximum wait for another supervisor to write its first state or to exit.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const REST: Duration = Duration::from_secs(5);
 
 /// Takes the lock that makes this process the unit's supervisor. Returns `None` if another supervisor holds it.
 pub(super) async fn lock(root: &Root, unit: &str) -> Result<Option<File>, AgentError> {
-    let handle = state::handle(root, SUBDIRECTORY, &format!("{unit}.lock"))?;
+    let handle = directory::handle(root, SUBDIRECTORY, &format!("{unit}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)
         .map_err(handle.failed("open"))?;
@@ -57,7 +57,7 @@ pub(super) async fn remove_leftovers(main: Process) -> Result<(), AgentError> {
     while main.is_alive() || !main.kill_session() {
         if began.elapsed() > REST {
             return Err(AgentError::Refused(format!(
-                "what the process {} left does not end",
+                "the process {} or its child processes are still running after SIGKILL",
                 main.id
             )));
         }

@@ -13,7 +13,7 @@ use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
 use crate::files::observe;
 use crate::files::owner::Owner;
-use crate::path_handle::{HostPath, PathHandle, Root};
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/var/log/ha";
 /// The size at which a log is rotated. One previous file is kept, so a service uses at most twice this size.
@@ -37,7 +37,7 @@ impl Log {
     /// Opens a unit's log, which only its owner can read, and returns it with the write end of a pipe. A background task copies from the
     /// pipe to the log until the runtime shuts down.
     pub(super) fn open(root: &Root, unit: &str) -> Result<(Self, PipeWriter), AgentError> {
-        let failed = || AgentError::failed::<io::Error>("make a pipe for the output");
+        let failed = || AgentError::failed::<io::Error>("create a pipe for the service's output");
         let (reader, writer) = io::pipe().map_err(failed())?;
         let log = Self::at(root, unit, reader.try_clone().map_err(failed())?)?;
         let pipe = Receiver::from_owned_fd(reader.into()).map_err(failed())?;

@@ -15,10 +15,10 @@ mod launch;
 mod lock;
 mod log;
 mod notify;
+mod protocol;
 mod state;
 mod supervisor;
 mod units;
-mod words;
 
 pub(super) use self::control::{act, observe};
 pub(super) use self::launch::launch;

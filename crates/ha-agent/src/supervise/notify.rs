@@ -12,7 +12,7 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use tokio::io::Interest;
 
 /// The size of the receive buffer, which exceeds any readiness message.
-const LONGEST: usize = 4096;
+const MAX_MESSAGE_BYTES: usize = 4096;
 
 /// A notification socket in the abstract namespace. Its name is short for any root directory, and it disappears with this process.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Notify {
     }
 
     fn receive(&self) -> io::Result<Option<(i32, Vec<u8>)>> {
-        let mut text = vec![0; LONGEST];
+        let mut text = vec![0; MAX_MESSAGE_BYTES];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let mut parts = [IoSliceMut::new(&mut text)];

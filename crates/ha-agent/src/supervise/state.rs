@@ -6,15 +6,15 @@ use super::identity::{Process, boot};
 use crate::error::AgentError;
 use crate::files::observe;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};
-use crate::line;
-use crate::path_handle::{HostPath, Root};
-use crate::state::{DIRECTORY, handle};
+use crate::state::directory::{DIRECTORY, handle};
+use crate::state::line_format;
 
 /// The directory of supervisors' files, relative to the agent's state directory.
 pub(super) const SUBDIRECTORY: &str = "supervise";
 const SUFFIX: &str = ".state";
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 
 /// The phase of a service. Each corresponds to a state in systemd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,13 +85,14 @@ impl State {
         let path =
             HostPath::parse(format!("{DIRECTORY}/{SUBDIRECTORY}/{unit}{SUFFIX}").as_bytes())?;
         let Some(handle) = root.find(&path)? else { return Ok(None) };
-        let (_, text) = observe::read(&handle, MOST_BYTES)?;
+        let (_, text) = observe::read(&handle, MAX_BYTES)?;
         if text.is_empty() {
             return Ok(None);
         }
         let state = String::from_utf8(text).ok().and_then(|it| parse(it.trim_end_matches('\n')));
         // A corrupt file is an error, because a running service must not appear to be stopped.
-        let state = state.ok_or_else(|| AgentError::Refused(format!("{path} holds no state")))?;
+        let state = state
+            .ok_or_else(|| AgentError::Refused(format!("{path} is not a valid state file")))?;
         Ok(Some(state))
     }
 
@@ -131,7 +132,7 @@ impl State {
         let [id, started, main_id, main_started, restarts] = numbers.each_ref().map(String::as_str);
         let sub = self.phase.words().1;
         let Self { boot, read, why, .. } = self;
-        line::render(&[boot, id, started, main_id, main_started, sub, restarts, read, why])
+        line_format::render(&[boot, id, started, main_id, main_started, sub, restarts, read, why])
     }
 }
 
@@ -153,7 +154,8 @@ pub(super) fn units(root: &Root) -> Result<Vec<String>, AgentError> {
 }
 
 fn parse(line: &str) -> Option<State> {
-    let [boot, id, started, main_id, main_started, sub, restarts, read, why] = line::parse(line)?;
+    let [boot, id, started, main_id, main_started, sub, restarts, read, why] =
+        line_format::parse(line)?;
     let process = |id: &str, started: &str| {
         Some(Process { id: id.parse().ok()?, started: started.parse().ok()? })
     };

@@ -18,21 +18,21 @@ use super::identity::{Process, boot};
 use super::lock::{lock, remove_leftovers};
 use super::log::Log;
 use super::notify::Notify;
+use super::protocol::{Asked, FAILED, STARTED, Starter, TAKEN};
 use super::state::{Phase, State};
 use super::units::{load, remove_directories};
-use super::words::{Asked, FAILED, STARTED, Starter, TAKEN};
 use crate::error::AgentError;
-use crate::name;
+use crate::files::name;
+use crate::files::path_handle::Root;
 use crate::options::Supervised;
-use crate::path_handle::Root;
-use crate::program::describe;
+use crate::system::program::describe;
 
 /// The time for which a binary without readiness notification must run to count as started.
 const SHORT_TIME: Duration = Duration::from_millis(100);
 /// The timeout for a service to become ready, and for each `ExecStartPre` command. It equals systemd's default.
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// The maximum restart delay, unless the unit specifies a longer delay.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The run time after which the restart delay is reset to its initial value.
 const STEADY: Duration = Duration::from_mins(1);
 
@@ -56,7 +56,7 @@ async fn run(args: &Supervised, starter: &mut Starter) -> Result<(), AgentError>
     let Supervised { root, unit } = args;
     name::unit(unit)?;
     let root = Root::open(root.as_deref())?;
-    let asked = Asked::listen().map_err(AgentError::failed("listen to signals"))?;
+    let asked = Asked::listen().map_err(AgentError::failed("install signal handlers"))?;
     let Some(_locked) = lock(&root, unit).await? else {
         starter.report(TAKEN);
         return Ok(());
@@ -150,7 +150,7 @@ impl Supervisor<'_> {
                 return Phase::Dead;
             }
             self.state.restarts = self.state.restarts.saturating_add(1);
-            pause = (pause * 2).min(LONGEST_PAUSE.max(self.definition.restart_delay));
+            pause = (pause * 2).min(MAX_RETRY_DELAY.max(self.definition.restart_delay));
         }
     }
 
@@ -269,7 +269,9 @@ impl Supervisor<'_> {
         let is_early = notify.is_some() && self.state.phase == Phase::Starting;
         let end = match cut {
             Some(why) => End::failure(why),
-            None if is_early && status.success() => End::failure("it ended before it was ready"),
+            None if is_early && status.success() => {
+                End::failure("the process exited before it was ready")
+            }
             None if self.stopping => End::stopped(),
             None => End::of(status),
         };
@@ -305,7 +307,7 @@ impl Supervisor<'_> {
                         self.is_running();
                     }
                     Err(error) => {
-                        cut = Some(format!("cannot hear whether it is ready: {error}"));
+                        cut = Some(format!("cannot receive the readiness notification: {error}"));
                         by = Some(self.ask_to_end(child));
                     }
                 },
@@ -313,11 +315,11 @@ impl Supervisor<'_> {
                     by = None;
                     if is_stopping {
                         let limit = self.definition.stop_timeout;
-                        let why = format!("it did not end within {limit:?} and was killed");
+                        let why = format!("the process did not exit within {limit:?} and was killed");
                         cut.get_or_insert(why);
                         child::signal(child, Signal::KILL);
                     } else if notify.is_some() {
-                        cut = Some(format!("it was not ready within {START_LIMIT:?}"));
+                        cut = Some(format!("the process was not ready within {START_LIMIT:?}"));
                         by = Some(self.ask_to_end(child));
                     } else {
                         self.is_running();

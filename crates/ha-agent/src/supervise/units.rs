@@ -13,15 +13,15 @@ use crate::error::AgentError;
 use crate::files::directory::{make, make_above};
 use crate::files::observe;
 use crate::files::owner::Owner;
+use crate::files::path_handle::{HostPath, PathHandle, Root};
 use crate::files::remove::remove;
-use crate::path_handle::{HostPath, PathHandle, Root};
 
 const DIRECTORY: &str = "/etc/systemd/system";
 /// The directory whose symlinks enable units for the default boot target.
 const WANTS: &str = "/etc/systemd/system/multi-user.target.wants";
 /// The symlink target that masks a unit, which prevents it from starting.
 const NOTHING: &[u8] = b"/dev/null";
-const MOST_BYTES: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The result of loading a unit file.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Loaded {
     pub(super) fn definition(self, unit: &str) -> Result<(Definition, String), AgentError> {
         let why = match self {
             Self::Good { definition, digest } => return Ok((*definition, digest)),
-            Self::Absent => "is not there".to_owned(),
+            Self::Absent => "does not exist".to_owned(),
             Self::Masked => "is masked".to_owned(),
             Self::Bad { why, .. } => format!("cannot be run without systemd: {why}"),
         };
@@ -85,7 +85,7 @@ pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
         }
         None => {}
     }
-    let (seen, text) = observe::read(&handle, MOST_BYTES)?;
+    let (seen, text) = observe::read(&handle, MAX_BYTES)?;
     if seen.kind() == Kind::Absent {
         return Ok(Loaded::Absent);
     }
@@ -94,7 +94,7 @@ pub(super) fn load(root: &Root, unit: &str) -> Result<Loaded, AgentError> {
         return Ok(Loaded::Bad { why: "it is not a service".to_owned(), digest });
     };
     let environment_file = root.find(&HostPath::parse(environment_path(unit).as_bytes())?)?;
-    let environment = environment_file.map(|it| observe::read(&it, MOST_BYTES)).transpose()?;
+    let environment = environment_file.map(|it| observe::read(&it, MAX_BYTES)).transpose()?;
     let environment = environment.map(|(_, text)| text).unwrap_or_default();
     let environment = with_secrets(&String::from_utf8_lossy(&environment));
     Ok(match parse(name, &String::from_utf8_lossy(&text), &environment) {
@@ -123,7 +123,9 @@ pub(super) fn enabled(
 
 pub(super) fn enable(root: &Root, unit: &str) -> Result<(), AgentError> {
     match load(root, unit)? {
-        Loaded::Absent => return Err(AgentError::Refused(format!("the unit {unit} is not there"))),
+        Loaded::Absent => {
+            return Err(AgentError::Refused(format!("the unit {unit} does not exist")));
+        }
         Loaded::Masked => return Err(AgentError::Refused(format!("the unit {unit} is masked"))),
         Loaded::Bad { .. } | Loaded::Good { .. } => {}
     }
@@ -160,10 +162,12 @@ fn point(root: &Root, path: &HostPath, target: &[u8]) -> Result<(), AgentError> 
     make_above(root, path)?;
     let handle = root.handle(path)?;
     match symlinkat(OsStr::from_bytes(target), handle.parent(), handle.name()) {
-        Ok(()) => fsync(handle.parent()).map_err(handle.failed("make durable")),
+        Ok(()) => fsync(handle.parent()).map_err(handle.failed("sync")),
         Err(Errno::EXIST) if points_to(&handle)?.as_deref() == Some(target) => Ok(()),
-        Err(Errno::EXIST) => Err(AgentError::Refused(format!("{path} is in the way"))),
-        Err(error) => Err(handle.failed("make the symlink")(error)),
+        Err(Errno::EXIST) => Err(AgentError::Refused(format!(
+            "cannot create the symlink {path}: another file has that name"
+        ))),
+        Err(error) => Err(handle.failed("create the symlink")(error)),
     }
 }
 
@@ -173,7 +177,7 @@ fn unpoint(root: &Root, path: &HostPath, is_it: impl Fn(&[u8]) -> bool) -> Resul
         return Ok(());
     }
     match unlinkat(handle.parent(), handle.name(), AtFlags::empty()) {
-        Ok(()) | Err(Errno::NOENT) => fsync(handle.parent()).map_err(handle.failed("make durable")),
+        Ok(()) | Err(Errno::NOENT) => fsync(handle.parent()).map_err(handle.failed("sync")),
         Err(error) => Err(handle.failed("remove the symlink")(error)),
     }
 }
@@ -261,7 +265,10 @@ mod tests {
         fs::write(&file, "[Service]\nType=forking\n").unwrap();
         check("bad-setting", "disabled");
         let why = load_it(&root).definition(UNIT).unwrap_err().to_string();
-        assert!(why.ends_with("line 2 of the unit holds what only systemd understands"), "{why}");
+        assert!(
+            why.ends_with("line 2 of the unit has a setting that only systemd supports"),
+            "{why}"
+        );
     }
 
     fn load_it(root: &Root) -> Loaded {

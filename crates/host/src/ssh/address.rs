@@ -8,7 +8,7 @@ pub(super) enum AddressError {
     #[error("{0:?} is not a valid address: use a DNS name or an IP address")]
     Address(String),
     #[error(
-        "{0:?} is not a valid user name: it has no spaces or control characters, and does not begin with `-`"
+        "{0:?} is not a valid user name: it must not contain spaces or control characters, or begin with `-`"
     )]
     User(String),
     #[error("the pinned host key is not of the form `ssh-ed25519 AAAA…`")]
@@ -16,7 +16,7 @@ pub(super) enum AddressError {
 }
 
 /// The maximum length of a DNS name in text form. User names have the same limit.
-const MOST_BYTES: usize = 253;
+const MAX_BYTES: usize = 253;
 
 /// Validates a DNS name or an IP address, and returns it without the optional brackets around an IPv6 address.
 pub(super) fn address(text: &str) -> Result<&str, AddressError> {
@@ -27,10 +27,10 @@ pub(super) fn address(text: &str) -> Result<&str, AddressError> {
         None => text,
     };
     let (ip, zone) = bare.split_once('%').unwrap_or((bare, "0"));
-    let is_name = |it: &str| {
-        it.bytes().all(|it| it.is_ascii_alphanumeric() || b".-_".contains(&it))
-            && !it.starts_with('-')
-            && (1..=MOST_BYTES).contains(&it.len())
+    let is_name = |name: &str| {
+        name.bytes().all(|it| it.is_ascii_alphanumeric() || b".-_".contains(&it))
+            && !name.starts_with('-')
+            && (1..=MAX_BYTES).contains(&name.len())
     };
     let is_ipv6 = ip.parse::<Ipv6Addr>().is_ok() && is_name(zone);
     if is_ipv6 || is_name(bare) { Ok(bare) } else { Err(refused()) }
@@ -40,7 +40,7 @@ pub(super) fn address(text: &str) -> Result<&str, AddressError> {
 pub(super) fn user(text: &str) -> Result<&str, AddressError> {
     let is_fine = !text.starts_with('-')
         && !text.contains(|it: char| it.is_whitespace() || it.is_control())
-        && (1..=MOST_BYTES).contains(&text.len());
+        && (1..=MAX_BYTES).contains(&text.len());
     if is_fine { Ok(text) } else { Err(AddressError::User(text.to_owned())) }
 }
 

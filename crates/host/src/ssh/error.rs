@@ -32,114 +32,121 @@ pub(super) enum SshError {
 
     #[error("the private key {} cannot be read", path.display())]
     KeyFile { path: PathBuf, source: io::Error },
-    #[error("the private key cannot be understood")]
+    #[error("the private key cannot be parsed")]
     Key(#[source] russh::keys::Error),
-    #[error("the private key is encrypted: give its `passphrase`")]
+    #[error("the private key is encrypted: set `passphrase`")]
     NoPassphrase,
-    #[error("the private key cannot be opened with this `passphrase`")]
+    #[error("the private key cannot be decrypted with this `passphrase`")]
     Passphrase(#[source] russh::keys::Error),
-    #[error("the private key is {what}, which cannot be read here: `{command}` converts it")]
+    #[error(
+        "the private key is {what}, which the provider does not support: convert it with `{command}`"
+    )]
     KeyFormat { what: String, command: String },
     #[error(
-        "what is given as the private key is a public key: the private one usually has the same name without `.pub`"
+        "a public key was given instead of a private key: the private key's file usually has the same name without `.pub`"
     )]
     PublicKey,
     #[error(
-        "the private key stays in a FIDO security key: add it to an ssh-agent by `ssh-add`, and set `agent = true`"
+        "the private key is stored on a FIDO security key: add it to an ssh-agent with `ssh-add`, and set `agent = true`"
     )]
     HardwareKey,
     #[error(
-        "the RSA key has {bits} bits, and 2048 is the least that is secure: make a new key with `ssh-keygen -t ed25519`"
+        "the RSA key has {bits} bits, but at least 2048 are required: generate a new key with `ssh-keygen -t ed25519`"
     )]
     ShortRsaKey { bits: u64 },
     #[error("the certificate {} cannot be read", path.display())]
     Certificate { path: PathBuf, source: ssh_key::Error },
-    #[error("the certificate {} is not for this private key", path.display())]
+    #[error("the certificate {} does not match the private key", path.display())]
     OtherCertificate { path: PathBuf },
     #[error("the ssh-agent at {} cannot be reached", socket.display())]
     AgentSocket { socket: PathBuf, source: io::Error },
-    #[error("the ssh-agent does not answer as one should")]
+    #[error("the request to the ssh-agent failed")]
     Agent(#[source] russh::keys::Error),
     #[error(
-        "there is no key to log in with: neither an `IdentityFile` nor an ssh-agent is there. Set `private_key_file`"
+        "there is no key to log in with: neither an `IdentityFile` nor an ssh-agent was found. Set `private_key_file`"
     )]
     NoIdentity,
     #[error("`agent_key` is neither a public key nor a fingerprint `SHA256:…`")]
     AgentKey,
-    #[error("the ssh-agent holds no key that may be used: see `ssh-add -l`")]
+    #[error("the ssh-agent holds no usable key: list its keys with `ssh-add -l`")]
     AgentEmpty,
 
     #[error("the host does not answer")]
     Dial(#[source] io::Error),
-    #[error("no login within {limit:?}")]
+    #[error("the SSH login timed out after {limit:?}")]
     TimedOut { limit: Duration },
-    #[error("the bastion before it cannot reach it ({0:?})")]
+    #[error("the bastion cannot reach this host ({0:?})")]
     Behind(ChannelOpenFailure),
-    #[error("the bastion before it forwards nothing (AllowTcpForwarding in its sshd_config)")]
+    #[error(
+        "the bastion does not allow TCP forwarding (see AllowTcpForwarding in its sshd_config)"
+    )]
     NoForwarding,
     #[error("SSH failed")]
     Ssh(#[from] russh::Error),
     #[error(transparent)]
     HostKey(#[from] HostKeyError),
     #[error(
-        "the host has no host key of a kind that can be verified here (it has: {theirs}). Run `ssh-keygen -A` on it and \
+        "the host has no host key of a supported type (it offers: {theirs}). Run `ssh-keygen -A` on it and \
          restart its sshd: that adds an Ed25519 and an ECDSA key"
     )]
     HostKeyKind { theirs: String },
-    #[error("the host ended the login{}", printed(text))]
+    #[error("the host closed the connection during login{}", printed(text))]
     Closed { text: String },
     #[error(
-        "its sshd takes no connection from here for now{}. After a few failed logins it shuts an address out for up to 10 \
-         minutes (PerSourcePenalties, OpenSSH 9.8 and newer); it also limits logins at the same time (MaxStartups). Correct the \
+        "sshd is temporarily refusing connections from this machine{}. After a few failed logins it blocks an address for up to 10 \
+         minutes (PerSourcePenalties, OpenSSH 9.8 and newer); it also limits concurrent logins (MaxStartups). Correct the \
          user or key, wait, and apply again; PerSourcePenaltyExemptList in its sshd_config exempts an address",
         printed(text)
     )]
     ShutOut { text: String },
-    #[error("the host refused to continue{}", printed(text))]
+    #[error("the host rejected the login and disconnected{}", printed(text))]
     Disconnected { text: String },
     #[error("the key is not accepted for this user (the host offers: {offers}){}", printed(text))]
     Denied { offers: String, text: String },
-    #[error("the host accepts the key and wants more: {wants}")]
+    #[error("the host accepts the key but requires further authentication: {wants}")]
     Partial { wants: String },
 
-    #[error("this machine has no randomness to give")]
+    #[error("the random number generator of this machine failed")]
     NoRandomness,
-    #[error("the agent {} cannot be read", path.display())]
+    #[error("the agent binary {} cannot be read", path.display())]
     Binary { path: PathBuf, source: io::Error },
-    #[error("the host runs no commands by SSH for this user")]
+    #[error("the host does not allow this user to run commands over SSH")]
     NoExec,
     #[error(
-        "no word from the host within {limit:?} of the start. A login script (`.bashrc`, the shell's rc file) that reads \
-         standard input does this{}",
+        "the command that starts the agent gave no response within {limit:?}. A login script (such as `.bashrc`) that reads \
+         standard input can cause this{}",
         printed(text)
     )]
     Mute { limit: Duration, text: String },
     #[error(
-        "sudo has started nothing within {limit:?}: it asks for something else than `sudo_password`, or waits since the host \
+        "sudo did not start the command within {limit:?}: it is prompting for something other than `sudo_password`, or the host \
          cannot resolve its own name{}",
         printed(text)
     )]
     SudoMute { limit: Duration, text: String },
-    #[error("a login script prints without end")]
+    #[error("a login script prints too much output")]
     Noisy(#[from] Noisy),
-    #[error("the user's shell ended{status}, before anything of ours ran{}", printed(text))]
+    #[error(
+        "the user's shell exited{status} before it ran the provider's command{}",
+        printed(text)
+    )]
     Shell { status: Status, text: String },
     #[error(
-        "sudo ended{status}: the user needs root by `sudo` without a password, or `sudo_password`{}",
+        "sudo exited{status}: allow the user to run `sudo` without a password, or set `sudo_password`{}",
         printed(text)
     )]
     Sudo { status: Status, text: String },
     #[error("sudo does not accept `sudo_password`")]
     SudoPassword,
-    #[error("there is no agent for machines of the kind `{machine}`")]
+    #[error("the provider includes no agent for the architecture `{machine}`")]
     Machine { machine: String },
-    #[error("the agent cannot be placed: {what}{}", printed(text))]
+    #[error("the agent cannot be installed: {what}{}", printed(text))]
     Install { what: &'static str, text: String },
-    #[error("the agent cannot be placed within {limit:?}{}", printed(text))]
+    #[error("installing the agent timed out after {limit:?}{}", printed(text))]
     InstallSlow { limit: Duration, text: String },
-    #[error("the agent ended{status} at its start{}", printed(text))]
+    #[error("the agent exited{status} during startup{}", printed(text))]
     Ended { status: Status, text: String },
-    #[error("the connection was lost at the start of the agent: {cause}{}", printed(text))]
+    #[error("the connection was lost while starting the agent: {cause}{}", printed(text))]
     Lost { cause: String, text: String },
 }
 
@@ -272,14 +279,22 @@ mod tests {
         let broken = || io::Error::from(io::ErrorKind::BrokenPipe);
         let text = String::new;
         check(SshError::Dial(broken()), true, "ops@h: the host does not answer");
-        check(SshError::TimedOut { limit: Duration::from_secs(10) }, true, "no login within 10s");
+        check(
+            SshError::TimedOut { limit: Duration::from_secs(10) },
+            true,
+            "the SSH login timed out after 10s",
+        );
         check(SshError::Behind(ChannelOpenFailure::ConnectFailed), true, "ConnectFailed");
-        check(SshError::Closed { text: "booting".to_owned() }, true, "ended the login: booting");
+        check(
+            SshError::Closed { text: "booting".to_owned() },
+            true,
+            "closed the connection during login: booting",
+        );
         check(SshError::Lost { cause: "silence".to_owned(), text: text() }, true, "silence");
         check(russh::Error::KeepaliveTimeout.into(), true, "SSH failed");
         check(broken_ssh(broken()), true, "SSH failed");
         check(russh::Error::WrongServerSig.into(), false, "SSH failed");
-        check(SshError::NoForwarding, false, "forwards nothing");
+        check(SshError::NoForwarding, false, "does not allow TCP forwarding");
         check(
             SshError::Denied { offers: "publickey".to_owned(), text: text() },
             false,
@@ -289,9 +304,9 @@ mod tests {
         check(
             SshError::Sudo { status: Status::Exit(1), text: text() },
             false,
-            "sudo ended with status 1: ",
+            "sudo exited with status 1: ",
         );
-        check(SshError::Noisy(Noisy), false, "without end");
+        check(SshError::Noisy(Noisy), false, "too much output");
         check(AddressError::User("-l".to_owned()).into(), false, "is not a valid user name");
     }
 

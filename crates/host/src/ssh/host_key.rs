@@ -36,25 +36,25 @@ pub(super) struct Trust {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum HostKeyError {
     #[error(
-        "the host key {} is not known: add it to {}, or as `host_key = \"{}\"`, or accept it with `host_key_policy = \"accept-new\"`",
+        "the host key {} is not known: add it to {}, set `host_key = \"{}\"`, or accept it with `host_key_policy = \"accept-new\"`",
         shown.fingerprint(), file.display(), shown.text()
     )]
     Unknown { shown: Key, file: PathBuf },
     #[error(
-        "the host key is not the pinned one: {} is pinned, {} is shown. If the machine was rebuilt, \
+        "the host key does not match the pinned key: {} is pinned, but the host presented {}. If the machine was rebuilt, \
          accept its new key with `host_key = \"{}\"`; otherwise the connection may be intercepted",
         pinned.fingerprint(), shown.fingerprint(), shown.text()
     )]
     NotPinned { pinned: Key, shown: Key },
     #[error(
-        "the host key has changed: {} has {}, {} is shown. If the machine was rebuilt, correct that \
+        "the host key has changed: {} has {}, but the host presented {}. If the machine was rebuilt, correct that \
          file or accept the new key with `host_key = \"{}\"`; otherwise the connection may be intercepted",
         file.display(), fingerprints(known), shown.fingerprint(), shown.text()
     )]
     Changed { known: Vec<Key>, shown: Key, file: PathBuf },
     #[error(
-        "{} knows the host by another kind of key only: it has {}, {} is shown. Add that one, or accept it \
-         with `host_key = \"{}\"`; RSA host keys cannot be checked here",
+        "{} lists only other key types for this host: it has {}, but the host presented {}. Add the presented key, or accept it \
+         with `host_key = \"{}\"`; the provider cannot verify RSA host keys",
         file.display(), fingerprints(known), shown.fingerprint(), shown.text()
     )]
     OtherKind { known: Vec<Key>, shown: Key, file: PathBuf },
@@ -65,7 +65,7 @@ pub(super) enum HostKeyError {
         shown.text()
     )]
     Certificate { id: String, why: &'static str, shown: Key },
-    #[error("the host key is of a kind that cannot be written")]
+    #[error("the host key has a type that cannot be encoded")]
     Unwritable,
 }
 
@@ -146,7 +146,7 @@ impl Trust {
         }
         // The certificate of a known key need not be valid, because the host could present the key without it.
         if let Some(certificate) = proved.certificate().filter(|_| verdict != Verdict::Known) {
-            return match self.vouched(certificate, now) {
+            return match self.verify_certificate(certificate, now) {
                 Ok(()) => Ok(shown),
                 Err(why) => {
                     let id = certificate.key_id().to_owned();
@@ -172,11 +172,11 @@ impl Trust {
     }
 
     /// Checks a host certificate as OpenSSH does, according to its PROTOCOL.certkeys.
-    fn vouched(&self, certificate: &Certificate, now: u64) -> Result<(), &'static str> {
+    fn verify_certificate(&self, certificate: &Certificate, now: u64) -> Result<(), &'static str> {
         let signer = PublicKey::from(certificate.signature_key().clone()).to_bytes();
         let signer = signer.ok().and_then(Key::from_blob).ok_or("its signer cannot be read")?;
         if certificate.cert_type() != CertType::Host {
-            return Err("it is not for a host");
+            return Err("it is not a host certificate");
         }
         if self.known.is_revoked(&self.name, &signer) {
             return Err("its signer is revoked");
@@ -187,16 +187,18 @@ impl Trust {
         let names = certificate.valid_principals();
         let is_named = |it: &String| matches(&it.to_ascii_lowercase(), self.name.host());
         if !names.is_empty() && !names.iter().any(is_named) {
-            return Err("it is for other hosts");
+            return Err("it was issued for other hosts");
         }
         if certificate.critical_options().iter().next().is_some() {
-            return Err("it has conditions that are not known");
+            return Err("it has unsupported critical options");
         }
         if now < certificate.valid_after() || certificate.valid_before() <= now {
-            return Err("it is not valid now");
+            return Err("it has expired or is not valid yet");
         }
         let signer: [Fingerprint; 1] = [certificate.signature_key().fingerprint(HashAlg::Sha256)];
-        certificate.validate_at(now, &signer).map_err(|_| "its signature is wrong, or by RSA")
+        certificate
+            .validate_at(now, &signer)
+            .map_err(|_| "its signature is invalid or uses RSA, which is not supported")
     }
 }
 
@@ -251,7 +253,7 @@ mod tests {
             &strict(None, ""),
             A,
             NOW,
-            "is not known: add it to /known, or as `host_key = \"ssh-ed25519 ",
+            "is not known: add it to /known, set `host_key = \"ssh-ed25519 ",
         );
         check(
             &strict(None, &known_a),
@@ -259,10 +261,10 @@ mod tests {
             NOW,
             "the host key has changed: /known has ssh-ed25519 SHA256:",
         );
-        check(&strict(None, &known_a), E, NOW, "by another kind of key only");
+        check(&strict(None, &known_a), E, NOW, "lists only other key types");
         check(&strict(None, &format!("@revoked * {A}\n{known_a}")), A, NOW, "is marked as revoked");
         check(&strict(Some(A), ""), A, NOW, "trusted");
-        check(&strict(Some(B), &known_a), A, NOW, "is not the pinned one");
+        check(&strict(Some(B), &known_a), A, NOW, "does not match the pinned key");
         check(&strict(Some(B), &known_a), B, NOW, "trusted");
     }
 
@@ -320,7 +322,7 @@ mod tests {
         let lax = |known: &str| trust("h", None, known, HostKeyPolicy::AcceptNew);
         check(&lax(""), A, NOW, "trusted");
         check(&lax(&format!("h {B}")), A, NOW, "the host key has changed");
-        check(&lax(&format!("h {E}")), A, NOW, "by another kind of key only");
+        check(&lax(&format!("h {E}")), A, NOW, "lists only other key types");
         check(&lax(&format!("@revoked h {A}")), A, NOW, "revoked");
     }
 
@@ -330,10 +332,10 @@ mod tests {
         let ca = format!("@cert-authority * {CA}");
         check(&of("h", &ca), CERTIFICATE, NOW, "trusted");
         check(&of("a.example.com", &ca), CERTIFICATE, NOW, "trusted");
-        check(&of("g", &ca), CERTIFICATE, NOW, "it is for other hosts");
-        check(&of("h", &ca), USER, NOW, "it is not for a host");
-        check(&of("h", &ca), CERTIFICATE, 0, "it is not valid now");
-        check(&of("h", &ca), CERTIFICATE, u64::MAX, "it is not valid now");
+        check(&of("g", &ca), CERTIFICATE, NOW, "it was issued for other hosts");
+        check(&of("h", &ca), USER, NOW, "it is not a host certificate");
+        check(&of("h", &ca), CERTIFICATE, 0, "it has expired or is not valid yet");
+        check(&of("h", &ca), CERTIFICATE, u64::MAX, "it has expired or is not valid yet");
         check(&of("h", ""), CERTIFICATE, NOW, "its signer is not among the CAs");
         check(&of("h", &format!("@cert-authority g {CA}")), CERTIFICATE, NOW, "not among the CAs");
         check(&of("h", &format!("h {CA}")), CERTIFICATE, NOW, "not among the CAs");

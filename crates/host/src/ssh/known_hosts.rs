@@ -293,7 +293,7 @@ mod tests {
 
     /// Parses a file in which the words `A`, `B` (Ed25519), `E` (ECDSA) and `R` (RSA) are replaced by test keys.
     fn file(text: &str) -> KnownHosts {
-        let word = |it: &str| named(it).map_or(it.to_owned(), |it| it.text());
+        let word = |word: &str| named(word).map_or(word.to_owned(), |it| it.text());
         let line = |it: &str| it.split(' ').map(word).collect::<Vec<_>>().join(" ");
         KnownHosts::parse(&text.lines().map(line).collect::<Vec<_>>().join("\n"))
     }

@@ -111,7 +111,7 @@ fn host_keys() -> Vec<SshError> {
         E::Changed { known: vec![key(OTHER)], shown: key(ONE), file: file() },
         E::OtherKind { known: vec![key(OTHER)], shown: key(ONE), file: file() },
         E::Revoked { shown: key(ONE), file: file() },
-        E::Certificate { id: s("host-1"), why: "it is not for a host", shown: key(ONE) },
+        E::Certificate { id: s("host-1"), why: "it is not a host certificate", shown: key(ONE) },
         E::Unwritable,
     ];
     let kinds = SshError::HostKeyKind { theirs: s("ssh-rsa") };
@@ -130,9 +130,9 @@ fn on_the_host() -> Vec<SshError> {
         E::Sudo { status: Status::Exit(1), text: s("sudo: a password is required") },
         E::SudoPassword,
         E::Machine { machine: s("riscv64") },
-        E::Install { what: "the disk is full", text: text() },
+        E::Install { what: "the binary cannot be written", text: text() },
         E::InstallSlow { limit, text: text() },
         E::Ended { status: Status::Signal(s("KILL")), text: text() },
-        E::Lost { cause: s("the host closed it"), text: text() },
+        E::Lost { cause: s("the connection to the host was closed"), text: text() },
     ]
 }

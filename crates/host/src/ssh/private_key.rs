@@ -100,7 +100,7 @@ fn in_pem(block: &Pem, passphrase: Option<&str>) -> Result<PrivateKey, SshError>
         return der(tag, block.contents()).map_err(SshError::Key);
     }
     let passphrase = passphrase.ok_or(SshError::NoPassphrase)?;
-    let unknown = || SshError::key_format("encrypted in an old way (PKCS #8)", REWRITE);
+    let unknown = || SshError::key_format("encrypted with an outdated PKCS #8 scheme", REWRITE);
     let info = EncryptedPrivateKeyInfoRef::try_from(block.contents()).map_err(|_| unknown())?;
     let opened = info.decrypt(passphrase).map_err(|error| match error {
         pkcs8::Error::EncryptedPrivateKey(
@@ -148,9 +148,9 @@ fn decrypt(block: &Pem, cipher: &str, passphrase: &str) -> Result<Vec<u8>, SshEr
     let mut der = block.contents().to_vec();
     let opened = UnboundCipherKey::new(algorithm, &key[..length])
         .and_then(PaddedBlockDecryptingKey::cbc_pkcs7)
-        .and_then(|it| {
+        .and_then(|cipher| {
             let iv = DecryptionContext::Iv128(FixedLength::from(iv));
-            it.decrypt(&mut der, iv).map(|it| it.len())
+            cipher.decrypt(&mut der, iv).map(|it| it.len())
         });
     let length = opened.map_err(|_| SshError::Passphrase(KeyError::CouldNotReadKey))?;
     der.truncate(length);

@@ -140,9 +140,7 @@ mod tests {
         let number = |bits: usize| Mpint::from_positive_bytes(&vec![0xff; bits / 8]);
         let (_, read) = key();
         let private = read.private();
-        for (n, expected) in
-            [(number(1024), "has 1024 bits"), (number(2048), "cannot be understood")]
-        {
+        for (n, expected) in [(number(1024), "has 1024 bits"), (number(2048), "cannot be parsed")] {
             let public = RsaPublicKey::new(read.public().e().clone(), n).unwrap();
             let error = RsaKey::new(&RsaKeypair::new(public, private.clone()).unwrap()).err();
             assert!(error.unwrap().to_string().contains(expected));

@@ -12,9 +12,9 @@ use crate::hello::Nonce;
 use crate::{Binaries, InstallDirectory};
 
 /// Number of leading digits of an agent's digest that name its directory. Only root can write there.
-const DIGITS: usize = 16;
+const DIGEST_DIGITS: usize = 16;
 /// Age in days after which other versions of the agent are removed. A provider that needs such a version installs it again.
-const DAYS: u32 = 7;
+const RETENTION_DAYS: u32 = 7;
 
 /// A status message from the start script, or the agent's first line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,12 +38,12 @@ const FAILURES: [(&str, &str); 6] = [
     ("sha256sum", "the command `sha256sum` is missing"),
     (
         "directory",
-        "its directory cannot be made. If `/usr` is read-only there, set `install_directory` of the provider block to another \
+        "its directory cannot be created. If `/usr` is read-only there, set `install_directory` of the provider block to another \
          directory, such as `/opt/ha`",
     ),
-    ("write", "it cannot be written"),
+    ("write", "the binary cannot be written"),
     ("digest", "its checksum is wrong after the transfer"),
-    ("move", "it cannot be put in its place"),
+    ("move", "the binary cannot be moved into place"),
     (
         "noexec",
         "its directory does not allow binaries to run (mounted with `noexec`?): set `install_directory` of the provider block \
@@ -53,7 +53,7 @@ const FAILURES: [(&str, &str); 6] = [
 
 /// The method of becoming root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rise {
+pub(super) enum Elevation {
     /// The login user is already root.
     Root,
     /// Use sudo without a password.
@@ -65,18 +65,18 @@ pub(super) enum Rise {
 
 /// Returns the command for the login shell.
 pub(super) fn command(
-    rise: Rise,
+    elevation: Elevation,
     nonce: &Nonce,
     agents: &Binaries,
     directory: &InstallDirectory,
 ) -> String {
     let login = format!("echo ha-agent {} login; exec", nonce.as_str());
-    let before = match rise {
-        Rise::Root => "exec".to_owned(),
-        Rise::Sudo => format!("{login} sudo -n --"),
-        Rise::SudoAsks => format!("{login} sudo -S -p '{}' --", prompt(nonce)),
+    let before = match elevation {
+        Elevation::Root => "exec".to_owned(),
+        Elevation::Sudo => format!("{login} sudo -n --"),
+        Elevation::SudoAsks => format!("{login} sudo -S -p '{}' --", prompt(nonce)),
     };
-    format!("{before} sh -c '{}'", script(rise, nonce, agents, directory))
+    format!("{before} sh -c '{}'", script(elevation, nonce, agents, directory))
 }
 
 /// Returns shell code that discards input up to and including the line with the nonce.
@@ -89,13 +89,18 @@ pub(super) fn prompt(nonce: &Nonce) -> String {
     format!("{}:", nonce.as_str())
 }
 
-fn script(rise: Rise, nonce: &Nonce, agents: &Binaries, directory: &InstallDirectory) -> String {
-    let skip = if rise == Rise::SudoAsks { skip(nonce) } else { String::new() };
+fn script(
+    elevation: Elevation,
+    nonce: &Nonce,
+    agents: &Binaries,
+    directory: &InstallDirectory,
+) -> String {
+    let skip = if elevation == Elevation::SudoAsks { skip(nonce) } else { String::new() };
     let (nonce, binaries, directory) = (nonce.as_str(), directory.binaries(), directory.agents());
     let mut machines = String::new();
     for agent in agents.all() {
         let (machine, size, digest) = (agent.machine, agent.size, hex(&agent.sha256));
-        let short = &digest[..DIGITS];
+        let short = &digest[..DIGEST_DIGITS];
         let _ = write!(machines, "{machine}) d={directory}/{short} h={digest} n={size};; ");
     }
     // A redirection that may fail is attached to `true`, because a failed redirection of a special built-in would exit the shell. An
@@ -118,7 +123,7 @@ fn script(rise: Rise, nonce: &Nonce, agents: &Binaries, directory: &InstallDirec
         "echo \"$h  $t\" | sha256sum -c >/dev/null || fail digest; ",
         "chmod 0755 $t && { sync $t || sync; } && mv -f $t $p || fail move; ",
         "[ -x $p ] || fail noexec; ",
-        &format!("find {directory} -mindepth 1 -maxdepth 1 -mtime +{DAYS} -exec rm -rf {{}} + 2>/dev/null; "),
+        &format!("find {directory} -mindepth 1 -maxdepth 1 -mtime +{RETENTION_DAYS} -exec rm -rf {{}} + 2>/dev/null; "),
         "}; ",
         &format!("exec $p serve --nonce {nonce} --binaries {binaries}"),
     ]
@@ -166,7 +171,7 @@ mod tests {
     #[test]
     fn passes_any_login_shell() {
         let (_directory, agents) = agents();
-        let script = script(Rise::SudoAsks, &Nonce::new().unwrap(), &agents, &usual());
+        let script = script(Elevation::SudoAsks, &Nonce::new().unwrap(), &agents, &usual());
         assert!(!script.contains(['\'', '!', '\\', '\n']), "{script}");
     }
 
@@ -174,9 +179,9 @@ mod tests {
     fn is_valid_shell_script() {
         let (_directory, agents) = agents();
         let nonce = Nonce::new().unwrap();
-        for rise in [Rise::Root, Rise::Sudo, Rise::SudoAsks] {
-            let command = command(rise, &nonce, &agents, &usual());
-            for text in [&command, &script(rise, &nonce, &agents, &usual())] {
+        for elevation in [Elevation::Root, Elevation::Sudo, Elevation::SudoAsks] {
+            let command = command(elevation, &nonce, &agents, &usual());
+            for text in [&command, &script(elevation, &nonce, &agents, &usual())] {
                 assert!(Command::new("sh").args(["-n", "-c", text]).status().unwrap().success());
             }
         }
@@ -204,15 +209,15 @@ mod tests {
     fn asks_for_sudo_first() {
         let (_directory, agents) = agents();
         let nonce = Nonce::new().unwrap();
-        let check = |rise, beginning: &str| {
-            let command = command(rise, &nonce, &agents, &usual());
+        let check = |elevation, beginning: &str| {
+            let command = command(elevation, &nonce, &agents, &usual());
             assert!(command.starts_with(beginning), "{command}");
         };
-        check(Rise::Root, "exec sh -c 'umask 022; ");
+        check(Elevation::Root, "exec sh -c 'umask 022; ");
         let login = format!("echo ha-agent {} login; exec", nonce.as_str());
-        check(Rise::Sudo, &format!("{login} sudo -n -- sh -c 'umask 022; "));
+        check(Elevation::Sudo, &format!("{login} sudo -n -- sh -c 'umask 022; "));
         let prompt = prompt(&nonce);
-        check(Rise::SudoAsks, &format!("{login} sudo -S -p '{prompt}' -- sh -c 'umask 022; "));
+        check(Elevation::SudoAsks, &format!("{login} sudo -S -p '{prompt}' -- sh -c 'umask 022; "));
     }
 
     /// Simulates a host whose `/usr` is read-only.
@@ -222,7 +227,7 @@ mod tests {
         let nonce = Nonce::new().unwrap();
         // Not even root can create a directory in /proc.
         let nowhere = InstallDirectory::parse("/proc/ha").unwrap();
-        let command = command(Rise::Root, &nonce, &agents, &nowhere);
+        let command = command(Elevation::Root, &nonce, &agents, &nowhere);
         let output = Command::new("sh").args(["-c", &command]).output().unwrap();
         let printed = String::from_utf8(output.stdout).unwrap();
         let line = printed.lines().last().and_then(|it| it.strip_prefix("ha-agent "));
@@ -245,7 +250,7 @@ mod tests {
         check("", None);
         // Every failure code in the script has an error message.
         let (_directory, agents) = agents();
-        let script = script(Rise::Root, &Nonce::new().unwrap(), &agents, &usual());
+        let script = script(Elevation::Root, &Nonce::new().unwrap(), &agents, &usual());
         let printed = script.split("fail ").skip(1).filter_map(|it| it.split([';', ' ']).next());
         for what in printed.filter(|it| !it.starts_with('$')) {
             assert!(matches!(word(&format!("fail {what}")), Some(Word::Failed(_))), "{what}");

@@ -25,14 +25,14 @@ use crate::Stream;
 
 /// Interval between keepalives to a silent peer. The peer is given up after the third interval, 12 s.
 const KEEPALIVE: Duration = Duration::from_secs(4);
-const QUESTIONS: usize = 2;
+const MAX_MISSED_KEEPALIVES: usize = 2;
 /// Inactivity timeout, needed because no keepalive is sent while a write is blocked. Keepalive replies count as activity, so only a dead
 /// peer reaches this timeout.
 const INACTIVITY: Duration = Duration::from_secs(14);
 /// Maximum number of unread messages for each channel. A message has at most 32 KiB.
-const BUFFERED: usize = 64;
+const MAX_BUFFERED_MESSAGES: usize = 64;
 /// Maximum number of characters that are kept of a login banner.
-const BANNER: usize = 1024;
+const MAX_BANNER_CHARS: usize = 1024;
 
 /// The hops to a target: its bastions in order, then the target itself.
 pub(super) struct Route<'a> {
@@ -252,9 +252,9 @@ fn config(trust: &Trust) -> Config {
     Config {
         preferred: trust.ask(preferred),
         keepalive_interval: Some(KEEPALIVE),
-        keepalive_max: QUESTIONS,
+        keepalive_max: MAX_MISSED_KEEPALIVES,
         inactivity_timeout: Some(INACTIVITY),
-        channel_buffer_size: BUFFERED,
+        channel_buffer_size: MAX_BUFFERED_MESSAGES,
         ..Config::default()
     }
 }
@@ -307,7 +307,7 @@ impl Handler for Verifier {
         _: &mut russh::client::Session,
     ) -> Result<(), Stop> {
         let text = printable(banner.as_bytes());
-        self.seen.note(|it| it.banner = text.chars().take(BANNER).collect());
+        self.seen.note(|it| it.banner = text.chars().take(MAX_BANNER_CHARS).collect());
         Ok(())
     }
 
@@ -317,7 +317,7 @@ impl Handler for Verifier {
                 End::Message(printable(reported.message.as_bytes()))
             }
             DisconnectReason::Error(Stop::Ssh(russh::Error::NoAuthMethod)) => {
-                End::Message("it offers no way to log in".to_owned())
+                End::Message("the host offers no authentication method".to_owned())
             }
             DisconnectReason::Error(Stop::Ssh(error)) => End::Broken(error.to_string()),
             DisconnectReason::Error(Stop::HostKey(host_key_error)) => {
@@ -352,7 +352,7 @@ impl Seen {
     pub(super) fn cause(&self) -> String {
         match self.end() {
             Some(End::Message(cause) | End::Broken(cause)) => cause,
-            None => "the connection to the host is gone".to_owned(),
+            None => "the connection to the host was closed".to_owned(),
         }
     }
 }
@@ -395,7 +395,7 @@ mod tests {
         let trust = hop.trust().unwrap();
         let refused = hop.log_in(Box::new(stream), connection_guard, trust, &credentials).await;
         let text = refused.err().unwrap().to_string();
-        assert!(text.contains("for now: Not allowed at this time. After"), "{text}");
+        assert!(text.contains("from this machine: Not allowed at this time. After"), "{text}");
         assert!(text.contains("PerSourcePenalties"), "{text}");
     }
 }

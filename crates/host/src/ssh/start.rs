@@ -14,7 +14,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use tokio::time::timeout;
 
 use super::error::SshError;
-use super::script::{self, Rise, Word};
+use super::script::{self, Elevation, Word};
 use super::session::Session;
 use super::stdio::{ShellOutput, Stdio, Tail};
 use crate::hello::{Lines, Nonce};
@@ -22,14 +22,14 @@ use crate::{Binaries, InstallDirectory};
 
 /// Timeout from the start of the login shell to the script's first message. sudo alone can take 20 s on a host that cannot resolve its
 /// own name.
-const FIRST_WORD: Duration = Duration::from_secs(30);
+const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time of silence after which sudo is assumed to wait for the password, with an unrecognised prompt or with none.
 const SILENCE: Duration = Duration::from_secs(3);
 /// Timeout from the script's first message to the agent's first line. Enough to upload a few megabytes over a slow link and sync them to
 /// disk.
 const UPLOAD_LIMIT: Duration = Duration::from_mins(5);
 /// Time to wait for the error output of a script that has failed.
-const LAST_WORDS: Duration = Duration::from_secs(3);
+const ERROR_OUTPUT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The upload that runs while events are being read.
 type Sending = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -70,14 +70,14 @@ pub(super) async fn start(
 ) -> Result<Stdio, SshError> {
     let nonce = Nonce::new().ok_or(SshError::NoRandomness)?;
     let password = password.filter(|_| user != "root");
-    let rise = match password {
-        _ if user == "root" => Rise::Root,
-        None => Rise::Sudo,
-        Some(_) => Rise::SudoAsks,
+    let elevation = match password {
+        _ if user == "root" => Elevation::Root,
+        None => Elevation::Sudo,
+        Some(_) => Elevation::SudoAsks,
     };
-    let command = script::command(rise, &nonce, agents, directory);
+    let command = script::command(elevation, &nonce, agents, directory);
     let mut talk = Talk::begin(&session, &nonce, &command).await?;
-    let begun = timeout(FIRST_WORD, talk.until_here(&session, password, &nonce)).await;
+    let begun = timeout(FIRST_OUTPUT_TIMEOUT, talk.until_here(&session, password, &nonce)).await;
     match begun {
         Ok(begun) => begun?,
         Err(_) => return Err(talk.mute()),
@@ -93,11 +93,13 @@ pub(super) async fn start(
 
 impl Talk {
     async fn begin(session: &Session, nonce: &Nonce, command: &str) -> Result<Self, SshError> {
-        let opened = timeout(FIRST_WORD, session.handle.channel_open_session()).await;
+        let opened = timeout(FIRST_OUTPUT_TIMEOUT, session.handle.channel_open_session()).await;
         let channel = match opened {
             Ok(Err(russh::Error::ChannelOpenFailure(_))) => return Err(SshError::NoExec),
             Ok(opened) => opened?,
-            Err(_) => return Err(SshError::Mute { limit: FIRST_WORD, text: String::new() }),
+            Err(_) => {
+                return Err(SshError::Mute { limit: FIRST_OUTPUT_TIMEOUT, text: String::new() });
+            }
         };
         channel.exec(true, command).await?;
         let (read, write) = channel.split();
@@ -179,7 +181,7 @@ impl Talk {
                 }
                 Event::Word(Word::Machine(machine)) => return Err(SshError::Machine { machine }),
                 Event::Word(Word::Failed(what)) => {
-                    let _ = timeout(LAST_WORDS, self.listen_on()).await;
+                    let _ = timeout(ERROR_OUTPUT_TIMEOUT, self.listen_on()).await;
                     return Err(SshError::Install { what, text: self.text() });
                 }
                 Event::Word(Word::Login | Word::Here) | Event::Asked | Event::Refused => (),
@@ -239,7 +241,7 @@ impl Talk {
 
     /// Returns the error for a shell or a sudo that did not respond in time.
     fn mute(&self) -> SshError {
-        let (limit, text) = (FIRST_WORD, self.text());
+        let (limit, text) = (FIRST_OUTPUT_TIMEOUT, self.text());
         if self.is_in { SshError::SudoMute { limit, text } } else { SshError::Mute { limit, text } }
     }
 }

@@ -15,7 +15,7 @@ use super::error::{Status, printable, printed};
 use super::session::Session;
 
 /// Maximum number of bytes that are kept from the end of stderr.
-const MOST_OUTPUT: usize = 16 << 10;
+const MAX_OUTPUT: usize = 16 << 10;
 /// The type code of extended data that carries stderr (RFC 4254, section 5.2).
 const STDERR: u32 = 1;
 
@@ -26,7 +26,7 @@ pub(super) struct ShellOutput {
     status: Status,
 }
 
-/// The last `MOST_OUTPUT` bytes of an output.
+/// The last `MAX_OUTPUT` bytes of an output.
 #[derive(Debug, Default)]
 pub(super) struct Tail(Vec<u8>);
 
@@ -80,7 +80,7 @@ impl ShellOutput {
 impl Tail {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
-        let surplus = self.0.len().saturating_sub(MOST_OUTPUT);
+        let surplus = self.0.len().saturating_sub(MAX_OUTPUT);
         self.0.drain(..surplus);
     }
 
@@ -180,7 +180,7 @@ impl fmt::Display for Finished {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
             Some(cause) => write!(f, "the SSH session was lost: {cause}")?,
-            None => write!(f, "the agent ended{}", self.status)?,
+            None => write!(f, "the agent exited{}", self.status)?,
         }
         f.write_str(&printed(&self.stderr))
     }
@@ -198,12 +198,12 @@ mod tests {
     fn keeps_end_of_stderr() {
         let mut printed = ShellOutput::default();
         printed.note(&ChannelMsg::ExtendedData {
-            data: vec![b'x'; 2 * MOST_OUTPUT].into(),
+            data: vec![b'x'; 2 * MAX_OUTPUT].into(),
             ext: STDERR,
         });
         printed.note(&stderr(b"the end\n"));
         printed.note(&ChannelMsg::ExtendedData { data: Bytes::from_static(b"other"), ext: 2 });
-        assert_eq!(printed.stderr().text().len(), MOST_OUTPUT);
+        assert_eq!(printed.stderr().text().len(), MAX_OUTPUT);
         assert!(printed.stderr().text().ends_with("the end\n"));
         assert_eq!(printed.status(), Status::Unreported);
         printed.note(&ChannelMsg::ExitStatus { exit_status: 3 });
@@ -221,10 +221,10 @@ mod tests {
             Status::Exit(1),
             None,
             "no heartbeat\n",
-            "the agent ended with status 1: no heartbeat",
+            "the agent exited with status 1: no heartbeat",
         );
-        check(Status::Signal("KILL".to_owned()), None, "", "the agent ended by signal KILL");
-        check(Status::Unreported, None, "", "the agent ended");
+        check(Status::Signal("KILL".to_owned()), None, "", "the agent exited by signal KILL");
+        check(Status::Unreported, None, "", "the agent exited");
         check(
             Status::Unreported,
             Some("Keepalive timeout"),

@@ -92,7 +92,7 @@ pub(super) struct ConnectionGuard {
 }
 
 /// Maximum number of the peer's first bytes that are kept for error messages.
-const GREETING: usize = 200;
+const MAX_GREETING_BYTES: usize = 200;
 
 impl ConnectionGuard {
     /// Returns the first bytes that the peer sent. sshd explains there why it disconnects, but the SSH library discards anything that is
@@ -119,7 +119,7 @@ impl<S, B> GuardedStream<S, B> {
 }
 
 fn let_go() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the session was given up")
+    io::Error::new(io::ErrorKind::BrokenPipe, "the SSH session was abandoned")
 }
 
 impl<S: AsyncRead + Unpin, B: Unpin> AsyncRead for GuardedStream<S, B> {
@@ -134,7 +134,7 @@ impl<S: AsyncRead + Unpin, B: Unpin> AsyncRead for GuardedStream<S, B> {
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
         let new = &buffer.filled()[before..];
-        self.greeting.get_or_init(|| new[..new.len().min(GREETING)].to_vec());
+        self.greeting.get_or_init(|| new[..new.len().min(MAX_GREETING_BYTES)].to_vec());
         Poll::Ready(read)
     }
 }

@@ -6,13 +6,13 @@ use super::digest::{Digest, DigestError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChecksumError {
     /// A line is not a checksum. The text may be a captive portal's page or a mirror's error message.
-    #[error("this is not a checksum file: {0:?} is neither a digest nor a line with one")]
+    #[error("the checksum file is invalid: the line {0:?} contains no SHA-256 digest")]
     Unreadable(String),
     /// The file name is not listed. The checksums may belong to another release.
-    #[error("the file of checksums has none for {0}")]
+    #[error("the checksum file has no entry for {0}")]
     Absent(String),
     /// The file name is listed with two different digests.
-    #[error("the file of checksums has two that differ for {0}")]
+    #[error("the checksum file has two different digests for {0}")]
     Twice(String),
 }
 

@@ -59,7 +59,9 @@ pub struct Version(String);
 
 /// Error from parsing a version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid version: three numbers with dots, and perhaps `-` and a pre-release")]
+#[error(
+    "{0:?} is not a valid version: expected three numbers separated by dots, optionally followed by `-` and a pre-release"
+)]
 pub struct VersionError(String);
 
 impl Version {
@@ -74,12 +76,13 @@ impl FromStr for Version {
 
     fn from_str(text: &str) -> Result<Self, VersionError> {
         let (core, pre) = text.split_once('-').map_or((text, None), |(a, b)| (a, Some(b)));
-        let is_number = |it: &str| {
-            (1..=9).contains(&it.len())
-                && it.bytes().all(|it| it.is_ascii_digit())
-                && (it == "0" || !it.starts_with('0'))
+        let is_number = |part: &str| {
+            (1..=9).contains(&part.len())
+                && part.bytes().all(|it| it.is_ascii_digit())
+                && (part == "0" || !part.starts_with('0'))
         };
-        let is_word = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_alphanumeric());
+        let is_word =
+            |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_alphanumeric());
         let is_version = core.split('.').count() == 3
             && core.split('.').all(is_number)
             && pre.is_none_or(|it| it.len() <= 40 && it.split(['.', '-']).all(is_word));

@@ -14,34 +14,36 @@ pub struct Template(Cow<'static, str>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     /// The scheme is not HTTP or HTTPS: for example a local path, `ftp://`, or an empty text.
-    #[error("the URL begins neither with https:// nor with http://")]
+    #[error("the URL must begin with https:// or http://")]
     Scheme,
     /// The server is missing, invalid or contains a placeholder.
-    #[error("the URL names no server")]
+    #[error("the URL has no valid host")]
     Server,
     /// The URL contains credentials, which would be sent to every host and appear in logs.
     #[error(
-        "the URL holds a user or a password; give them to a proxy, or protect the mirror otherwise"
+        "the URL must not contain a user name or a password; give them to a proxy, or protect the mirror in another way"
     )]
     Credentials,
     /// The URL contains a forbidden character, such as a space, a line break, a quote or a non-ASCII letter.
-    #[error("{0:?} has no place in a URL")]
+    #[error("the character {0:?} is not allowed in a URL")]
     Sign(char),
     /// A `{` or `}` is unmatched.
-    #[error("a brace of the URL stands alone")]
+    #[error("the URL has an unmatched brace")]
     Brace,
     /// A placeholder is unknown.
-    #[error("nothing is known for {{{0}}}: there are {{version}}, {{os}}, {{arch}} and {{name}}")]
+    #[error(
+        "unknown placeholder {{{0}}}: the placeholders are {{version}}, {{os}}, {{arch}} and {{name}}"
+    )]
     Placeholder(String),
     /// The URL ends in a directory, or in a name that is not allowed for a file on a host.
-    #[error("the last part of the URL is not a valid file name: letters, digits, `.`, `_` and `-`")]
+    #[error("the URL must end in a file name of letters, digits, `.`, `_` and `-`")]
     File,
     /// The URL is longer than servers accept.
-    #[error("the URL has more than {MOST_BYTES} characters")]
+    #[error("the URL has more than {MAX_BYTES} characters")]
     Length,
 }
 
-const MOST_BYTES: usize = 2000;
+const MAX_BYTES: usize = 2000;
 const PLACEHOLDERS: [&str; 4] = ["version", "os", "arch", "name"];
 
 impl Template {
@@ -64,7 +66,7 @@ impl FromStr for Template {
     type Err = TemplateError;
 
     fn from_str(text: &str) -> Result<Self, TemplateError> {
-        if MOST_BYTES < text.len() {
+        if MAX_BYTES < text.len() {
             return Err(TemplateError::Length);
         }
         let is_fine = |it: char| it.is_ascii_graphic() && !"\"<>\\^`|#".contains(it);

@@ -20,31 +20,31 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse(observed) {
         return Next::Refuse(refusal);
     }
-    let those = |is_so: fn(&Facts) -> bool| -> Option<Vec<Name>> {
-        let those = seen(&observed.hosts).filter(|it| is_so(it.1)).map(|it| it.0.clone());
-        Some(those.collect::<Vec<_>>()).filter(|it| !it.is_empty())
+    let hosts_where = |matches: fn(&Facts) -> bool| -> Option<Vec<Name>> {
+        let names = seen(&observed.hosts).filter(|it| matches(it.1)).map(|it| it.0.clone());
+        Some(names.collect::<Vec<_>>()).filter(|it| !it.is_empty())
     };
-    if let Some(hosts) = those(|it| it.owner == Owner::Unowned) {
+    if let Some(hosts) = hosts_where(|it| it.owner == Owner::Unowned) {
         return Next::Act(Step::TakeOwnership(hosts));
     }
-    if let Some(hosts) = those(|it| !it.is_written) {
+    if let Some(hosts) = hosts_where(|it| !it.is_written) {
         return Next::Act(Step::Write(hosts));
     }
     if observed.needs_snapshot {
         return take(observed);
     }
-    if let Some(hosts) = those(|it| !it.runs && it.agent == Agent::Current) {
+    if let Some(hosts) = hosts_where(|it| !it.runs && it.agent == Agent::Current) {
         return Next::Act(Step::Start(hosts));
     }
     let outdated = seen(&observed.hosts).find(|it| it.1.agent == Agent::Outdated);
     if let Some((host, _)) = outdated {
         return Next::Act(Step::UpdateAgent(host.clone()));
     }
-    let retires: Vec<_> = ours(&observed.former).cloned().collect();
-    if !retires.is_empty() {
-        return Next::Act(Step::Decommission(retires));
+    let former_hosts: Vec<_> = ours(&observed.former).cloned().collect();
+    if !former_hosts.is_empty() {
+        return Next::Act(Step::Decommission(former_hosts));
     }
-    match those(|it| it.owner != Owner::Ours { is_current: true }) {
+    match hosts_where(|it| it.owner != Owner::Ours { is_current: true }) {
         Some(hosts) => Next::Act(Step::Record(hosts)),
         None => Next::Done,
     }
@@ -216,18 +216,20 @@ mod tests {
         let mut new = observed(&[("a", unowned("1")), ("b", unowned("2"))]);
         (new.is_known, new.needs_snapshot) = (false, true);
         let all = [
-            "take ownership of a, b",
-            "write the schedule of backups on a, b",
+            "write the backup's ownership record on a, b",
+            "write the backup settings and unit on a, b",
             "take a snapshot on a",
-            "start backups on a, b",
-            "record on a, b what was applied",
+            "start the backup service on a, b with the current settings",
+            "record the applied configuration on a, b",
         ];
         assert_eq!(steps_until_done(new.clone(), next), all);
 
         new.hosts.insert(name("c"), None);
         assert_eq!(
             steps_until_done(new.clone(), next),
-            ["c must answer before the backup is made: nothing is begun without them"]
+            [
+                "the backup cannot be created while these hosts are unreachable: c. Make them reachable, and apply again"
+            ]
         );
         // An existing backup continues without the unreachable host.
         let mut old = observed(&[("a", Some(facts("1", OURS))), ("c", None)]);
@@ -236,13 +238,17 @@ mod tests {
         old.former.insert(name("d"), None);
         assert_eq!(
             steps_until_done(old.clone(), next),
-            ["stop backups on b, whose snapshots stay"]
+            [
+                "remove the backup service from b and keep the snapshots: no longer in `cluster.hosts`"
+            ]
         );
         old.hosts.remove(&name("c"));
         old.former.remove(&name("d"));
         assert_eq!(
             steps_until_done(old, |it| leave(&spec(OnDestroy::Purge, ""), it)),
-            ["stop backups on a, b, and delete the snapshots"]
+            [
+                "remove the backup service from a, b and delete the snapshots: the backup is being destroyed"
+            ]
         );
     }
 
@@ -250,7 +256,7 @@ mod tests {
     fn updates_one_agent_at_a_time() {
         let outdated = |it: &str| Some(Facts { agent: Agent::Outdated, ..facts(it, OURS) });
         let update = |host: &str| {
-            format!("update the backup agent on {host}, which is of another provider version")
+            format!("update and restart the backup agent on {host}: provider version changed")
         };
         let mut found =
             observed(&[("a", outdated("1")), ("b", Some(facts("2", OURS))), ("c", outdated("3"))]);
@@ -261,14 +267,14 @@ mod tests {
         found.hosts.insert(name("a"), Some(updated));
         assert_eq!(
             steps_until_done(found.clone(), next),
-            ["start backups on a".to_owned(), update("c")]
+            ["start the backup service on a with the current settings".to_owned(), update("c")]
         );
 
         // Only the new agent reads the new settings, so each service restarts once.
         for facts in found.hosts.values_mut().flatten() {
             (facts.is_written, facts.runs, facts.agent) = (false, true, Agent::Outdated);
         }
-        let all = ["write the schedule of backups on a, b, c".to_owned()];
+        let all = ["write the backup settings and unit on a, b, c".to_owned()];
         let all = all.into_iter().chain(["a", "b", "c"].map(update)).collect::<Vec<_>>();
         assert_eq!(steps_until_done(found, next), all);
     }
@@ -285,9 +291,19 @@ mod tests {
             steps_until_done(found.clone(), |it| leave(&spec(OnDestroy::Keep, lost_hosts), it))
         };
         let [printed] = &reported("b")[..] else { panic!("something was done") };
-        assert!(printed.starts_with("c, d cannot be reached"), "{printed}");
+        assert!(
+            printed.starts_with(
+                "these hosts are unreachable, and would continue taking snapshots: c, d."
+            ),
+            "{printed}"
+        );
         assert!(printed.contains("set `lost_hosts = [\"b\", \"c\", \"d\"]`, apply"), "{printed}");
-        assert_eq!(reported("b c d"), ["stop backups on a, and keep the snapshots"]);
+        assert_eq!(
+            reported("b c d"),
+            [
+                "remove the backup service from a and keep the snapshots: the backup is being destroyed"
+            ]
+        );
     }
 
     #[test]
@@ -307,17 +323,17 @@ mod tests {
         );
         check(
             |it| it.owner = Owner::Newer(9),
-            "the record on a has format 9: use the provider that wrote it, or a later one",
+            "the backup's record on a has format 9, which this provider version cannot read. Use the provider version that wrote it, or a newer one",
         );
         check(
             |it| it.foreign = Some("/etc/x".to_owned()),
-            "/etc/x on a is not of this provider: move it away",
+            "/etc/x already exists on a, and was not written by this provider. Move the file away",
         );
         check(|it| it.machine.0 = "2".to_owned(), "a and b are the same machine");
         let mut down = observed(&[("a", Some(facts("1", OURS)))]);
         down.needs_snapshot = true;
         down.hosts.values_mut().flatten().for_each(|it| it.has_member = false);
-        let printed = "a snapshot cannot be taken: etcd runs on none of the hosts that answer";
+        let printed = "a snapshot cannot be taken: etcd is not running on any reachable host";
         assert_eq!(steps_until_done(down, next), [printed]);
     }
 
@@ -332,7 +348,7 @@ mod tests {
         found.needs_snapshot = true;
         assert_eq!(steps_until_done(found.clone(), next), ["take a snapshot on b"]);
         found.hosts.insert(name("b"), unmounted("2"));
-        let refused = "a snapshot cannot be taken on a: /srv/etcd is on /dev/vdb, which is not mounted at /srv/etcd. Mount it there, or choose another `directory`";
+        let refused = "a snapshot cannot be taken on a: /srv/etcd is on /dev/vdb, which is not mounted at /srv/etcd. Mount the disk, or choose another `directory`";
         assert_eq!(steps_until_done(found, next), [refused]);
     }
 
@@ -365,7 +381,7 @@ mod tests {
                     _ => return Ok(()),
                 }
             }
-            prop_assert!(false, "it does not end");
+            prop_assert!(false, "the planner does not finish");
         }
     }
 }

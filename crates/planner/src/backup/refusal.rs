@@ -11,7 +11,7 @@ use crate::name::{List, Name};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// These hosts did not answer during creation. Without a state, such a host may not exist at all.
-    #[error("{} must answer before the backup is made: nothing is begun without them", List(.0))]
+    #[error("the backup cannot be created while these hosts are unreachable: {}. Make them reachable, and apply again", List(.0))]
     StateUnknown(Vec<Name>),
     /// Another resource of the same kind and name owns the host.
     #[error("{name} belongs to {owner}")]
@@ -23,7 +23,7 @@ pub enum Refusal {
     },
     /// A newer provider version wrote the host record.
     #[error(
-        "the record on {name} has format {format}: use the provider that wrote it, or a later one"
+        "the backup's record on {name} has format {format}, which this provider version cannot read. Use the provider version that wrote it, or a newer one"
     )]
     Newer {
         /// The host.
@@ -32,7 +32,9 @@ pub enum Refusal {
         format: u32,
     },
     /// A file that the provider did not write is in the place of one of the backup's files.
-    #[error("{path} on {name} is not of this provider: move it away")]
+    #[error(
+        "{path} already exists on {name}, and was not written by this provider. Move the file away"
+    )]
     ForeignFile {
         /// The host.
         name: Name,
@@ -48,11 +50,11 @@ pub enum Refusal {
         other: Name,
     },
     /// No reachable host has a running member to take a snapshot from.
-    #[error("a snapshot cannot be taken: etcd runs on none of the hosts that answer")]
+    #[error("a snapshot cannot be taken: etcd is not running on any reachable host")]
     NoMember,
     /// The snapshot disk is missing on every host that has a running member.
     #[error(
-        "a snapshot cannot be taken on {name}: {disk}. Mount it there, or choose another `directory`"
+        "a snapshot cannot be taken on {name}: {disk}. Mount the disk, or choose another `directory`"
     )]
     DiskMissing {
         /// The host.
@@ -62,7 +64,7 @@ pub enum Refusal {
     },
     /// A destroy cannot clean up these hosts, because they are unreachable.
     #[error(
-        "{} cannot be reached, and would continue taking snapshots. Make it reachable, or, if its machine is gone permanently, set {}, apply, and destroy again",
+        "these hosts are unreachable, and would continue taking snapshots: {}. Make them reachable. If their machines are gone permanently, set {}, apply, and destroy again",
         List(hosts),
         LostHosts(lost_hosts)
     )]
@@ -72,6 +74,24 @@ pub enum Refusal {
         /// The value of `lost_hosts` that would let the destroy continue.
         lost_hosts: BTreeSet<Name>,
     },
+}
+
+impl Refusal {
+    /// Returns the title of the error, which names the problem.
+    pub fn title(&self) -> &'static str {
+        match self {
+            Self::StateUnknown(_) => "Unreachable hosts block the creation of the backup",
+            Self::Foreign { .. } => "A host already has a backup with this name",
+            Self::Newer { .. } => "A newer provider version manages the backup",
+            Self::ForeignFile { .. } => "The backup would overwrite an existing file",
+            Self::SameMachine { .. } => "Two hosts of the backup are the same machine",
+            Self::NoMember => "No etcd member is available for a snapshot",
+            Self::DiskMissing { .. } => "The snapshot disk is not mounted",
+            Self::UnreachableAtDestroy { .. } => {
+                "Unreachable hosts block the destroy of the backup"
+            }
+        }
+    }
 }
 
 /// The attribute `lost_hosts`, displayed in configuration syntax: `lost_hosts = ["a", "b"]`.

@@ -32,7 +32,7 @@ pub enum Step {
 }
 
 impl Step {
-    fn named(&self) -> &[Name] {
+    fn host_names(&self) -> &[Name] {
         match self {
             Self::TakeOwnership(hosts)
             | Self::Write(hosts)
@@ -58,28 +58,43 @@ impl crate::Step for Step {
     }
 
     fn hosts(&self) -> Vec<&str> {
-        self.named().iter().map(Name::as_str).collect()
+        self.host_names().iter().map(Name::as_str).collect()
+    }
+
+    fn is_bookkeeping(&self) -> bool {
+        matches!(self, Self::TakeOwnership(_) | Self::Record(_))
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hosts = List(self.named());
+        let hosts = List(self.host_names());
         match self {
-            Self::TakeOwnership(_) => write!(f, "take ownership of {hosts}"),
-            Self::Write(_) => write!(f, "write the schedule of backups on {hosts}"),
+            Self::TakeOwnership(_) => write!(f, "write the backup's ownership record on {hosts}"),
+            Self::Write(_) => write!(f, "write the backup settings and unit on {hosts}"),
             Self::Take(host) => write!(f, "take a snapshot on {host}"),
             Self::UpdateAgent(host) => {
-                write!(f, "update the backup agent on {host}, which is of another provider version")
+                write!(f, "update and restart the backup agent on {host}: provider version changed")
             }
-            Self::Start(_) => write!(f, "start backups on {hosts}"),
-            Self::Decommission(_) => write!(f, "stop backups on {hosts}, whose snapshots stay"),
-            Self::Record(_) => write!(f, "record on {hosts} what was applied"),
+            Self::Start(_) => {
+                write!(f, "start the backup service on {hosts} with the current settings")
+            }
+            Self::Decommission(_) => write!(
+                f,
+                "remove the backup service from {hosts} and keep the snapshots: no longer in `cluster.hosts`"
+            ),
+            Self::Record(_) => write!(f, "record the applied configuration on {hosts}"),
             Self::Destroy { purges: false, .. } => {
-                write!(f, "stop backups on {hosts}, and keep the snapshots")
+                write!(
+                    f,
+                    "remove the backup service from {hosts} and keep the snapshots: the backup is being destroyed"
+                )
             }
             Self::Destroy { purges: true, .. } => {
-                write!(f, "stop backups on {hosts}, and delete the snapshots")
+                write!(
+                    f,
+                    "remove the backup service from {hosts} and delete the snapshots: the backup is being destroyed"
+                )
             }
         }
     }

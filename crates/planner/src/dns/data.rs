@@ -22,8 +22,8 @@ pub enum Type {
 
 /// Error for a record type that is unknown or unsupported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is none of A, AAAA, CNAME and TXT")]
-pub struct NoType;
+#[error("the supported types are A, AAAA, CNAME and TXT")]
+pub struct UnsupportedType;
 
 /// The data of one record, without its name. Different spellings of the same value compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +48,7 @@ pub enum DataError {
     #[error("{0:?} is not an IPv6 address")]
     Aaaa(String, #[source] AddrParseError),
     /// The text is not a DNS name.
-    #[error("{0:?} is not a valid name")]
+    #[error("{0:?} is not a valid DNS name")]
     Cname(String, #[source] NameError),
 }
 
@@ -89,24 +89,24 @@ impl fmt::Display for Data {
     }
 }
 
-/// Formats the set as `10.0.0.1, 10.0.0.2 for 30 s`.
+/// Formats the set as `10.0.0.1, 10.0.0.2 (TTL 30 s)`.
 impl fmt::Display for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data: Vec<_> = self.data.iter().map(ToString::to_string).collect();
-        write!(f, "{} for {} s", data.join(", "), self.ttl)
+        write!(f, "{} (TTL {} s)", data.join(", "), self.ttl)
     }
 }
 
 impl FromStr for Type {
-    type Err = NoType;
+    type Err = UnsupportedType;
 
-    fn from_str(text: &str) -> Result<Self, NoType> {
+    fn from_str(text: &str) -> Result<Self, UnsupportedType> {
         match text.to_ascii_uppercase().as_str() {
             "A" => Ok(Self::A),
             "AAAA" => Ok(Self::Aaaa),
             "CNAME" => Ok(Self::Cname),
             "TXT" => Ok(Self::Txt),
-            _ => Err(NoType),
+            _ => Err(UnsupportedType),
         }
     }
 }
@@ -150,8 +150,8 @@ mod tests {
         check(Type::A, "10.0.0.1 ", "\"10.0.0.1 \" is not an IPv4 address");
         check(Type::Aaaa, "10.0.0.1", "\"10.0.0.1\" is not an IPv6 address");
         check(Type::Aaaa, "fe80::1%eth0", "\"fe80::1%eth0\" is not an IPv6 address");
-        check(Type::Cname, "a b", "\"a b\" is not a valid name");
-        check(Type::Cname, ".", "\".\" is not a valid name");
+        check(Type::Cname, "a b", "\"a b\" is not a valid DNS name");
+        check(Type::Cname, ".", "\".\" is not a valid DNS name");
         assert!(Data::parse(Type::Txt, "").is_ok());
     }
 
@@ -161,6 +161,6 @@ mod tests {
             assert_eq!(text.parse::<Type>().unwrap().to_string(), text);
             assert_eq!(text.to_lowercase().parse::<Type>().unwrap().to_string(), text);
         }
-        assert_eq!("MX".parse::<Type>(), Err(NoType));
+        assert_eq!("MX".parse::<Type>(), Err(UnsupportedType));
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::data::NoType;
+use super::data::UnsupportedType;
 use super::{Name, NameError, Type};
 
 /// The zone, name and type that identify a record set. Its text form, `zone/name/type` in lower case, is the ID of the resource.
@@ -21,17 +21,17 @@ pub struct Key {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The zone is invalid.
-    #[error("the zone is not a valid name")]
+    #[error("the zone is not a valid DNS name")]
     Zone(#[source] NameError),
     /// The name is invalid, or too long together with the zone.
-    #[error("the name is not one that a zone can hold")]
+    #[error("the record name is not a valid DNS name")]
     Name(#[source] NameError),
     /// The record type is not supported.
-    #[error("the type is not known")]
-    Type(#[source] NoType),
+    #[error("the record type is not supported")]
+    Type(#[source] UnsupportedType),
     /// A CNAME at the zone apex. A CNAME cannot coexist with other records, and the apex always has some (RFC 1034, section 3.6.2).
     #[error(
-        "a zone itself cannot be a CNAME: SOA and NS records stand at its name, and a CNAME stands alone"
+        "the zone apex cannot be a CNAME: it has SOA and NS records, and a CNAME cannot coexist with other records"
     )]
     AliasOfZone,
     /// The ID does not have three parts.
@@ -102,9 +102,9 @@ mod tests {
         };
         check("api.example.test", "`<zone>/<name>/<type>`");
         check("example.test/api/A/x", "`<zone>/<name>/<type>`");
-        check("/api/A", "the zone is not a valid name");
-        check("example.test//A", "the name is not one");
-        check("example.test/api/MX", "the type is not known");
+        check("/api/A", "the zone is not a valid DNS name");
+        check("example.test//A", "the record name is not a valid DNS name");
+        check("example.test/api/MX", "the record type is not supported");
         check("example.test/@/cname", "cannot be a CNAME");
     }
 }

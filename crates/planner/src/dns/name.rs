@@ -14,23 +14,23 @@ pub enum NameError {
     #[error("a label is empty")]
     Empty,
     /// A label is not ASCII. Internationalised names must be written in Punycode.
-    #[error("{0:?} has letters beyond ASCII: write it in its ASCII form, which begins with `xn--`")]
-    Foreign(String),
+    #[error("{0:?} contains non-ASCII characters: write it in Punycode, which begins with `xn--`")]
+    NonAscii(String),
     /// A label has a character that is not allowed in host and service names.
-    #[error("{0:?} has signs other than letters, digits, `-` and `_`")]
-    Sign(String),
+    #[error("{0:?} contains characters other than letters, digits, `-` and `_`")]
+    InvalidCharacter(String),
     /// A label exceeds 63 characters (RFC 1035, section 2.3.4).
     #[error("{0:?} is longer than 63 characters")]
     LongLabel(String),
     /// The name exceeds 253 characters, which take 255 bytes on the wire (RFC 1035, section 2.3.4).
-    #[error("it has {0} characters, and a name at most 253")]
+    #[error("the name has {0} characters, but the maximum is 253")]
     Long(usize),
 }
 
 /// Maximum length of a name, in characters.
-const MOST: usize = 253;
+const MAX_NAME_LENGTH: usize = 253;
 /// Maximum length of a label, in characters.
-const MOST_OF_LABEL: usize = 63;
+const MAX_LABEL_LENGTH: usize = 63;
 
 impl Name {
     /// Returns the fully qualified name for `relative` in `zone`. `@` means the zone apex.
@@ -70,7 +70,7 @@ impl FromStr for Name {
     fn from_str(text: &str) -> Result<Self, NameError> {
         let text = text.strip_suffix('.').unwrap_or(text);
         text.split('.').enumerate().try_for_each(|(at, label)| check(label, at == 0))?;
-        if MOST < text.len() {
+        if MAX_NAME_LENGTH < text.len() {
             return Err(NameError::Long(text.len()));
         }
         Ok(Self(text.to_ascii_lowercase()))
@@ -83,9 +83,9 @@ fn check(label: &str, is_first: bool) -> Result<(), NameError> {
         "" => Err(NameError::Empty),
         // A wildcard is a whole label, the leftmost one (RFC 4592, section 2.1.1).
         "*" if is_first => Ok(()),
-        it if !it.is_ascii() => Err(NameError::Foreign(it.to_owned())),
-        it if !it.bytes().all(is_fine) => Err(NameError::Sign(it.to_owned())),
-        it if MOST_OF_LABEL < it.len() => Err(NameError::LongLabel(it.to_owned())),
+        it if !it.is_ascii() => Err(NameError::NonAscii(it.to_owned())),
+        it if !it.bytes().all(is_fine) => Err(NameError::InvalidCharacter(it.to_owned())),
+        it if MAX_LABEL_LENGTH < it.len() => Err(NameError::LongLabel(it.to_owned())),
         _ => Ok(()),
     }
 }
@@ -124,7 +124,7 @@ mod tests {
             check(text, "a label is empty");
         }
         for text in ["a b", "a/b", "a.*", "**", "@", "a.@", "a\\.b", "a\n", "\"", "10.0.0.1:53"] {
-            check(text, "has signs other than");
+            check(text, "contains characters other than");
         }
         check("bücher.example", "`xn--`");
         check(&"a".repeat(64), "longer than 63");
@@ -165,8 +165,8 @@ mod tests {
         #[test]
         fn survives_any_text(text in "\\PC{0,300}") {
             if let Ok(name) = text.parse::<Name>() {
-                prop_assert!(name.to_string().len() <= MOST);
-                prop_assert!(name.labels().all(|it| (1..=MOST_OF_LABEL).contains(&it.len())));
+                prop_assert!(name.to_string().len() <= MAX_NAME_LENGTH);
+                prop_assert!(name.labels().all(|it| (1..=MAX_LABEL_LENGTH).contains(&it.len())));
             }
         }
     }

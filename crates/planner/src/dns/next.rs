@@ -47,16 +47,16 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The set exists, and this resource never owned it.
-    #[error("it exists already, and holds {0}")]
+    #[error("the record set already exists with {0}")]
     Foreign(Records),
     /// This resource owned the set, but someone changed it outside Terraform.
-    #[error("it was changed outside Terraform meanwhile: it holds {0}")]
+    #[error("the record set was changed outside Terraform, and now contains {0}")]
     Changed(Records),
     /// The name is an alias, so it cannot have other records.
-    #[error("the name is an alias (CNAME) of {0}, and an alias stands alone")]
+    #[error("the name is an alias (CNAME) of {0}, and a CNAME cannot coexist with other records")]
     Alias(Name),
     /// An alias is desired, but the name has records of other types.
-    #[error("the name has records of other types, and an alias (CNAME) stands alone")]
+    #[error("the name has records of other types, and a CNAME cannot coexist with other records")]
     Occupied,
 }
 
@@ -148,9 +148,15 @@ mod tests {
     fn creates_only_missing_set() {
         check("1/30", "-", "-", false, "create");
         check("1/30", "-", "1/30", false, "done");
-        check("1/30", "-", "2/30", false, "refuse: it exists already, and holds 10.0.0.2 for 30 s");
-        check("1/30", "-", "1 2/30", false, "refuse: it exists already");
-        check("1/30", "-", "1/60", false, "refuse: it exists already");
+        check(
+            "1/30",
+            "-",
+            "2/30",
+            false,
+            "refuse: the record set already exists with 10.0.0.2 (TTL 30 s)",
+        );
+        check("1/30", "-", "1 2/30", false, "refuse: the record set already exists");
+        check("1/30", "-", "1/60", false, "refuse: the record set already exists");
         check("1/30", "-", "2/60", true, "replace");
     }
 
@@ -163,13 +169,19 @@ mod tests {
         check("1/30", "2/30", "-", false, "create");
         // The records are already as desired but the TTL is not, so the update is completed.
         check("1/60", "2/30", "1/30", false, "replace");
-        check("1/30", "2/30", "3/30", false, "refuse: it was changed outside Terraform meanwhile");
+        check(
+            "1/30",
+            "2/30",
+            "3/30",
+            false,
+            "refuse: the record set was changed outside Terraform",
+        );
         check(
             "1/30",
             "2/30",
             "1 2/30",
             false,
-            "refuse: it was changed outside Terraform meanwhile",
+            "refuse: the record set was changed outside Terraform",
         );
         check("1/30", "2/30", "3/30", true, "replace");
     }
@@ -179,8 +191,8 @@ mod tests {
         check("-", "1/30", "1/30", false, "remove");
         check("-", "1/30", "1/99", false, "remove");
         check("-", "1/30", "-", false, "done");
-        check("-", "1/30", "2/30", false, "refuse: it was changed outside Terraform meanwhile");
-        check("-", "1/30", "2/30", true, "refuse: it was changed outside Terraform meanwhile");
+        check("-", "1/30", "2/30", false, "refuse: the record set was changed outside Terraform");
+        check("-", "1/30", "2/30", true, "refuse: the record set was changed outside Terraform");
         check("-", "1/30", "alias", false, "done");
     }
 

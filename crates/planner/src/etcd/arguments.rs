@@ -19,21 +19,21 @@ pub struct Environment(BTreeMap<String, String>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArgumentError {
     /// The argument does not have the form `--flag=value`.
-    #[error("`{0}` is not written as --flag=value")]
+    #[error("`{0}` must have the form `--flag=value`")]
     Malformed(String),
     /// The provider sets this flag itself.
-    #[error("--{flag} belongs to the provider: use {instead}")]
+    #[error("--{flag} is managed by the provider: {instead}")]
     Owned {
         /// The flag without dashes.
         flag: String,
-        /// The attribute to use instead, or the reason why there is none.
+        /// The advice: the attribute to use instead, or the reason why there is none.
         instead: &'static str,
     },
     /// The flag puts the data at risk.
-    #[error("--{0} is never passed on: it risks the data")]
+    #[error("--{0} is not allowed because it puts the data at risk: remove it")]
     Unsafe(String),
     /// The flag is not on the allowlist for this minor version.
-    #[error("etcd 3.{minor} has no flag --{flag} that can be passed on")]
+    #[error("--{flag} is not a supported flag for etcd 3.{minor}: correct or remove it")]
     Unknown {
         /// The flag without dashes.
         flag: String,
@@ -41,10 +41,10 @@ pub enum ArgumentError {
         minor: u16,
     },
     /// A feature gate does not have the form `Name=true` or `Name=false`.
-    #[error("`{0}` is not written as Name=true or Name=false")]
+    #[error("`{0}` must have the form `Name=true` or `Name=false`")]
     MalformedGate(String),
     /// The argument disables a feature gate that detects corrupt data.
-    #[error("the feature gate {0} stays on: it finds data that is corrupt")]
+    #[error("the feature gate {0} cannot be disabled, because it detects corrupt data")]
     OwnedGate(String),
     /// The feature gate does not exist in this minor version.
     #[error("etcd 3.{minor} has no feature gate {gate}")]
@@ -55,52 +55,58 @@ pub enum ArgumentError {
         minor: u16,
     },
     /// The flag is given twice. The later value would silently override the earlier one.
-    #[error("--{0} is given twice")]
+    #[error("--{0} is given twice: remove one of them")]
     Twice(String),
     /// The variable begins with `ETCD_`. etcd reads flags from such variables, and does not start if a flag is set both ways.
-    #[error("{0} is a flag of etcd in disguise: use extra_args")]
+    #[error(
+        "etcd would read {0} as a flag, because its name begins with `ETCD_`: use `extra_args` instead"
+    )]
     Variable(String),
     /// The variable's name is invalid, or its value could end the line in the file that stores it.
-    #[error("`{0}` is not a valid variable name, or its value has a line end")]
+    #[error("`{0}` is not a valid variable name, or its value contains a line break")]
     MalformedVariable(String),
 }
 
+/// The flags that the provider manages, each with the advice for a user who sets it.
 const OWNED: &[(&str, &str)] = &[
-    ("name", "the key of the member"),
-    ("data-dir", "data_dir"),
-    ("wal-dir", "wal_dir"),
-    ("heartbeat-interval", "heartbeat_interval"),
-    ("election-timeout", "election_timeout"),
-    ("quota-backend-bytes", "quota_backend_bytes"),
-    ("auto-compaction-retention", "auto_compaction_retention"),
-    ("auto-compaction-mode", "auto_compaction_retention, which is a time"),
-    ("config-file", "the attributes"),
-    ("listen-peer-urls", "peer_port and the address of the member"),
-    ("listen-client-urls", "client_port and the address of the member"),
-    ("listen-client-http-urls", "client_port and the address of the member"),
-    ("listen-metrics-urls", "metrics_port"),
-    ("initial-advertise-peer-urls", "peer_port and the address of the member"),
-    ("advertise-client-urls", "client_port and the address of the member"),
-    ("initial-cluster", "members"),
-    ("initial-cluster-state", "members"),
-    ("initial-cluster-token", "name"),
-    ("strict-reconfig-check", "nothing: it stays on"),
-    ("experimental-initial-corrupt-check", "nothing: it stays on"),
-    ("experimental-compact-hash-check-enabled", "nothing: it stays on"),
-    ("cert-file", "certificates"),
-    ("key-file", "certificates"),
-    ("client-cert-file", "certificates"),
-    ("client-key-file", "certificates"),
-    ("client-cert-auth", "nothing: it stays on"),
-    ("trusted-ca-file", "certificates"),
-    ("peer-cert-file", "certificates"),
-    ("peer-key-file", "certificates"),
-    ("peer-client-cert-file", "certificates"),
-    ("peer-client-key-file", "certificates"),
-    ("peer-client-cert-auth", "nothing: it stays on"),
-    ("peer-trusted-ca-file", "certificates"),
-    ("peer-cert-allowed-cn", "nothing: it keeps clients from joining as members"),
-    ("peer-cert-allowed-hostname", "nothing: it keeps clients from joining as members"),
+    ("name", "use the member's key in `members`"),
+    ("data-dir", "use `data_dir`"),
+    ("wal-dir", "use `wal_dir`"),
+    ("heartbeat-interval", "use `heartbeat_interval`"),
+    ("election-timeout", "use `election_timeout`"),
+    ("quota-backend-bytes", "use `quota_backend_bytes`"),
+    ("auto-compaction-retention", "use `auto_compaction_retention`"),
+    ("auto-compaction-mode", "use `auto_compaction_retention`, which is always a duration"),
+    ("config-file", "use the attributes of the resource"),
+    ("listen-peer-urls", "use `peer_port` and the member's `address`"),
+    ("listen-client-urls", "use `client_port` and the member's `address`"),
+    ("listen-client-http-urls", "use `client_port` and the member's `address`"),
+    ("listen-metrics-urls", "use `metrics_port`"),
+    ("initial-advertise-peer-urls", "use `peer_port` and the member's `address`"),
+    ("advertise-client-urls", "use `client_port` and the member's `address`"),
+    ("initial-cluster", "use `members`"),
+    ("initial-cluster-state", "use `members`"),
+    ("initial-cluster-token", "use `name`"),
+    ("strict-reconfig-check", "it is always enabled, so remove it"),
+    ("experimental-initial-corrupt-check", "it is always enabled, so remove it"),
+    ("experimental-compact-hash-check-enabled", "it is always enabled, so remove it"),
+    ("cert-file", "use `certificates`"),
+    ("key-file", "use `certificates`"),
+    ("client-cert-file", "use `certificates`"),
+    ("client-key-file", "use `certificates`"),
+    ("client-cert-auth", "it is always enabled, so remove it"),
+    ("trusted-ca-file", "use `certificates`"),
+    ("peer-cert-file", "use `certificates`"),
+    ("peer-key-file", "use `certificates`"),
+    ("peer-client-cert-file", "use `certificates`"),
+    ("peer-client-key-file", "use `certificates`"),
+    ("peer-client-cert-auth", "it is always enabled, so remove it"),
+    ("peer-trusted-ca-file", "use `certificates`"),
+    ("peer-cert-allowed-cn", "remove it, because clients must not be able to join as members"),
+    (
+        "peer-cert-allowed-hostname",
+        "remove it, because clients must not be able to join as members",
+    ),
 ];
 
 const UNSAFE: &[&str] = &[
@@ -335,31 +341,31 @@ mod tests {
     #[test]
     fn accepts_or_explains_flag() {
         check("--snapshot-count=5000", 5, "");
-        check("--snapshot-count", 5, "`--snapshot-count` is not written as --flag=value");
-        check("-snapshot-count=1", 5, "`-snapshot-count=1` is not written as --flag=value");
-        check("--cors=a\nb", 5, "`--cors=a\\nb` is not written as --flag=value");
-        check("--data-dir=/x", 6, "--data-dir belongs to the provider: use data_dir");
+        check("--snapshot-count", 5, "`--snapshot-count` must have the form `--flag=value`");
+        check("-snapshot-count=1", 5, "`-snapshot-count=1` must have the form `--flag=value`");
+        check("--cors=a\nb", 5, "`--cors=a\\nb` must have the form `--flag=value`");
+        check("--data-dir=/x", 6, "--data-dir is managed by the provider: use `data_dir`");
         check(
             "--unsafe-no-fsync=true",
             6,
-            "--unsafe-no-fsync is never passed on: it risks the data",
+            "--unsafe-no-fsync is not allowed because it puts the data at risk: remove it",
         );
         check(
             "--force-new-cluster=true",
             6,
-            "--force-new-cluster is never passed on: it risks the data",
+            "--force-new-cluster is not allowed because it puts the data at risk: remove it",
         );
         check(
             "--corrupt-check-time=1h",
             5,
-            "etcd 3.5 has no flag --corrupt-check-time that can be passed on",
+            "--corrupt-check-time is not a supported flag for etcd 3.5: correct or remove it",
         );
         check("--corrupt-check-time=1h", 6, "");
         check("--experimental-corrupt-check-time=1h", 6, "");
         check(
             "--experimental-corrupt-check-time=1h",
             7,
-            "etcd 3.7 has no flag --experimental-corrupt-check-time that can be passed on",
+            "--experimental-corrupt-check-time is not a supported flag for etcd 3.7: correct or remove it",
         );
     }
 
@@ -371,11 +377,15 @@ mod tests {
         check("LeaseCheckpoint=true,CompactHashCheck=true", 6, "");
         check("FastLeaseKeepAlive=false", 7, "");
         check("FastLeaseKeepAlive=false", 6, "etcd 3.6 has no feature gate FastLeaseKeepAlive");
-        check("AllBeta=true", 5, "etcd 3.5 has no flag --feature-gates that can be passed on");
-        let owned = "the feature gate InitialCorruptCheck stays on: it finds data that is corrupt";
+        check(
+            "AllBeta=true",
+            5,
+            "--feature-gates is not a supported flag for etcd 3.5: correct or remove it",
+        );
+        let owned = "the feature gate InitialCorruptCheck cannot be disabled, because it detects corrupt data";
         check("AllAlpha=true,InitialCorruptCheck=false", 6, owned);
         for (gates, part) in [("", ""), ("A", "A"), ("AllBeta=true,", ""), ("A=on", "A=on")] {
-            check(gates, 6, &format!("`{part}` is not written as Name=true or Name=false"));
+            check(gates, 6, &format!("`{part}` must have the form `Name=true` or `Name=false`"));
         }
     }
 

@@ -45,7 +45,7 @@ pub(super) fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal
     if let Some((name, _)) = hosts.iter().find(|(_, it)| it.unit == Unit::Stuck) {
         return Next::Act(Step::Restart { host: (*name).clone() });
     }
-    Next::Wait("the first members to find each other".to_owned())
+    Next::Wait("the initial members to form a quorum".to_owned())
 }
 
 /// Returns a refusal if a host's memory does not exceed the quota. Callers omit running members that they do not change, because such

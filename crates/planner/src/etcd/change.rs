@@ -124,7 +124,7 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
         let from = view.helper(member.id).map_or(member_view.name, |(name, _)| name);
         return Next::Act(view.snapshot(from));
     }
-    if let Some(step) = cut_logs(view, all) {
+    if let Some(step) = force_raft_snapshot(view, all) {
         return Next::Act(step);
     }
     // A cluster of one or two loses its quorum during any restart. Require all members to be healthy, so that the pause is short.
@@ -155,12 +155,12 @@ fn roll(view: &View, candidate: &Candidate, all: &[Candidate]) -> Next<Step, Ref
 /// etcd 3.7 exits on the log entries that 3.5 members wrote when they joined: `applyEntryNormal` in `server/etcdserver/server.go` no
 /// longer handles v2 requests. A 3.6 member that took a snapshot after the last 3.5 member was gone starts from that snapshot and skips
 /// the earlier entries.
-fn cut_logs(view: &View, all: &[Candidate]) -> Option<Step> {
+fn force_raft_snapshot(view: &View, all: &[Candidate]) -> Option<Step> {
     let version = view.desired.version;
     let may_hold_them =
         all.iter().filter(|it| it.runs.minor < READS_NO_V2 && READS_NO_V2 <= it.to.minor);
     let hosts: Vec<_> = may_hold_them.map(|it| it.member_view.name.clone()).collect();
-    (!hosts.is_empty() && !view.observed.done.cut_logs)
+    (!hosts.is_empty() && !view.observed.done.forced_raft_snapshot)
         .then_some(Step::ForceRaftSnapshot { hosts, version })
 }
 

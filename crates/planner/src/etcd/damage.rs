@@ -68,12 +68,12 @@ pub enum Obstacle {
     NoQuorum,
     /// At least one of the other members has wrong data too.
     #[error(
-        "the other members disagree on the hash of their data, so none is known to be right: compare them with `etcdctl endpoint hashkv --cluster`, and restore a snapshot"
+        "the other members disagree on the hash of their data, so no copy is known to be correct: compare them with `etcdctl endpoint hashkv --cluster`, and restore a snapshot"
     )]
     HashesDiffer,
     /// The damaged data stays on the disk, next to the new copy.
     #[error(
-        "its disk has {} MiB free, and a new copy next to the damaged data needs {} MiB: free space, and apply again",
+        "its disk has {} MiB free, but a new copy next to the damaged data needs {} MiB: free up disk space, and apply again",
         .free >> 20, .needed >> 20
     )]
     NoRoom {

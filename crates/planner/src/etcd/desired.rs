@@ -85,18 +85,18 @@ pub struct Spec {
 pub struct Desired(Spec);
 
 /// The maximum number of members. More members make a cluster slower without making it safer.
-pub const MOST_MEMBERS: usize = 7;
+pub const MAX_MEMBERS: usize = 7;
 
 /// The smallest quota that a configuration may set, in bytes. An empty database has 20 KiB, and a quota of 32 KiB is used up
 /// after about 30 writes of 100 bytes.
-pub const LEAST_QUOTA: u64 = 64 << 10;
+pub const MIN_QUOTA: u64 = 64 << 10;
 
 /// The smallest quota that a stored state may have, in bytes. Earlier versions accepted it, and such a cluster must remain
 /// readable, so that its quota can be raised.
-pub const LEAST_STORED_QUOTA: u64 = 16 << 10;
+pub const MIN_STORED_QUOTA: u64 = 16 << 10;
 
 /// The largest quota that etcd recommends (`server/storage/quota.go`), in bytes.
-pub const MOST_QUOTA: u64 = 8 << 30;
+pub const MAX_QUOTA: u64 = 8 << 30;
 
 impl Desired {
     /// Validates a spec.
@@ -112,7 +112,7 @@ impl Desired {
         if spec.members.is_empty() {
             errors.push(Refusal::NoMembers);
         }
-        if MOST_MEMBERS < spec.members.len() {
+        if MAX_MEMBERS < spec.members.len() {
             errors.push(Refusal::TooManyMembers(spec.members.len()));
         }
         let all_local = spec.members.values().all(|it| it.is_local);
@@ -130,7 +130,7 @@ impl Desired {
         if spec.wal_dir.as_ref() == Some(&spec.data_dir) {
             errors.push(Refusal::WalDir);
         }
-        if !(LEAST_STORED_QUOTA..=MOST_QUOTA).contains(&spec.quota) {
+        if !(MIN_STORED_QUOTA..=MAX_QUOTA).contains(&spec.quota) {
             errors.push(Refusal::Quota(spec.quota));
         }
         let is_odd = |it: &Duration| it.subsec_nanos() != 0;
@@ -244,51 +244,56 @@ mod tests {
         check(|_| (), &[]);
         check(
             |it| it.members.clear(),
-            &["members: a cluster has at least one member: to end it, destroy it"],
-        );
-        check(
-            |it| it.members.values_mut().for_each(|it| it.address = [0, 0, 0, 0].into()),
             &[
-                "members[\"a\"].address: 0.0.0.0 is not an address at which members can reach a",
-                "members[\"b\"].address: 0.0.0.0 is not an address at which members can reach b",
-                "members[\"c\"].address: 0.0.0.0 is not an address at which members can reach c",
+                "members: `members` is empty: add at least one member, or destroy the resource to remove the cluster",
             ],
         );
         check(
-            |it| it.members.values_mut().for_each(|it| it.address = [192, 0, 2, 1].into()),
+            |spec| spec.members.values_mut().for_each(|it| it.address = [0, 0, 0, 0].into()),
             &[
-                "members[\"b\"].address: a and b have the same address 192.0.2.1",
-                "members[\"c\"].address: b and c have the same address 192.0.2.1",
+                "members[\"a\"].address: other members cannot reach a at 0.0.0.0: set its `address` to an IP address that they can reach",
+                "members[\"b\"].address: other members cannot reach b at 0.0.0.0: set its `address` to an IP address that they can reach",
+                "members[\"c\"].address: other members cannot reach c at 0.0.0.0: set its `address` to an IP address that they can reach",
             ],
         );
-        check(|it| it.ports.peer = 2379, &["peer_port: the three ports differ, and none is 0"]);
-        check(|it| it.ports.client = 2380, &["client_port: the three ports differ, and none is 0"]);
-        check(|it| it.ports.metrics = 0, &["metrics_port: the three ports differ, and none is 0"]);
+        check(
+            |spec| spec.members.values_mut().for_each(|it| it.address = [192, 0, 2, 1].into()),
+            &[
+                "members[\"b\"].address: a and b have the same address 192.0.2.1: give each member its own `address`",
+                "members[\"c\"].address: b and c have the same address 192.0.2.1: give each member its own `address`",
+            ],
+        );
+        let ports = "`client_port`, `peer_port` and `metrics_port` must be three different ports, and none may be 0";
+        check(|it| it.ports.peer = 2379, &[format!("peer_port: {ports}").as_str()]);
+        check(|it| it.ports.client = 2380, &[format!("client_port: {ports}").as_str()]);
+        check(|it| it.ports.metrics = 0, &[format!("metrics_port: {ports}").as_str()]);
         check(
             |it| it.wal_dir = Some(it.data_dir.clone()),
             &[
-                "wal_dir: wal_dir and data_dir differ: leave wal_dir out to have the log inside data_dir",
+                "wal_dir: `wal_dir` must differ from `data_dir`: omit `wal_dir` to keep the write-ahead log inside `data_dir`",
             ],
         );
         check(
             |it| it.quota = 9 << 30,
             &[
-                "quota_backend_bytes: a quota of 9663676416 bytes is not between 65536 and 8589934592",
+                "quota_backend_bytes: `quota_backend_bytes` is 9663676416, but must be between 65536 and 8589934592 bytes",
             ],
         );
         check(
             |it| it.quota = 8,
             &[
-                "quota_backend_bytes: a quota of 8 bytes is not between 65536 and 8589934592; for 8 GiB write 8589934592",
+                "quota_backend_bytes: `quota_backend_bytes` is 8, but must be between 65536 and 8589934592 bytes; for 8 GiB write 8589934592",
             ],
         );
         check(
             |it| it.arguments = Arguments::new(vec!["--enable-v2=true".to_owned()]).unwrap(),
-            &["extra_args[0]: etcd 3.6 has no flag --enable-v2 that can be passed on"],
+            &[
+                "extra_args[0]: --enable-v2 is not a supported flag for etcd 3.6: correct or remove it",
+            ],
         );
         check(
             |it| it.version = Version::new(4, 30),
-            &["version: etcd 3.4.30 cannot be managed: this provider knows 3.5, 3.6 and 3.7"],
+            &["version: etcd 3.4.30 is not supported: use a release of 3.5, 3.6 or 3.7"],
         );
         check(
             |it| {
@@ -299,7 +304,7 @@ mod tests {
                 }
             },
             &[
-                "members: 8 members are more than 7, and more make a cluster slower and no safer: remove some from `members`",
+                "members: `members` has 8 entries, but the maximum is 7, because larger clusters are slower and no safer: remove some from `members`",
             ],
         );
     }

@@ -14,9 +14,9 @@ use crate::Next;
 pub(super) fn next(view: &View) -> PhaseResult {
     let members: Vec<_> = view.member_views.iter().filter_map(member_host).collect();
     // A member whose files still say `new` could start a second cluster if it lost its data.
-    let unnoted = names_of(&members, |it| it.is_ours() && (!it.is_formed || it.seeds.is_some()));
-    if !unnoted.is_empty() {
-        return Some(Next::Act(Step::RecordFormed { hosts: unnoted }));
+    let unrecorded = names_of(&members, |it| it.is_ours() && (!it.is_formed || it.seeds.is_some()));
+    if !unrecorded.is_empty() {
+        return Some(Next::Act(Step::RecordFormed { hosts: unrecorded }));
     }
     if let Some(step) = renew_refused(view) {
         return Some(Next::Act(step));
@@ -28,21 +28,24 @@ pub(super) fn next(view: &View) -> PhaseResult {
         [] => return None,
         [one] => one,
         several => {
-            let of_no_use = several.iter().find(|it| member_view(it).is_none());
-            return Some(drop(view, of_no_use.unwrap_or(&several[several.len() - 1])));
+            let unwanted = several.iter().find(|it| member_view(it).is_none());
+            return Some(drop_learner(view, unwanted.unwrap_or(&several[several.len() - 1])));
         }
     };
     match member_view(learner) {
-        Some(member_view) => transfer_leadership(view, member_view, learner),
-        None => Some(drop(view, learner)),
+        Some(member_view) => advance_learner(view, member_view, learner),
+        None => Some(drop_learner(view, learner)),
     }
 }
 
 /// Returns a step that reissues the certificates that clients reject. This takes priority over other repairs.
 pub(super) fn renew_refused(view: &View) -> Option<Step> {
-    let is_refused = |it: &&MemberView| {
-        let is_degraded = it.member.is_some_and(|it| !it.is_healthy());
-        it.holds && it.facts.is_some_and(|it| is_refused(it) || is_degraded && is_for_others(it))
+    let is_refused = |member_view: &&MemberView| {
+        let is_degraded = member_view.member.is_some_and(|it| !it.is_healthy());
+        member_view.holds
+            && member_view
+                .facts
+                .is_some_and(|it| is_refused(it) || is_degraded && is_for_others(it))
     };
     let refused = view.member_views.iter().filter(is_refused);
     let hosts: Vec<_> = refused.map(|it| it.name.clone()).collect();
@@ -66,17 +69,23 @@ fn member_host<'a>(member_view: &MemberView<'a>) -> Option<(&'a Name, &'a Facts)
 
 /// Returns the key that this learner belongs to, matched by data or by address.
 fn view_of_member<'a, 'b>(view: &'b View<'a>, learner: &Member) -> Option<&'b MemberView<'a>> {
-    let member_view =
-        view.member_views.iter().find(|it| it.member.is_some_and(|it| it.id == learner.id))?;
+    let member_view = view
+        .member_views
+        .iter()
+        .find(|it| it.member.is_some_and(|member| member.id == learner.id))?;
     let is_ours = member_view.holds || learner.peer_urls.contains(&view.url(member_view));
     is_ours.then_some(member_view)
 }
 
-fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) -> PhaseResult {
+/// Returns the next step towards making the learner a voter: start it, wait for it or promote it. Removes a learner that cannot join.
+fn advance_learner(view: &View, member_view: &MemberView, learner: &Member) -> PhaseResult {
     let host = || member_view.name.clone();
     if learner.is_healthy() {
         if !view.cluster.is_in_sync(learner) {
-            return Some(Next::Wait(format!("{} to catch up", member_view.name)));
+            return Some(Next::Wait(format!(
+                "the learner {} to catch up with the leader",
+                member_view.name
+            )));
         }
         if !view.cluster.is_settled {
             return Some(settling());
@@ -88,19 +97,19 @@ fn transfer_leadership(view: &View, member_view: &MemberView, learner: &Member) 
     if member_view.holds {
         // A learner with data is restarted like any other member. If that has already failed, reset it: nothing depends on a learner.
         let is_degraded = facts.unit.is_down() || facts.unit == Unit::Stuck;
-        let is_in_vain = is_degraded && view.observed.done.started.contains(member_view.name);
-        return is_in_vain
+        let has_start_failed = is_degraded && view.observed.done.started.contains(member_view.name);
+        return has_start_failed
             .then(|| Next::Act(Step::ResetLearner { host: host(), member: learner.id }));
     }
     if facts.data.is_some() {
-        return Some(drop(view, learner));
+        return Some(drop_learner(view, learner));
     }
     // The host was observed before the member list was read. The learner may have created its data and published its name in between.
     if facts.unit == Unit::Starting {
-        return Some(Next::Wait(format!("{} to join", member_view.name)));
+        return Some(Next::Wait(format!("{} to join the cluster", member_view.name)));
     }
     if !learner.name.is_empty() || !facts.unit.is_down() {
-        return Some(drop(view, learner));
+        return Some(drop_learner(view, learner));
     }
     let step = prepare_hosts(&[(member_view.name, facts)], joining_version(view), None);
     Some(Next::Act(step.unwrap_or_else(|| Step::StartLearner { host: host() })))
@@ -118,11 +127,14 @@ pub(super) fn joining_version(view: &View) -> Version {
 }
 
 pub(super) fn settling() -> Next<Step, Refusal> {
-    Next::Wait("the members to be connected for 5 s".to_owned())
+    Next::Wait(
+        "the members to stay connected for 5 s, which etcd requires before a membership change"
+            .to_owned(),
+    )
 }
 
-fn drop(view: &View, learner: &Member) -> Next<Step, Refusal> {
-    let has_it = |it: &&MemberView| it.member.is_some_and(|it| it.id == learner.id);
+fn drop_learner(view: &View, learner: &Member) -> Next<Step, Refusal> {
+    let has_it = |it: &&MemberView| it.member.is_some_and(|member| member.id == learner.id);
     let left = view.leaving.iter().find(|it| it.member.id == learner.id);
     let host = view.member_views.iter().find(has_it).map(|it| it.name);
     let host = host.or_else(|| left.and_then(|it| it.key));

@@ -10,7 +10,8 @@ use crate::Next;
 
 /// Prepares the hosts of all new members together, then adds the first as a learner.
 pub(super) fn next(view: &View) -> PhaseResult {
-    let has_learner = |it: &&super::view::MemberView| it.member.is_some_and(|it| it.is_learner);
+    let has_learner =
+        |it: &&super::view::MemberView| it.member.is_some_and(|member| member.is_learner);
     if let Some(member_view) = view.member_views.iter().find(has_learner) {
         return Some(Next::Refuse(Refusal::Unreachable(vec![member_view.name.clone()])));
     }

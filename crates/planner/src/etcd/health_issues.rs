@@ -14,7 +14,7 @@ use crate::name::List;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberHealth {
     /// The member's health error, as etcd words it. `None` if the member reports no error or does not respond.
-    pub ailment: Option<String>,
+    pub problem: Option<String>,
     /// The etcd version that was started on the host.
     pub version: Option<Version>,
 }
@@ -50,9 +50,9 @@ pub fn health_issues(
     desired: &Desired,
     reports: &BTreeMap<Name, MemberHealth>,
 ) -> Vec<HealthIssue> {
-    let mut ailments = reports.values().filter_map(|it| it.ailment.as_deref());
+    let mut problems = reports.values().filter_map(|it| it.problem.as_deref());
     let mut found = Vec::new();
-    if ailments.any(|it| it.contains("CORRUPT")) {
+    if problems.any(|it| it.contains("CORRUPT")) {
         found.push(HealthIssue::Corrupt);
     }
     let specified = desired.version;
@@ -82,13 +82,15 @@ impl HealthIssue {
     pub fn headline(&self) -> String {
         match self {
             Self::Damaged(name, _) => format!("the damaged member {name} cannot be rebuilt"),
-            Self::Corrupt => "the data of a member differs from that of the others".to_owned(),
+            Self::Corrupt => "a member has corrupt data".to_owned(),
             Self::Lost(names) => format!("the data of {} is lost", List(names)),
             Self::AddressesGone(_) => {
-                "the hosts have lost the addresses of their members".to_owned()
+                "the hosts no longer have their members' addresses".to_owned()
             }
-            Self::UnmanagedVoter(label) => format!("the voter {label} is not in `members`"),
-            Self::Newer { name, .. } => format!("{name} runs a later version than is configured"),
+            Self::UnmanagedVoter(label) => format!("the voting member {label} is not in `members`"),
+            Self::Newer { name, .. } => {
+                format!("{name} runs a newer etcd version than is configured")
+            }
         }
     }
 }
@@ -98,18 +100,18 @@ impl fmt::Display for HealthIssue {
         match self {
             Self::Damaged(_, refusal) => write!(f, "{refusal}"),
             Self::Corrupt => f.write_str(
-                "the data of a member differs from that of the others (CORRUPT), and writes are refused: an apply replaces that member where others hold the data, otherwise restore a snapshot",
+                "the data of a member differs from the other members' data (CORRUPT), so etcd refuses writes: apply to replace that member if the others have intact data, or else restore a snapshot",
             ),
             Self::Lost(names) => write!(
                 f,
-                "the data of {} is not there, and the other members have no quorum: recover the data, or restore a snapshot",
+                "the data of {} is missing, and too few members remain for a quorum: recover the data, or restore a snapshot",
                 List(names)
             ),
             Self::AddressesGone(gone) => write!(f, "{}", Refusal::AddressesGone(gone.clone())),
             Self::UnmanagedVoter(label) => write!(f, "{}", Refusal::UnmanagedVoter(label.clone())),
             Self::Newer { name, found, specified } => write!(
                 f,
-                "{name} runs etcd {found}, and {specified} is configured: it is not taken back, so raise `version`, or restore a snapshot"
+                "{name} runs etcd {found}, but `version` is {specified}, and members are never downgraded: raise `version`, or restore a snapshot"
             ),
         }
     }
@@ -124,9 +126,9 @@ mod tests {
     fn reports_member_health_once() {
         let desired = Desired::new(spec("a b c", "3.6.16")).unwrap();
         let check = |reports: &[(&str, &str, &str)], expected: &[&str]| {
-            let member_health = |(name, ailment, version): &(&str, &str, &str)| {
-                let ailment = (!ailment.is_empty()).then(|| (*ailment).to_owned());
-                (name.parse().unwrap(), MemberHealth { ailment, version: version.parse().ok() })
+            let member_health = |(name, problem, version): &(&str, &str, &str)| {
+                let problem = (!problem.is_empty()).then(|| (*problem).to_owned());
+                (name.parse().unwrap(), MemberHealth { problem, version: version.parse().ok() })
             };
             let found = health_issues(&desired, &reports.iter().map(member_health).collect());
             let texts: Vec<_> = found.iter().map(ToString::to_string).collect();
@@ -140,7 +142,7 @@ mod tests {
             &[("a", "ALARM NOSPACE", ""), ("b", "ALARM NOSPACE", ""), ("c", "ALARM CORRUPT", "")],
             &["the data of a member"],
         );
-        check(&[("b", "", "3.7.3")], &["b runs etcd 3.7.3, and 3.6.16 is configured"]);
+        check(&[("b", "", "3.7.3")], &["b runs etcd 3.7.3, but `version` is 3.6.16"]);
     }
 
     #[test]

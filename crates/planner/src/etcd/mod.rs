@@ -58,16 +58,17 @@ mod bootstrap;
 mod change;
 mod damage;
 mod desired;
+mod destroy;
 mod finish;
 mod grow;
 mod health_issues;
-mod leave;
 mod next;
 #[cfg(test)]
 pub(crate) mod notation;
 mod observed;
 mod predict;
 mod refusal;
+mod refusal_title;
 mod render;
 mod renew;
 mod rescue;
@@ -88,13 +89,13 @@ mod warnings;
 pub use self::arguments::{ArgumentError, Arguments, Environment};
 pub use self::damage::{DATA_SPACE, Exit, Obstacle, is_damaged, refuse_rebuild};
 pub use self::desired::{
-    ClusterName, Desired, DirPath, LEAST_QUOTA, LEAST_STORED_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name,
+    ClusterName, Desired, DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, MIN_STORED_QUOTA, Name,
     OnDestroy, PeerUrl, Placement, Port, Ports, Spec, TextError,
 };
+pub use self::destroy::leave;
 pub use self::health_issues::{
     HealthIssue, MemberHealth, addresses_gone, are_replaceable, health_issues,
 };
-pub use self::leave::leave;
 pub use self::next::next;
 pub use self::observed::{
     Alarm, Certificates, Cluster, ClusterId, Data, Disk, Done, Facts, Former, Hashes, Host,
@@ -103,7 +104,7 @@ pub use self::observed::{
 pub use self::predict::predict;
 pub use self::refusal::Refusal;
 pub use self::render::{Files, Rendered, initial_cluster, render};
-pub use self::steps::{Step, snapshots, state_directory};
+pub use self::steps::{RemovalReason, Step, snapshots, state_directory};
 pub use self::subject::Subject;
 pub use self::timing::{Timing, TimingError};
 pub use self::version::{Version, VersionError};

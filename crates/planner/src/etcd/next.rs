@@ -128,11 +128,13 @@ fn refuse(view: &View) -> PhaseResult {
         let needed = quorum(voters);
         let lost = Next::Refuse(Refusal::QuorumLost { healthy, voters, needed });
         // Reading the member list required a quorum, so the members that did not respond may just be slow.
-        return Some(rescue::await_those_that_hold_data(view).unwrap_or(lost));
+        return Some(rescue::await_data_holders(view).unwrap_or(lost));
     }
     let unmanaged = view.leaving.iter().find(|it| it.key.is_none() && !it.member.is_learner);
     if let Some(unmanaged) = unmanaged {
-        return Some(Next::Refuse(Refusal::UnmanagedVoter(unmanaged.member.label())));
+        let urls: Vec<_> = unmanaged.member.peer_urls.iter().map(ToString::to_string).collect();
+        let label = format!("{} ({})", unmanaged.member.label(), urls.join(", "));
+        return Some(Next::Refuse(Refusal::UnmanagedVoter(label)));
     }
     // An unreachable new host may be an existing member under a new name and address. Remove no member until that host has been checked.
     let unknown = view.member_views.iter().filter(|it| it.member.is_none() && it.facts.is_none());
@@ -141,7 +143,7 @@ fn refuse(view: &View) -> PhaseResult {
         return Some(Next::Refuse(Refusal::StateUnknown(unknown)));
     }
     let stays = |it: &super::view::MemberView| {
-        it.member.is_some_and(|it| !it.is_learner) && (it.holds || it.facts.is_none())
+        it.member.is_some_and(|member| !member.is_learner) && (it.holds || it.facts.is_none())
     };
     (!view.member_views.iter().any(stays)).then_some(Next::Refuse(Refusal::NothingInCommon))
 }

@@ -154,7 +154,7 @@ const MACHINE: &Words<Machine> = &[
     ("never seen", |it| it.is_reachable = false),
     ("healthy leader", |it| {
         it.run(Unit::Running);
-        it.status(|it| it.is_leader = true);
+        it.status(|status| status.is_leader = true);
     }),
     ("healthy", |it| it.run(Unit::Running)),
     ("stopped", |it| it.run(Unit::Stopped)),
@@ -198,7 +198,7 @@ const MACHINE: &Words<Machine> = &[
         (it.facts.data, it.facts.running) = (None, None);
     }),
     ("learner", |it| it.member.is_learner = true),
-    ("that lags", |it| it.status(|it| it.raft_index = 89)),
+    ("that lags", |it| it.status(|status| status.raft_index = 89)),
     ("that reported its name", |it| it.member.name.clone_from(&it.name)),
     // Interrupted creations.
     ("claimed", |it| {
@@ -209,9 +209,10 @@ const MACHINE: &Words<Machine> = &[
     ("other first members", |it| it.facts.seeds = Some(BTreeMap::new())),
     ("no note of a quorum", |it| it.facts.is_formed = false),
     // Settings and addresses.
-    ("other settings", |it| it.settings(|it| it.is_current = false)),
+    ("other settings", |it| it.settings(|settings| settings.is_current = false)),
     ("edited files", |it| {
-        it.facts.on_disk = it.facts.on_disk.map(|it| Settings { is_current: false, ..it });
+        it.facts.on_disk =
+            it.facts.on_disk.map(|settings| Settings { is_current: false, ..settings });
     }),
     ("listed at its old address", |it| {
         it.member.peer_urls = vec![PeerUrl::new(it.old_address(), 2380)];
@@ -224,7 +225,7 @@ const MACHINE: &Words<Machine> = &[
     }),
     ("bound to its old address", |it| {
         let address = it.old_address();
-        it.settings(|it| (it.address, it.is_current) = (address, false));
+        it.settings(|settings| (settings.address, settings.is_current) = (address, false));
     }),
     ("its address gone", |it| it.facts.is_address_gone = true),
     ("last announced at its old address", |it| it.facts.reported = Some(it.old_address())),
@@ -246,8 +247,8 @@ const MACHINE: &Words<Machine> = &[
     // Alarms, database size and memory.
     ("corrupt", |it| it.alarm = Some(Alarm::Corrupt)),
     ("out of space", |it| it.alarm = Some(Alarm::NoSpace)),
-    ("2 GiB of data", |it| it.status(|it| it.db_size = 2 << 30)),
-    ("almost 2 GiB of data", |it| it.status(|it| it.db_size = (2 << 30) - 1)),
+    ("2 GiB of data", |it| it.status(|status| status.db_size = 2 << 30)),
+    ("almost 2 GiB of data", |it| it.status(|status| status.db_size = (2 << 30) - 1)),
     ("2 GiB of memory", |it| it.facts.memory = Some(2 << 30)),
     ("more than 2 GiB of memory", |it| it.facts.memory = Some((2 << 30) + 1)),
 ];
@@ -258,10 +259,14 @@ const FLEET: &Words<Observed> = &[
     ("known to the state", |it| it.known = Some(ID)),
     ("another cluster in the state", |it| it.known = Some(ClusterId(5))),
     ("members not yet connected", |it| {
-        it.cluster.iter_mut().for_each(|it| it.is_settled = false);
+        it.cluster.iter_mut().for_each(|cluster| cluster.is_settled = false);
     }),
-    ("hashes differ", |it| it.cluster.iter_mut().for_each(|it| it.hashes = Hashes::Differ)),
-    ("hashes unknown", |it| it.cluster.iter_mut().for_each(|it| it.hashes = Hashes::Unknown)),
+    ("hashes differ", |it| {
+        it.cluster.iter_mut().for_each(|cluster| cluster.hashes = Hashes::Differ);
+    }),
+    ("hashes unknown", |it| {
+        it.cluster.iter_mut().for_each(|cluster| cluster.hashes = Hashes::Unknown);
+    }),
     ("snapshot taken", |it| it.done.snapshot = true),
 ];
 
@@ -281,8 +286,8 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         let mut it = Machine::new(desired, machine.split_at(1).0);
         apply(words, MACHINE, &mut it, |it, version| {
             let Ok(version) = version.parse() else { return false };
-            it.settings(|it| it.version = version);
-            it.member.status = it.member.status.map(|it| Status { version, ..it });
+            it.settings(|settings| settings.version = version);
+            it.member.status = it.member.status.map(|status| Status { version, ..status });
             it.facts.installed = BTreeSet::from([version]);
             true
         })?;

@@ -39,7 +39,7 @@ pub struct Done {
     /// A snapshot was taken and verified.
     pub snapshot: bool,
     /// Members were forced to take a Raft snapshot, so they will not replay earlier log entries.
-    pub cut_logs: bool,
+    pub forced_raft_snapshot: bool,
     /// The history of the keys was compacted.
     pub compacted: bool,
     /// Members that were defragmented.
@@ -53,7 +53,7 @@ impl Done {
     pub fn note(&mut self, step: &Step) {
         match step {
             Step::Snapshot { .. } => self.snapshot = true,
-            Step::ForceRaftSnapshot { .. } => self.cut_logs = true,
+            Step::ForceRaftSnapshot { .. } => self.forced_raft_snapshot = true,
             Step::Compact { .. } => self.compacted = true,
             Step::Defragment { member, .. } => {
                 self.defragmented.insert(*member);

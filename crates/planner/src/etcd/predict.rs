@@ -56,7 +56,8 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         }
         Step::StartLearner { host } => {
             let cluster = observed.cluster.as_ref();
-            let learner = cluster.and_then(|it| it.members.iter().find(|it| it.is_learner));
+            let learner =
+                cluster.and_then(|cluster| cluster.members.iter().find(|it| it.is_learner));
             let data = cluster
                 .zip(learner)
                 .map(|(it, learner)| Data { cluster: it.id, member: learner.id });
@@ -68,7 +69,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
                 it.unit = Unit::Stopped;
                 (it.data, it.running, it.exit, it.misowned) = (None, None, None, None);
             });
-            enlist(observed, step);
+            update_member_list(observed, step);
         }
         Step::Decommission { host } => {
             if let Some(Host::Seen(facts)) = observed.former.get_mut(host).map(|it| &mut it.host) {
@@ -100,7 +101,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         | Step::MoveLeader { .. }
         | Step::UpdatePeerUrl { .. }
         | Step::AcceptWrites
-        | Step::Disarm { .. } => enlist(observed, step),
+        | Step::Disarm { .. } => update_member_list(observed, step),
     }
     if let Some(cluster) = &mut observed.cluster {
         cluster.is_settled = true;
@@ -108,7 +109,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
 }
 
 /// Applies a step's effect on the member list and the alarms.
-fn enlist(observed: &mut Observed, step: &Step) {
+fn update_member_list(observed: &mut Observed, step: &Step) {
     match step {
         Step::AddLearner { peer_url, .. } => {
             let Some(cluster) = &mut observed.cluster else { return };

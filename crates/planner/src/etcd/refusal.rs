@@ -4,32 +4,36 @@ use std::net::IpAddr;
 
 use super::arguments::ArgumentError;
 use super::damage::Obstacle;
-use super::desired::{LEAST_QUOTA, MOST_MEMBERS, MOST_QUOTA, Name, Port};
+use super::desired::{MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, Name, Port};
 use super::observed::{ClusterId, Disk};
 use super::subject::Subject;
 use super::timing::TimingError;
 use super::version::VersionError;
-use crate::likely;
 use crate::name::List;
+use crate::unit_hint;
 
 /// A reason why the planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// `members` is empty.
-    #[error("a cluster has at least one member: to end it, destroy it")]
+    #[error(
+        "`members` is empty: add at least one member, or destroy the resource to remove the cluster"
+    )]
     NoMembers,
     /// `members` has too many entries.
     #[error(
-        "{0} members are more than {MOST_MEMBERS}, and more make a cluster slower and no safer: remove some from `members`"
+        "`members` has {0} entries, but the maximum is {MAX_MEMBERS}, because larger clusters are slower and no safer: remove some from `members`"
     )]
     TooManyMembers(usize),
     /// A new cluster would have an even number of members.
     #[error(
-        "a new cluster has 1, 3, 5 or 7 members, not {0}: an even number tolerates no more failures than one member fewer"
+        "a new or restored cluster needs 1, 3, 5 or 7 members, but `members` has {0}: add or remove one, because an even number tolerates no more failures than one member fewer"
     )]
     EvenStart(usize),
     /// A member's address cannot be reached by other members.
-    #[error("{address} is not an address at which members can reach {name}")]
+    #[error(
+        "other members cannot reach {name} at {address}: set its `address` to an IP address that they can reach"
+    )]
     Address {
         /// The member.
         name: Name,
@@ -37,7 +41,9 @@ pub enum Refusal {
         address: IpAddr,
     },
     /// Two members have the same address.
-    #[error("{other} and {name} have the same address {address}")]
+    #[error(
+        "{other} and {name} have the same address {address}: give each member its own `address`"
+    )]
     SameAddress {
         /// The second member in key order.
         name: Name,
@@ -48,7 +54,7 @@ pub enum Refusal {
     },
     /// A member's new address is still used by another member, as when two members swap addresses.
     #[error(
-        "the address of {name} is still that of {other}: give one of them another address in between"
+        "the new address of {name} is still used by {other}: move one of them to a temporary address first, and apply"
     )]
     AddressTaken {
         /// The member that should get the address.
@@ -58,12 +64,12 @@ pub enum Refusal {
     },
     /// A member's address would change in a cluster of two.
     #[error(
-        "{0} cannot get another address while there are two members: add a third one before, or remove one"
+        "the address of {0} cannot change while the cluster has exactly two members: first add a third member or remove one"
     )]
     OneOfTwoMoves(Name),
     /// A member's address would change while there is no quorum to announce it.
     #[error(
-        "there is no quorum, and the members expect {name} at {reported}: give it that address again, apply, and change it then, or set `restore` with `from = \"survivor\"`, which keeps the data"
+        "the cluster has no quorum, and the other members expect {name} at {reported}: set that address again, apply, and change it afterwards. Alternatively, set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
     OtherAddressFirst {
         /// The member.
@@ -73,13 +79,13 @@ pub enum Refusal {
     },
     /// So many hosts have lost their members' addresses that no quorum can form.
     #[error(
-        "the hosts have other addresses than those at which the members look for each other ({}), so there is no quorum: set the new ones in `members`, and `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data; or give the hosts these addresses again",
+        "the hosts no longer have the addresses of their members ({}), so there is no quorum: give the hosts these addresses again, or set the new addresses in `members` and set `restore` with a higher `generation` and `from = \"survivor\"`, which keeps the data",
         at_addresses(.0)
     )]
     AddressesGone(Vec<(Name, IpAddr)>),
     /// A member cannot start because its host lacks the configured address.
     #[error(
-        "the host of {name} does not have the address {address}, so its member cannot start: set the one that it has, or give it this one again"
+        "the host of {name} does not have the address {address}, so etcd cannot start there: set `address` to an address of that host, or give the host {address} again"
     )]
     AddressGone {
         /// The member.
@@ -88,19 +94,23 @@ pub enum Refusal {
         address: IpAddr,
     },
     /// A port is 0 or equal to another port.
-    #[error("the three ports differ, and none is 0")]
+    #[error(
+        "`client_port`, `peer_port` and `metrics_port` must be three different ports, and none may be 0"
+    )]
     Ports(Port),
     /// `wal_dir` is the same as `data_dir`.
-    #[error("wal_dir and data_dir differ: leave wal_dir out to have the log inside data_dir")]
+    #[error(
+        "`wal_dir` must differ from `data_dir`: omit `wal_dir` to keep the write-ahead log inside `data_dir`"
+    )]
     WalDir,
     /// The quota is out of range.
     #[error(
-        "a quota of {0} bytes is not between {LEAST_QUOTA} and {MOST_QUOTA}{meant}", meant = likely::bytes(*.0)
+        "`quota_backend_bytes` is {0}, but must be between {MIN_QUOTA} and {MAX_QUOTA} bytes{meant}", meant = unit_hint::bytes(*.0)
     )]
     Quota(u64),
     /// A host's memory does not exceed the quota. etcd maps its whole database into memory.
     #[error(
-        "{name} has {memory} bytes of memory, and a quota of {quota} is not below that: lower it, or give that machine more"
+        "{name} has {memory} bytes of memory, which must be more than the quota of {quota} bytes: lower `quota_backend_bytes`, or add memory to that machine"
     )]
     Memory {
         /// The host.
@@ -112,7 +122,7 @@ pub enum Refusal {
     },
     /// The compaction retention has a fraction of a second. etcd is given whole seconds, so it could end up as zero.
     #[error(
-        "a retention of {0:?} is not a whole number of seconds: choose one, or `0s` to let clients compact"
+        "`auto_compaction_retention` is {0:?}: set a whole number of seconds, or `0s` to let clients compact"
     )]
     Compaction(std::time::Duration),
     /// The heartbeat interval or the election timeout is invalid.
@@ -131,7 +141,7 @@ pub enum Refusal {
     },
     /// Two keys refer to the same machine.
     #[error(
-        "{other} and {name} are the same machine: each member needs one of its own. If {name} was cloned, run `{}` there, and reboot it",
+        "{other} and {name} are the same machine, but each member needs its own. If {name} is a clone, run `{}` on it and reboot it",
         crate::host::RENEW_IDENTITY
     )]
     SameMachine {
@@ -141,28 +151,28 @@ pub enum Refusal {
         other: Name,
     },
     /// These hosts are unreachable, and must be checked for data before anything is changed.
-    #[error("{} cannot be checked, and may hold data of this cluster: make it reachable, or change `members`", List(.0))]
+    #[error("{} cannot be checked for data of this cluster, so no change is safe: restore the connection, or change `members`", List(.0))]
     StateUnknown(Vec<Name>),
     /// All hosts are unreachable.
     #[error(
-        "none of {} answers: start their machines, or correct their `host`",
+        "none of the hosts ({}) can be reached: start the machines, or correct `host` in `members`",
         List(.0)
     )]
     AllUnreachable(Vec<Name>),
     /// No reachable host holds data, and the former hosts of these keys are unreachable.
     #[error(
-        "no host that answers holds data of the cluster, and the former one of {} does not answer: start it, or set `host` back",
+        "no reachable host has data of the cluster, and the previous host of {} cannot be reached: start that machine, or revert the change of `host`",
         List(.0)
     )]
     FormerUnreachable(Vec<Name>),
     /// All hosts are reachable, and none holds the cluster's data.
     #[error(
-        "every host answers, and none holds data of the cluster any more: attach the disk of one again, or restore a snapshot"
+        "all hosts are reachable, but none has data of the cluster: reattach the data disk of a member, or restore a snapshot"
     )]
     NothingLeft,
     /// A host is reachable, but the disk with its member's data is not mounted.
     #[error(
-        "the data of {name} is on {device}, which is not mounted at {mount}: mount it there, or an empty one if it is lost, and apply again; until then nothing is changed on that host", device = .disk.device, mount = .disk.mount
+        "the data of {name} is on {device}, which is not mounted at {mount}: mount that disk, or an empty one if it is lost, and apply again. Until then, nothing is changed on that host", device = .disk.device, mount = .disk.mount
     )]
     DiskMissing {
         /// The host.
@@ -171,10 +181,10 @@ pub enum Refusal {
         disk: Disk,
     },
     /// These hosts need a change but are unreachable.
-    #[error("{} cannot be reached to be changed: make it reachable, or remove it from `members`", List(.0))]
+    #[error("the apply must change {}, but cannot connect: restore the connection, or remove each unreachable host from `members`", List(.0))]
     Unreachable(Vec<Name>),
     /// A host belongs to another cluster.
-    #[error("{name} belongs to {owner}: import that cluster, or clean the host")]
+    #[error("{name} belongs to {owner}: import that cluster, or remove it from the host")]
     Foreign {
         /// The host.
         name: Name,
@@ -182,7 +192,9 @@ pub enum Refusal {
         owner: String,
     },
     /// A host's record was written by a newer provider.
-    #[error("the record on {name} has format {format}: use a later provider")]
+    #[error(
+        "the cluster's record on {name} has format {format}, which a newer provider version wrote: upgrade the provider"
+    )]
     Newer {
         /// The host.
         name: Name,
@@ -191,7 +203,7 @@ pub enum Refusal {
     },
     /// A host holds the data of another cluster.
     #[error(
-        "{name} holds data of an etcd cluster that is not this one: import that cluster, or clean the host"
+        "{name} has data of a different etcd cluster: import that cluster, or remove its data from the host"
     )]
     ForeignData {
         /// The host.
@@ -199,7 +211,7 @@ pub enum Refusal {
     },
     /// The members report a different cluster id than the state has.
     #[error(
-        "the members belong to cluster {found}, and the state knows {known}: correct `host` of the members, or import cluster {found}"
+        "the members belong to cluster {found}, but the state has cluster {known}: correct `host` in `members`, or import cluster {found}"
     )]
     OtherCluster {
         /// The id that the members report.
@@ -209,17 +221,17 @@ pub enum Refusal {
     },
     /// A voter was added outside this resource.
     #[error(
-        "{0} is a voter that this resource has not made: add it to `members` by its address, or remove it with etcdctl"
+        "etcd has a voting member {0} that the state does not know. If an interrupted apply added it, apply that configuration again before you change `members`. Otherwise add it to `members` with its address, or remove it with `etcdctl member remove`"
     )]
     UnmanagedVoter(String),
     /// None of the current members would remain.
     #[error(
-        "no member of the present cluster is in `members`: keep one, apply, and remove it then; if these are its machines with new addresses, set `restore` with `from = \"survivor\"`, which keeps the data"
+        "`members` contains none of the cluster's current members: keep one of them, apply, and remove it in a second apply. If these are the same machines with new addresses, set `restore` with `from = \"survivor\"`, which keeps the data"
     )]
     NothingInCommon,
     /// Too few voters can serve to form a quorum.
     #[error(
-        "{healthy} of {voters} voters can serve, and {needed} are needed: make hosts reachable, or restore"
+        "{healthy} of {voters} voting members are available, but a quorum needs {needed}: bring the missing hosts back, or set `restore`"
     )]
     QuorumLost {
         /// The number of voters that serve or could serve.
@@ -231,7 +243,7 @@ pub enum Refusal {
     },
     /// The next step would cost the cluster its quorum.
     #[error(
-        "without {without}, {healthy} of {voters} voters would serve, less than a quorum: repair the others first"
+        "without {without}, only {healthy} of {voters} voting members would be healthy, which is less than a quorum: repair the unhealthy members first"
     )]
     WouldLoseQuorum {
         /// The member that would be stopped or removed.
@@ -243,20 +255,20 @@ pub enum Refusal {
     },
     /// A member is serving, but from a different machine than its key refers to.
     #[error(
-        "{0} serves, but the machine behind that key holds no data of it: check which machine answers there"
+        "the member {0} is healthy, but its `host` leads to a machine without its data: check which machine answers at that address. If an interrupted apply moved the member to another machine, apply that configuration again first"
     )]
     WrongMachine(Name),
     /// A restore of this generation is unfinished: some hosts have the restored data, and others the old data.
     #[error(
-        "a restore of generation {0} was begun and is not at its end: set `restore` back to it, and apply"
+        "the restore of generation {0} was interrupted and must be finished: set `restore` with that generation again, and apply"
     )]
     HalfRestored(u64),
     /// These members are unhealthy, which blocks the change.
-    #[error("{} does not serve, and members are not changed meanwhile: repair it, or remove it from `members`", List(.0))]
+    #[error("this change requires all members to be healthy (unhealthy: {}): repair each unhealthy member, or remove it from `members`", List(.0))]
     Unhealthy(Vec<Name>),
     /// A member's database still fills the quota after compaction and defragmentation.
     #[error(
-        "{name} holds {size} bytes after it was compacted and defragmented, and `quota_backend_bytes` is {quota}, so writes are still refused (NOSPACE): {remedy}, and apply again", remedy = space_remedy(*.quota)
+        "the database of {name} still has {size} bytes after compaction and defragmentation, and `quota_backend_bytes` is {quota}, so etcd still refuses writes (NOSPACE): {remedy}, and apply again", remedy = space_remedy(*.quota)
     )]
     Full {
         /// The member.
@@ -278,7 +290,7 @@ pub enum Refusal {
     },
     /// A member exits at every start, for another reason than recognised damage.
     #[error(
-        "etcd on {name} exits at every start ({line}): correct the cause, and apply again. If its data is at fault, stop etcd there and move `member` out of its data directory; an apply then rebuilds it from the others"
+        "etcd on {name} exits at every start ({line}): fix the cause, and apply again. If its data is the cause, stop etcd there and move the `member` directory out of the data directory. The next apply then rebuilds it from the other members"
     )]
     KeepsExiting {
         /// The member.
@@ -287,10 +299,12 @@ pub enum Refusal {
         line: String,
     },
     /// These hosts are unreachable, so a destroy cannot clean them.
-    #[error("{} cannot be reached to be cleaned: make it reachable, or add it to `lost_hosts`", List(.0))]
+    #[error("the destroy must clean up {}, but cannot connect: restore the connection, or add each host that is permanently gone to `lost_hosts`", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
     /// `deletion_protection` forbids the destroy.
-    #[error("deletion_protection is on: set it to false and apply before destroying")]
+    #[error(
+        "`deletion_protection` is enabled: set it to `false` and apply before destroying the cluster"
+    )]
     Protected,
 }
 
@@ -301,7 +315,7 @@ fn at_addresses(all: &[(Name, IpAddr)]) -> String {
 
 /// Returns the advice for a database that is still full after compaction.
 fn space_remedy(quota: u64) -> &'static str {
-    if quota < MOST_QUOTA { "raise it, or delete keys" } else { "delete keys" }
+    if quota < MAX_QUOTA { "raise the quota or delete keys" } else { "delete keys" }
 }
 
 impl Refusal {

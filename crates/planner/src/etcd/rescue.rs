@@ -11,7 +11,7 @@ use super::finish::{is_for_others, is_refused, renew_refused, settling};
 use super::next::PhaseResult;
 use super::observed::{Alarm, ClusterId, Data, Facts, Host, Member, Observed, Unit, quorum};
 use super::refusal::Refusal;
-use super::steps::Step;
+use super::steps::{RemovalReason, Step};
 use super::version::Version;
 use super::view::{MemberView, View, others};
 use crate::Next;
@@ -40,13 +40,14 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     let former = others(observed).filter(|(name, _)| !desired.members.contains_key(*name));
     let former = former.map(|(name, it)| (name, &it.host));
     let all = wanted.chain(former).filter_map(|(name, host)| Some((name, host.seen()?)));
-    let has_vote = |it: &Facts| it.data.is_some_and(|it| observed.last_voters.contains(&it.member));
+    let has_vote =
+        |facts: &Facts| facts.data.is_some_and(|it| observed.last_voters.contains(&it.member));
     let is_wanted = |it: &Name| desired.members.contains_key(it);
     // A removed member's data looks as intact as a current member's, so a former host is used only if its member was a voter.
     let is_of_use = |name: &Name, it: &Facts| is_wanted(name) || has_vote(it);
     let is_intact = |it: &Facts| it.is_ours() && holds(it.data, observed.known);
     let intact: Vec<_> = all.filter(|(name, it)| is_intact(it) && is_of_use(name, it)).collect();
-    if let Some(refusal) = unfindable(desired, observed, &intact) {
+    if let Some(refusal) = refuse_lost_addresses(desired, observed, &intact) {
         return Next::Refuse(refusal);
     }
     if let Some(decision) = correct_owner(&intact) {
@@ -81,26 +82,26 @@ pub(super) fn revive(desired: &Desired, observed: &Observed) -> Next<Step, Refus
     let healthy = able.map(|it| it.member).collect::<BTreeSet<_>>().len();
     let voters = observed.last_voters.len();
     if voters == 0 {
-        return Next::Refuse(unknown_to_all(desired, observed));
+        return Next::Refuse(refuse_without_voters(desired, observed));
     }
     if healthy < quorum(voters) {
         let damage = damaged.iter().find_map(|(name, it)| refuse_rebuild(name, it, None));
         let lost = Refusal::QuorumLost { healthy, voters, needed: quorum(voters) };
         return Next::Refuse(damage.unwrap_or(lost));
     }
-    Next::Wait("the members to find a leader".to_owned())
+    Next::Wait("the members to elect a leader".to_owned())
 }
 
 /// Returns a refusal if so many hosts have lost their addresses that the remaining voters cannot form a quorum. Without a quorum, the
 /// members cannot be told each other's new addresses.
-fn unfindable(
+fn refuse_lost_addresses(
     desired: &Desired,
     observed: &Observed,
     intact: &[(&Name, &Facts)],
 ) -> Option<Refusal> {
-    let voters = intact.iter().filter_map(|(name, it)| {
-        let member = it.data.map(|it| it.member)?;
-        observed.last_voters.contains(&member).then_some((*name, *it, member))
+    let voters = intact.iter().filter_map(|(name, facts)| {
+        let member = facts.data.map(|it| it.member)?;
+        observed.last_voters.contains(&member).then_some((*name, *facts, member))
     });
     let (gone, there): (Vec<_>, Vec<_>) = voters.partition(|(_, it, _)| it.is_address_gone);
     let gone = gone.into_iter().filter_map(|(name, it, _)| Some((name, it.on_disk?.address)));
@@ -120,7 +121,7 @@ fn unfindable(
 }
 
 /// Returns the refusal for the case that no reachable host knows who the voters were.
-fn unknown_to_all(desired: &Desired, observed: &Observed) -> Refusal {
+fn refuse_without_voters(desired: &Desired, observed: &Observed) -> Refusal {
     let is_wanted = |it: &Name| desired.members.contains_key(it);
     let unreachable = |(name, host): (&Name, &Host)| host.seen().is_none().then(|| name.clone());
     let former = || others(observed).map(|(name, it)| (name, &it.host));
@@ -190,7 +191,7 @@ fn corrupt(view: &View) -> PhaseResult {
             return Some(Next::Act(Step::Disarm { member: *id }));
         }
         let member_view =
-            view.member_views.iter().find(|it| it.member.is_some_and(|it| it.id == *id));
+            view.member_views.iter().find(|it| it.member.is_some_and(|member| member.id == *id));
         let Some((member_view, member)) = member_view.and_then(|it| Some((it, it.member?))) else {
             continue;
         };
@@ -207,7 +208,7 @@ fn restart(view: &View) -> PhaseResult {
     // Skip corrupt members: they may never become ready again, and will be replaced anyway.
     let is_sound = |it: &Member| !view.cluster.alarms.contains(&(it.id, Alarm::Corrupt));
     let is_degraded = |it: &&MemberView| {
-        let is_down = it.member.is_some_and(|it| !it.is_healthy() && is_sound(it));
+        let is_down = it.member.is_some_and(|member| !member.is_healthy() && is_sound(member));
         it.holds && !has_damage(view, it) && (is_down || is_half_moved(view, it))
     };
     let member_views: Vec<_> = view.member_views.iter().filter(is_degraded).collect();
@@ -216,9 +217,9 @@ fn restart(view: &View) -> PhaseResult {
         return Some(Next::Act(step));
     }
     // If the host has lost an address that the spec still uses, no restart can help.
-    let gone = |it: &&&MemberView| {
-        let is = it.facts.filter(|it| it.is_address_gone).and_then(|it| it.on_disk);
-        is.is_some_and(|is| is.address == it.placement.address)
+    let gone = |member_view: &&&MemberView| {
+        let on_disk = member_view.facts.filter(|it| it.is_address_gone).and_then(|it| it.on_disk);
+        on_disk.is_some_and(|it| it.address == member_view.placement.address)
     };
     if let Some(MemberView { name, placement, .. }) = member_views.iter().find(gone) {
         let (name, address) = ((*name).clone(), placement.address);
@@ -230,7 +231,7 @@ fn restart(view: &View) -> PhaseResult {
 }
 
 /// Starts or waits for the unhealthy members that hold data, after renewing any rejected certificates. Touches nothing else.
-pub(super) fn await_those_that_hold_data(view: &View) -> PhaseResult {
+pub(super) fn await_data_holders(view: &View) -> PhaseResult {
     if let Some(step) = renew_refused(view) {
         return Some(Next::Act(step));
     }
@@ -238,7 +239,7 @@ pub(super) fn await_those_that_hold_data(view: &View) -> PhaseResult {
     let is_new = |it: &Facts| !it.is_formed && it.data.is_none() && !it.unit.is_down();
     let is_degraded = |it: &&MemberView| {
         let counts = it.holds || it.facts.is_some_and(is_new);
-        counts && !has_damage(view, it) && it.member.is_some_and(|it| !it.is_healthy())
+        counts && !has_damage(view, it) && it.member.is_some_and(|member| !member.is_healthy())
     };
     let degraded = view.member_views.iter().filter(is_degraded);
     start(view, &degraded.filter_map(|it| Some((it.name, it.facts?))).collect::<Vec<_>>())
@@ -258,7 +259,7 @@ fn start(view: &View, degraded: &[(&Name, &Facts)]) -> PhaseResult {
             _ => Next::Act(Step::Restart { host: name }),
         });
     }
-    degraded.first().map(|(name, _)| Next::Wait(format!("{name} to serve")))
+    degraded.first().map(|(name, _)| Next::Wait(format!("{name} to become healthy")))
 }
 
 /// Returns true if the only voter has announced its new peer URL but still runs at the old address, where a new member would not find
@@ -308,7 +309,7 @@ fn gone(view: &View) -> PhaseResult {
     };
     let (member_view, member) = gone().min_by_key(|(_, it)| it.is_healthy())?;
     if member_view.facts.is_some_and(|it| it.unit == Unit::Starting) {
-        return Some(Next::Wait(format!("{} to join", member_view.name)));
+        return Some(Next::Wait(format!("{} to join the cluster", member_view.name)));
     }
     if member.is_healthy() {
         return Some(Next::Refuse(Refusal::WrongMachine(member_view.name.clone())));
@@ -349,6 +350,22 @@ pub(super) fn remove(view: &View, member: &Member, host: Option<&Name>) -> Next<
             label: member.label(),
             member: member.id,
             host: host.cloned(),
+            reason: removal_reason(view, member),
         }),
+    }
+}
+
+/// Returns the reason to show for a removal that the planner has already decided on.
+fn removal_reason(view: &View, member: &Member) -> RemovalReason {
+    let holds_data = |it: &MemberView| it.holds && it.member.is_some_and(|own| own.id == member.id);
+    // A member whose data is on a desired host is removed only if that data is corrupt or damaged.
+    if view.member_views.iter().any(holds_data) {
+        let is_corrupt = view.cluster.alarms.contains(&(member.id, Alarm::Corrupt));
+        return if is_corrupt { RemovalReason::Corrupt } else { RemovalReason::Damaged };
+    }
+    match view.desired.members.keys().find(|it| it.as_str() == member.name) {
+        None => RemovalReason::NotConfigured,
+        Some(key) if has_moved(view, key) => RemovalReason::HostChanged,
+        Some(_) => RemovalReason::DataMissing,
     }
 }

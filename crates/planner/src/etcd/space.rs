@@ -41,7 +41,7 @@ pub(super) fn next(view: &View) -> PhaseResult {
         return Some(Next::Act(defragment(view, member)));
     }
     let quota = view.desired.quota;
-    let full = |it: &&Member| it.status.is_some_and(|it| quota <= it.db_size);
+    let full = |it: &&Member| it.status.is_some_and(|status| quota <= status.db_size);
     if let Some(member) = cluster.members.iter().find(full) {
         let size = member.status.map(|it| it.db_size).unwrap_or_default();
         return Some(Next::Refuse(Refusal::Full { name: member.label(), size, quota }));
@@ -56,7 +56,7 @@ fn defragment(view: &View, member: &Member) -> Step {
     {
         return Step::MoveLeader { from: member.label(), to: to.clone(), member: helper.id };
     }
-    let host = view.member_views.iter().find(|it| it.member.is_some_and(|it| it.id == member.id));
+    let host = view.member_views.iter().find(|it| it.member.is_some_and(|own| own.id == member.id));
     Step::Defragment {
         label: member.label(),
         member: member.id,

@@ -9,7 +9,6 @@ use crate::Kind;
 use crate::name::List;
 
 /// One operation on a cluster. `host` and `hosts` are keys of `members`, `member` is an etcd member id, and `label` is a display name.
-#[expect(missing_docs, reason = "a field means the same in every step")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Write a record that marks the creation as unfinished, with the same token on all hosts.
@@ -47,7 +46,7 @@ pub enum Step {
     /// Transfer leadership to another member.
     MoveLeader { from: String, to: Name, member: MemberId },
     /// Remove a voting member permanently.
-    RemoveMember { label: String, member: MemberId, host: Option<Name> },
+    RemoveMember { label: String, member: MemberId, host: Option<Name>, reason: RemovalReason },
     /// Move aside data that no longer belongs to any member.
     MoveAside { host: Name },
     /// Stop a removed member, move its data aside, and wipe its copy of the CA.
@@ -72,6 +71,33 @@ pub enum Step {
     Record { hosts: Vec<Name> },
     /// Destroy the cluster on these hosts.
     Destroy { hosts: Vec<Name>, is_purged: bool },
+}
+
+/// The reason why a voting member is removed. It is only displayed, and does not affect how the step is performed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovalReason {
+    /// The member's key was removed from `members`.
+    NotConfigured,
+    /// The member's key now refers to a different host.
+    HostChanged,
+    /// The member's host no longer has its data.
+    DataMissing,
+    /// The member has a CORRUPT alarm.
+    Corrupt,
+    /// The member exits at every start because its data is damaged.
+    Damaged,
+}
+
+impl fmt::Display for RemovalReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotConfigured => "it is no longer in `members`",
+            Self::HostChanged => "its `host` changed",
+            Self::DataMissing => "its data is missing",
+            Self::Corrupt => "its data differs from the other members' data (CORRUPT)",
+            Self::Damaged => "its data is damaged",
+        })
+    }
 }
 
 /// Returns the directory on each host for the cluster's state other than etcd's own data.
@@ -153,6 +179,10 @@ impl crate::Step for Step {
             Self::Disarm { .. } | Self::Compact { .. } | Self::AcceptWrites => Vec::new(),
         }
     }
+
+    fn is_bookkeeping(&self) -> bool {
+        matches!(self, Self::TakeOwnership { .. } | Self::RecordFormed { .. } | Self::Record { .. })
+    }
 }
 
 impl fmt::Display for Step {
@@ -160,85 +190,88 @@ impl fmt::Display for Step {
         match self {
             Self::TakeOwnership { hosts } => write!(f, "take ownership of {}", List(hosts)),
             Self::CleanUp { hosts } => {
-                write!(f, "clean what an unfinished creation left on {}", List(hosts))
+                write!(f, "remove the leftovers of an unfinished create from {}", List(hosts))
             }
             Self::IssueCertificates { hosts } => {
-                write!(f, "make or renew the certificates of {}", List(hosts))
+                write!(f, "issue certificates for {}", List(hosts))
             }
             Self::InstallRelease { hosts, version } => {
                 write!(f, "install etcd {version} on {}", List(hosts))
             }
             Self::Prepare { hosts, version } => {
-                write!(f, "prepare {} for etcd {version}", List(hosts))
+                write!(f, "write the unit and configuration of etcd {version} on {}", List(hosts))
             }
-            Self::Bootstrap { hosts } => write!(f, "start the first members {}", List(hosts)),
+            Self::Bootstrap { hosts } => write!(f, "start the initial members {}", List(hosts)),
             Self::RecordFormed { hosts } => {
-                write!(f, "note on {} that the cluster was formed", List(hosts))
+                write!(f, "record on {} that the cluster has reached its first quorum", List(hosts))
             }
             Self::Start { hosts } => write!(f, "start etcd on {}", List(hosts)),
             Self::CorrectOwner { hosts } => {
-                write!(f, "give the data files on {} back to the user etcd", List(hosts))
+                write!(f, "restore the etcd user as owner of the data files on {}", List(hosts))
             }
-            Self::Restart { host } => write!(f, "restart etcd on {host}, where it does not serve"),
-            Self::Reconfigure { host, version } => {
-                write!(f, "restart etcd on {host} with {version} and its new settings")
+            Self::Restart { host } => {
+                write!(f, "restart etcd on {host}: it is not serving requests")
             }
+            Self::Reconfigure { host, version } => write!(
+                f,
+                "restart etcd on {host} with version {version}: its version or settings differ from the configuration"
+            ),
             Self::AddLearner { host, peer_url } => {
                 write!(f, "add {host} as a learner at {peer_url}")
             }
             Self::StartLearner { host } => write!(f, "start the learner {host}"),
             Self::Promote { host, .. } => write!(f, "promote learner {host} to voting member"),
-            Self::DropLearner { label, .. } => write!(f, "remove the learner {label}"),
-            Self::ResetLearner { host, .. } => {
-                write!(
-                    f,
-                    "remove the learner {host}, which does not serve, and rename its data to `*.aside-*`"
-                )
+            Self::DropLearner { label, .. } => {
+                write!(f, "remove the learner {label}: it is not needed or cannot finish joining")
             }
+            Self::ResetLearner { host, .. } => write!(
+                f,
+                "remove the learner {host} and rename its data to `*.aside-*`: it is still unhealthy after a restart"
+            ),
             Self::MoveLeader { from, to, .. } => {
                 write!(f, "transfer leadership from {from} to {to}")
             }
-            Self::RemoveMember { label, .. } => write!(f, "remove {label} from the cluster"),
-            Self::MoveAside { host } => {
-                write!(
-                    f,
-                    "stop what is left on {host} of a former member and rename its data to `*.aside-*`"
-                )
+            Self::RemoveMember { label, reason, .. } => {
+                write!(f, "remove {label} from the cluster: {reason}")
             }
-            Self::Decommission { host } => {
-                write!(f, "stop etcd on {host} permanently and rename its data to `*.aside-*`")
-            }
+            Self::MoveAside { host } => write!(
+                f,
+                "stop etcd on {host} and rename its data to `*.aside-*`: it is left over from a removed member"
+            ),
+            Self::Decommission { host } => write!(
+                f,
+                "stop etcd on {host} permanently and rename its data to `*.aside-*`: that machine is no longer a member"
+            ),
             Self::UpdatePeerUrl { host, peer_url, .. } => {
                 write!(f, "change the peer URL of {host} to {peer_url}")
             }
             Self::Snapshot { from, cluster } => {
-                write!(
-                    f,
-                    "keep a verified snapshot of {from} on its host, in {}",
-                    snapshots(cluster)
-                )
+                write!(f, "save a verified snapshot on {from} in {}", snapshots(cluster))
             }
             Self::ForceRaftSnapshot { hosts, version } => write!(
                 f,
-                "write a Raft snapshot on {}, for etcd {version} cannot read the log of 3.5",
+                "force a Raft snapshot on {}: etcd {version} cannot read log entries that 3.5 wrote",
                 List(hosts)
             ),
-            Self::Rewrite { hosts } => write!(f, "rewrite the files of etcd on {}", List(hosts)),
-            Self::Disarm { member } => write!(f, "clear the alarm of the former member {member}"),
+            Self::Rewrite { hosts } => {
+                write!(f, "rewrite etcd's unit and configuration on {} (no restart)", List(hosts))
+            }
+            Self::Disarm { member } => {
+                write!(f, "clear the CORRUPT alarm of the removed member {member}")
+            }
             Self::Compact { .. } => f.write_str("compact the history of all keys"),
             Self::Defragment { label, .. } => {
-                write!(f, "defragment {label}, which does not answer meanwhile")
+                write!(f, "defragment {label} to free space, which pauses that member")
             }
             Self::AcceptWrites => {
-                f.write_str("disarm the alarm NOSPACE, so that writes are accepted")
+                f.write_str("clear the NOSPACE alarm, so that etcd accepts writes again")
             }
-            Self::Record { hosts } => write!(f, "record on {} what was applied", List(hosts)),
+            Self::Record { hosts } => {
+                write!(f, "record the applied configuration on {}", List(hosts))
+            }
             Self::Destroy { hosts, is_purged: false } => {
-                write!(
-                    f,
-                    "stop etcd on {} permanently and rename its data to `*.aside-*`",
-                    List(hosts)
-                )
+                let hosts = List(hosts);
+                write!(f, "stop etcd on {hosts} permanently and rename its data to `*.aside-*`")
             }
             Self::Destroy { hosts, is_purged: true } => {
                 write!(f, "stop etcd on {} permanently and delete its data", List(hosts))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::likely;
+use crate::unit_hint;
 
 /// Heartbeat and election timeout, both with millisecond resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,14 +15,14 @@ pub struct Timing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimingError {
     /// The heartbeat interval is zero or not a whole number of milliseconds.
-    #[error("a heartbeat interval is a whole number of milliseconds, and at least one")]
+    #[error("`heartbeat_interval` must be a whole number of milliseconds, at least `1ms`")]
     Heartbeat,
     /// The election timeout is zero or not a whole number of milliseconds.
-    #[error("an election timeout is a whole number of milliseconds, and at least one")]
+    #[error("`election_timeout` must be a whole number of milliseconds, at least `1ms`")]
     Election,
     /// The election timeout is shorter than five heartbeat intervals, so a brief loss of heartbeats would start an election.
     #[error(
-        "an election timeout of {election:?} is below five heartbeats of {heartbeat:?}: raise it, or lower heartbeat_interval"
+        "`election_timeout` is {election:?}, which is less than five times the heartbeat interval of {heartbeat:?}: raise it, or lower `heartbeat_interval`"
     )]
     TooTight {
         /// The heartbeat interval.
@@ -31,11 +31,11 @@ pub enum TimingError {
         election: Duration,
     },
     /// The election timeout exceeds 50 s, so etcd would not start.
-    #[error("an election timeout of {0:?} is above 50 s: lower it{meant}", meant = likely::milliseconds(*.0))]
+    #[error("`election_timeout` is {0:?}, but the maximum is 50s: lower it{meant}", meant = unit_hint::milliseconds(*.0))]
     TooLong(Duration),
     /// The heartbeat interval exceeds 10 s, so no valid election timeout is long enough.
     #[error(
-        "a heartbeat interval of {0:?} is above 10 s, a fifth of the longest election timeout: lower it{meant}", meant = likely::milliseconds(*.0)
+        "`heartbeat_interval` is {0:?}, but the maximum is 10s, a fifth of the longest election timeout: lower it{meant}", meant = unit_hint::milliseconds(*.0)
     )]
     TooSlow(Duration),
 }
@@ -101,29 +101,34 @@ mod tests {
         check(
             ms(100),
             ms(499),
-            "an election timeout of 499ms is below five heartbeats of 100ms: raise it, or lower heartbeat_interval",
+            "`election_timeout` is 499ms, which is less than five times the heartbeat interval of 100ms: raise it, or lower `heartbeat_interval`",
         );
         check(ms(100), ms(50_000), "");
-        check(ms(100), ms(50_001), "an election timeout of 50.001s is above 50 s: lower it");
+        check(
+            ms(100),
+            ms(50_001),
+            "`election_timeout` is 50.001s, but the maximum is 50s: lower it",
+        );
         let (hundred, thousand) = (Duration::from_secs(100), Duration::from_secs(1000));
         check(
             ms(100),
             thousand,
-            "an election timeout of 1000s is above 50 s: lower it; for 1000 milliseconds write `1000ms`",
+            "`election_timeout` is 1000s, but the maximum is 50s: lower it; for 1000 milliseconds write `1000ms`",
         );
         check(
             hundred,
             thousand,
-            "a heartbeat interval of 100s is above 10 s, a fifth of the longest election timeout: lower it; for 100 milliseconds write `100ms`",
+            "`heartbeat_interval` is 100s, but the maximum is 10s, a fifth of the longest election timeout: lower it; for 100 milliseconds write `100ms`",
         );
-        let heartbeat = "a heartbeat interval is a whole number of milliseconds, and at least one";
+        let heartbeat =
+            "`heartbeat_interval` must be a whole number of milliseconds, at least `1ms`";
         check(Duration::MAX, ms(500), heartbeat);
         check(Duration::from_micros(1500), ms(500), heartbeat);
         check(ms(0), ms(500), heartbeat);
         check(
             ms(100),
             Duration::from_micros(1_000_500),
-            "an election timeout is a whole number of milliseconds, and at least one",
+            "`election_timeout` must be a whole number of milliseconds, at least `1ms`",
         );
     }
 }

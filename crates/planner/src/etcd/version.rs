@@ -18,13 +18,13 @@ pub struct Version {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// The text is not an etcd version.
-    #[error("a version of etcd is written 3.6.16, without a v")]
+    #[error("an etcd version must have the form `3.6.16`, without a leading `v`")]
     Malformed,
     /// The provider does not support this minor version.
-    #[error("etcd {0} cannot be managed: this provider knows 3.5, 3.6 and 3.7")]
+    #[error("etcd {0} is not supported: use a release of 3.5, 3.6 or 3.7")]
     Unknown(Version),
     /// The patch release is too old to be installed safely.
-    #[error("etcd {version} has known faults: use {lowest} or later")]
+    #[error("etcd {version} has known defects: use {lowest} or later")]
     TooOld {
         /// The configured version.
         version: Version,
@@ -33,7 +33,7 @@ pub enum VersionError {
     },
     /// The change is a downgrade. An older etcd cannot use the data of a newer one.
     #[error(
-        "etcd {from} runs, and going back to {to} is not supported: restore a snapshot instead"
+        "the cluster runs etcd {from} and cannot be downgraded to {to}: restore a snapshot instead"
     )]
     Lower {
         /// The running version.
@@ -42,7 +42,7 @@ pub enum VersionError {
         to: Version,
     },
     /// The upgrade skips a minor version. Members more than one minor version apart are incompatible.
-    #[error("etcd {from} runs: go to 3.{} before {to}", from.minor + 1)]
+    #[error("the cluster runs etcd {from}, and an upgrade cannot skip a minor version: upgrade to 3.{} before {to}", from.minor + 1)]
     SkipsMinor {
         /// The running version.
         from: Version,
@@ -50,7 +50,7 @@ pub enum VersionError {
         to: Version,
     },
     /// The upgrade needs a later patch release of the running minor version first, which makes repairs that the next one relies on.
-    #[error("etcd {from} runs: go to {gate} or later before {to}")]
+    #[error("the cluster runs etcd {from}: upgrade to {gate} or later before {to}")]
     Gate {
         /// The running version.
         from: Version,
@@ -172,18 +172,25 @@ mod tests {
         check("3.6.11", "3.7.1", "");
         // The running version is not checked, so an imported cluster may keep it.
         check("3.5.1", "3.5.1", "");
-        check("3.5.1", "3.5.32", "etcd 3.5.32 has known faults: use 3.5.33 or later");
-        check("3.5.31", "3.6.16", "etcd 3.5.31 runs: go to 3.5.32 or later before 3.6.16");
-        check("3.6.10", "3.7.1", "etcd 3.6.10 runs: go to 3.6.11 or later before 3.7.1");
-        check("3.5.35", "3.7.1", "etcd 3.5.35 runs: go to 3.6 before 3.7.1");
-        check("3.6.16", "3.6.13", LOWER);
+        check("3.5.1", "3.5.32", "etcd 3.5.32 has known defects: use 3.5.33 or later");
         check(
+            "3.5.31",
             "3.6.16",
-            "3.8.0",
-            "etcd 3.8.0 cannot be managed: this provider knows 3.5, 3.6 and 3.7",
+            "the cluster runs etcd 3.5.31: upgrade to 3.5.32 or later before 3.6.16",
         );
+        check(
+            "3.6.10",
+            "3.7.1",
+            "the cluster runs etcd 3.6.10: upgrade to 3.6.11 or later before 3.7.1",
+        );
+        check(
+            "3.5.35",
+            "3.7.1",
+            "the cluster runs etcd 3.5.35, and an upgrade cannot skip a minor version: upgrade to 3.6 before 3.7.1",
+        );
+        check("3.6.16", "3.6.13", LOWER);
+        check("3.6.16", "3.8.0", "etcd 3.8.0 is not supported: use a release of 3.5, 3.6 or 3.7");
     }
 
-    const LOWER: &str =
-        "etcd 3.6.16 runs, and going back to 3.6.13 is not supported: restore a snapshot instead";
+    const LOWER: &str = "the cluster runs etcd 3.6.16 and cannot be downgraded to 3.6.13: restore a snapshot instead";
 }

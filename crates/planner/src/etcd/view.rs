@@ -88,7 +88,7 @@ impl<'a> View<'a> {
     /// Returns the voters whose hosts are reachable but do not hold their data.
     pub(super) fn absent(&self) -> impl Iterator<Item = (&MemberView<'a>, &'a Member)> {
         let member_views = self.member_views.iter().filter(|it| it.facts.is_some() && !it.holds);
-        member_views.filter_map(|it| Some((it, it.member.filter(|it| !it.is_learner)?)))
+        member_views.filter_map(|it| Some((it, it.member.filter(|member| !member.is_learner)?)))
     }
 
     /// Returns another member that still uses the peer URL desired for this key.
@@ -141,6 +141,6 @@ fn holds(facts: Option<&Facts>, id: MemberId) -> bool {
 pub(super) fn others(observed: &Observed) -> impl Iterator<Item = (&Name, &Former)> {
     let wanted: BTreeSet<&MachineId> =
         observed.hosts.values().filter_map(Host::seen).map(|it| &it.machine).collect();
-    let is_other = move |it: &Host| it.seen().is_none_or(|it| !wanted.contains(&it.machine));
+    let is_other = move |host: &Host| host.seen().is_none_or(|it| !wanted.contains(&it.machine));
     observed.former.iter().filter(move |(_, it)| is_other(&it.host))
 }

@@ -77,7 +77,7 @@ impl fmt::Display for Warning {
         match self {
             Self::NoAnswer(name) => write!(
                 f,
-                "{name} does not answer and is left unchanged: wait for it, or remove it from `members`"
+                "{name} is unreachable and was left unchanged: wait until it is back, or remove it from `members`"
             ),
             Self::DiskMissing(name, disk) => {
                 let (name, disk) = (name.clone(), disk.clone());
@@ -85,30 +85,36 @@ impl fmt::Display for Warning {
             }
             Self::LeftBehind(name) => write!(
                 f,
-                "{name} does not answer: its data and its copy of the cluster's keys stay on that machine"
+                "{name} is unreachable, so its data and its copy of the cluster's private keys remain on that machine"
             ),
             Self::EvenSize(size) => {
                 write!(f, "{size} members tolerate no more failures than {}", size - 1)
             }
             Self::Shrinks { from } => {
-                write!(f, "{from} members become one, whose loss would be that of the cluster")
+                write!(
+                    f,
+                    "Scaling from {from} members to 1: if that member fails, the cluster is lost"
+                )
             }
             Self::Pauses(size) => {
                 write!(
                     f,
-                    "with {size} of them, members cannot restart without a pause of all writes"
+                    "A {size}-member cluster has no quorum while a member restarts, so writes will pause briefly"
                 )
             }
             Self::OldVersion(version) if version.may_corrupt() => {
-                write!(f, "etcd {version} can corrupt its data: upgrade soon")
+                write!(f, "etcd {version} can corrupt its data: raise `version` soon")
             }
             Self::OldVersion(version) => {
-                write!(f, "etcd {version} is older than any that would be installed: upgrade soon")
+                write!(
+                    f,
+                    "etcd {version} is older than the minimum version that this provider installs: raise `version` soon"
+                )
             }
             Self::Corrupt(id) => {
                 write!(
                     f,
-                    "the data of member {id} differs from that of the others: an apply replaces it"
+                    "The data of member {id} differs from the other members' data: apply again to replace that member"
                 )
             }
         }

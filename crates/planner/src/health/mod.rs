@@ -1,4 +1,4 @@
-//! The health of the services of one resource, judged by what they do (ADR 0026).
+//! The health of the services of one resource, judged by their behaviour (ADR 0026).
 //!
 //! A refresh, the status data sources and the `status` command all report the same [`Health`].
 
@@ -29,7 +29,7 @@ pub struct Health {
 }
 
 impl Health {
-    /// Lists everything that is wrong, one sentence each. The list is empty if the resource is healthy.
+    /// Lists all problems, one sentence each. The list is empty if the resource is healthy.
     pub fn sentences(&self) -> Vec<String> {
         let unchecked = self.hosts.iter().filter_map(|(host, checked)| {
             Some(format!("{host} cannot be checked: {}", checked.as_ref().err()?))
@@ -41,7 +41,7 @@ impl Health {
             .collect()
     }
 
-    /// Counts the hosts that were checked and on which these services all do their work.
+    /// Counts the hosts that were checked and on which none of these services has an outage.
     pub fn serving(&self, services: &[&str]) -> usize {
         let is_down = |host: &String| {
             let mut outages = self.problems.iter().filter(|it| it.fault.is_outage());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::log::{Run, decisive_line};
 use crate::name::List;
 
-/// The quota of etcd and its data disk are reported from this usage on.
+/// The usage in percent at which etcd's quota or its data disk is reported as nearly full.
 const NEARLY_FULL_PERCENT: u128 = 80;
 
 /// An API server creates the certificate of its loopback client when it starts, and never renews it
@@ -82,7 +82,7 @@ impl Problem {
         Self { host: host.to_owned(), service: service.to_owned(), fault, log: None }
     }
 
-    /// Adds the decisive line of the service's log. An exit for lack of space or memory becomes a fault of its own, since no
+    /// Adds the log line that best explains the problem. An exit for lack of space or memory becomes a fault of its own, since no
     /// restart repairs it.
     #[must_use]
     pub fn explained_by(self, log: &str) -> Self {
@@ -126,7 +126,7 @@ impl Fault {
         (LOOPBACK_DAYS - 90 <= days).then_some(Self::LoopbackExpires(days))
     }
 
-    /// Returns true if the service cannot be counted on now. The other faults announce a future outage.
+    /// Returns true if the service is unavailable or unreliable now. The other faults warn of a future outage.
     pub fn is_outage(&self) -> bool {
         !matches!(
             self,
@@ -173,16 +173,16 @@ impl Fault {
             Self::OutOfDisk | Self::DiskNearlyFull { .. } => {
                 "Free space on that disk, or enlarge it. `df -h` on the host shows the usage.".to_owned()
             }
-            Self::OutOfMemory => "Free memory on that host, or give it more.".to_owned(),
+            Self::OutOfMemory => "Free memory on that host, or add more memory.".to_owned(),
             Self::CutOff { .. } => {
-                "Check that the other side runs, then the firewalls and routes between the two. The service reconnects without an apply.".to_owned()
+                "Check that the target is running, then check the firewalls and routes between the two hosts. The service reconnects without an apply.".to_owned()
             }
             Self::NoQuorum => {
                 "Bring back the hosts of the other members, or restore a snapshot. Without a quorum, an apply only starts members that are down.".to_owned()
             }
             Self::NoRunc => "Reinstall the package `runc` on that host.".to_owned(),
             Self::SharedAddress(_) => {
-                "The nodes do not hear each other. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
+                "The nodes do not receive each other's VRRP advertisements. Allow VRRP (IP protocol 112) between their addresses; all but one then release the virtual IP.".to_owned()
             }
             Self::UnheldAddress(_) | Self::VrrpFault => {
                 format!("Check the network interface and the proxy on that host. `journalctl -u {service}` shows why keepalived waits.")

@@ -1,5 +1,5 @@
-//! Repairs that every service shares and that interrupt nothing. They come before the planner of the resource, which starts
-//! and restarts services.
+//! Non-disruptive repairs that apply to every service: resuming and enabling units. They run before the planner of the resource, which
+//! starts and restarts services.
 
 use std::convert::Infallible;
 use std::fmt;

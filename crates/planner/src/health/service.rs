@@ -1,4 +1,4 @@
-//! The state of a unit, and the verdict on it.
+//! The state of a systemd unit, and the rules that decide whether its process stays up.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const STARTED: Duration = Duration::from_secs(1);
 const RECOVERED: Duration = Duration::from_secs(5);
 /// The maximum time for which a unit is watched.
 const MAX_WATCH: Duration = Duration::from_secs(8);
-/// A process of this age may still be starting.
+/// A process that is younger than this may still be starting.
 const YOUNG: Duration = Duration::from_mins(1);
 
 /// The state of a unit at one moment.
@@ -65,9 +65,9 @@ impl Service {
         self.age < YOUNG
     }
 
-    /// Judges a unit that was in the state `first`, `watched` ago, and is in this state now.
+    /// Judges a unit by comparing its current state with the state `first`, which it had `watched` ago.
     ///
-    /// One look is not enough: a unit in a restart loop is running, starting or waiting, depending on the moment.
+    /// A single poll is not enough: a unit in a restart loop is running, starting or waiting, depending on the moment.
     pub fn verdict(&self, first: &Self, watched: Duration) -> Verdict {
         let stable = if self.restarts == 0 { STARTED } else { RECOVERED };
         let is_over = MAX_WATCH <= watched;

@@ -1,4 +1,4 @@
-//! A certificate as it was found.
+//! Parsing of X.509 certificates.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,76 +15,76 @@ use x509_parser::x509::AttributeTypeAndValue;
 
 use sha256::Sha256;
 
-/// SHA-256: of a certificate in DER, or of a SubjectPublicKeyInfo in DER.
+/// SHA-256 digest of a DER-encoded certificate or SubjectPublicKeyInfo.
 pub type Digest = [u8; 32];
 
-/// A line of base64 in PEM, RFC 7468.
-const LINE: usize = 64;
+/// Length of a base64 line in PEM (RFC 7468).
+const PEM_LINE_LENGTH: usize = 64;
 
-/// What a certificate contains, as far as it matters here. Equal when they are the same certificate.
+/// The fields of an X.509 certificate that the planner needs. Two values are equal only if they are the same certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// The common names of its subject; one, usually.
+    /// Common names of the subject. There is usually exactly one.
     pub common_names: Vec<String>,
-    /// The organizations of its subject.
+    /// Organizations of the subject.
     pub organizations: Vec<String>,
-    /// DNS names of the subject alternative name, in lower case.
+    /// DNS names among the subject alternative names, in lower case.
     pub dns_names: BTreeSet<String>,
-    /// Its IP addresses.
+    /// IP addresses among the subject alternative names.
     pub addresses: BTreeSet<IpAddr>,
-    /// There are alternative names of other kinds too.
+    /// True if there are also subject alternative names of other types.
     pub has_other_names: bool,
-    /// What it may be used for; empty when it does not report.
+    /// Extended key usages. Empty if the certificate lacks that extension.
     pub usages: BTreeSet<Usage>,
-    /// It may sign others.
+    /// True if the basic constraints mark the certificate as a CA.
     pub is_ca: bool,
-    /// Big-endian, as in the certificate.
+    /// Serial number, as the big-endian bytes in the certificate.
     pub serial: Vec<u8>,
-    /// Not valid before.
+    /// Start of the validity period.
     pub not_before: OffsetDateTime,
-    /// Not valid after.
+    /// End of the validity period.
     pub not_after: OffsetDateTime,
-    /// Identifier of its own key.
+    /// Identifier of the certificate's own key.
     pub subject_key_id: Option<Vec<u8>>,
-    /// Identifier of the key that signed it.
+    /// Identifier of the key that signed the certificate.
     pub authority_key_id: Option<Vec<u8>>,
-    /// Digest of its SubjectPublicKeyInfo: its private key has the same.
+    /// Digest of the SubjectPublicKeyInfo, which also identifies the matching private key.
     pub public_key: Digest,
-    /// Digest of the whole.
+    /// Digest of the whole certificate.
     pub fingerprint: Digest,
     pub(super) der: Vec<u8>,
 }
 
-/// What a certificate may be used for.
+/// An extended key usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Usage {
-    /// To be a server.
+    /// TLS server authentication.
     Server,
-    /// To be a client.
+    /// TLS client authentication.
     Client,
-    /// Something else.
+    /// Any other usage.
     Other,
 }
 
-/// Why something is not a certificate. No part of the text is repeated: it could be a key.
+/// An error from parsing PEM certificates. Messages never quote the input, because it could be a private key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// There is none in it.
-    #[error("there is no certificate in it")]
+    /// The input contains no certificate.
+    #[error("no PEM certificate was found")]
     None,
-    /// More than one, where one is meant.
-    #[error("there are {0} certificates in it, not one")]
+    /// The input contains this many certificates, but exactly one was expected.
+    #[error("{0} certificates were found instead of one")]
     Several(usize),
-    /// A block that cannot be read, or is of another kind.
-    #[error("block {0} of it is not a certificate")]
+    /// The PEM block with this number, counted from 1, is malformed or is not a certificate.
+    #[error("PEM block {0} is not a certificate")]
     Block(usize),
 }
 
 impl Certificate {
-    /// The one certificate of a text in PEM.
+    /// Parses PEM data that contains exactly one certificate.
     ///
     /// # Errors
-    /// There is none, or more than one, or something else too.
+    /// The data contains no certificate, several certificates, or a block that is not a certificate.
     pub fn parse(pem: &[u8]) -> Result<Self, CertificateError> {
         let mut all = Self::parse_all(pem)?;
         match (all.pop(), all.len()) {
@@ -93,10 +93,10 @@ impl Certificate {
         }
     }
 
-    /// The certificates of a bundle in PEM, in order; one at least.
+    /// Parses a PEM bundle, and returns its certificates in order.
     ///
     /// # Errors
-    /// There is none, or something else too.
+    /// The bundle contains no certificate, or a block that is not a certificate.
     pub fn parse_all(pem: &[u8]) -> Result<Vec<Self>, CertificateError> {
         let blocks = Pem::iter_from_buffer(pem).zip(1..);
         let all: Result<Vec<_>, _> = blocks
@@ -182,7 +182,7 @@ impl Certificate {
         }
     }
 
-    /// Whether a CA has really signed it: by name, by key and by the signature itself.
+    /// Returns true if `ca` has signed this certificate. Checks the issuer name, the key identifier and the signature.
     pub fn is_signed_by(&self, ca: &Self) -> bool {
         let parsed = (parse_x509_certificate(&self.der), parse_x509_certificate(&ca.der));
         let (Ok((_, own)), Ok((_, above))) = parsed else { return false };
@@ -196,7 +196,7 @@ impl Certificate {
             && own.verify_signature(Some(above.public_key())).is_ok()
     }
 
-    /// Why certificates that it signs would not be accepted.
+    /// Returns the reason why this certificate cannot serve as a cluster's CA, or `None` if it can.
     pub fn cannot_sign(&self) -> Option<&'static str> {
         let (_, x509) = parse_x509_certificate(&self.der).ok()?;
         let kinds: Vec<_> =
@@ -210,20 +210,20 @@ impl Certificate {
         {
             Some("its extended key usage lacks `serverAuth` or `clientAuth`")
         } else {
-            // rcgen keeps one of each in the name of an issuer.
+            // When rcgen copies the subject into an issuer name, it keeps only one attribute of each type.
             (kinds.iter().collect::<BTreeSet<_>>().len() < kinds.len())
-                .then_some("its subject has a field twice, such as `DC` or `OU`")
+                .then_some("its subject repeats a field, such as `DC` or `OU`")
         }
     }
 
-    /// As PEM: one block with nothing around it.
+    /// Encodes the certificate as a single PEM block.
     pub fn pem(&self) -> String {
         let text = STANDARD.encode(&self.der);
         let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
-        let (mut line, mut rest) = text.split_at(LINE.min(text.len()));
+        let (mut line, mut rest) = text.split_at(PEM_LINE_LENGTH.min(text.len()));
         while !line.is_empty() {
             pem.extend([line, "\n"]);
-            (line, rest) = rest.split_at(LINE.min(rest.len()));
+            (line, rest) = rest.split_at(PEM_LINE_LENGTH.min(rest.len()));
         }
         pem + "-----END CERTIFICATE-----\n"
     }
@@ -239,7 +239,7 @@ impl fmt::Debug for Certificate {
     }
 }
 
-/// One that cannot be read as text is left out; a spec does not have it either.
+/// Converts subject attributes to strings. A value that is not text becomes an empty string, which matches no profile.
 fn texts<'a>(values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> Vec<String> {
     values.map(|it| it.as_str().unwrap_or_default().to_owned()).collect()
 }
@@ -289,11 +289,11 @@ mod tests {
         assert!(ca.certificate.is_signed_by(&ca.certificate));
         assert!(!signed.is_signed_by(&namesake.certificate));
         assert!(!ca.certificate.is_signed_by(&signed));
-        // The identifiers agree and the signature does not.
+        // The key identifiers match, but the signature is invalid.
         let mut forged = signed.clone();
         *forged.der.last_mut().unwrap() ^= 1;
         assert!(!forged.is_signed_by(&ca.certificate));
-        // A leaf signs nothing, whatever it was signed by.
+        // A certificate that is not a CA never counts as a signer.
         let plain = Certificate { is_ca: false, ..ca.certificate.clone() };
         assert!(!signed.is_signed_by(&plain));
     }

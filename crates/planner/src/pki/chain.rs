@@ -1,4 +1,4 @@
-//! The rules by which Go, OpenSSL and rustls reject the certificates of a CA. No key and no clock is needed, so a plan applies them.
+//! The rules by which Go, OpenSSL and rustls reject the certificates of a CA. They need no key or clock, so a plan can check them.
 //!
 //! Go and rustls stop at the issuing CA, because clients trust it directly. OpenSSL, and so HAProxy and curl, continue to the root.
 
@@ -52,31 +52,31 @@ pub enum Flaw {
     /// An unknown critical extension, by its OID.
     #[error("has the unknown critical extension {0}")]
     Extension(String),
-    /// Too many CAs are below it.
-    #[error("has a path length of {0}, which is less than the number of CAs below it")]
+    /// The CA has more CAs below it than its path length constraint allows.
+    #[error("has a path length constraint of {0}, which is less than the number of CAs below it")]
     PathLength(u32),
-    /// Its key usage or extended key usage is too narrow.
+    /// The CA's key usage or extended key usage is too narrow.
     #[error("lacks one of the key usages `keyCertSign`, `serverAuth` and `clientAuth`")]
     Usage,
-    /// Its signature is too weak for OpenSSL.
+    /// The CA's signature algorithm is too weak for OpenSSL.
     #[error("is signed with SHA-1")]
     WeakSignature,
-    /// The present time is outside its validity.
+    /// The current time is outside the CA's validity period.
     #[error("has expired or is not valid yet")]
     NotValid,
-    /// A certificate that it has signed was rejected, with the reason.
+    /// A trial certificate that the CA has signed was rejected. The field is the reason.
     #[error("signed a trial certificate that failed verification ({0})")]
     Trial(String),
 }
 
 impl Unusable {
-    /// Attributes a flaw to a CA.
+    /// Creates the error for a flaw of `ca`.
     pub fn new(ca: &Certificate, flaw: Flaw) -> Self {
         Self { subject: ca.common_names.join(", "), flaw }
     }
 }
 
-/// Returns the certificate of a CA, followed by the CAs above it in the order in which they have signed.
+/// Returns the certificate of a CA, followed by its issuers up to the root.
 pub fn path(signer: &Signer) -> Vec<Certificate> {
     let parse = |pem: &str| Certificate::parse_all(pem.as_bytes()).unwrap_or_default();
     let (mut path, mut rest) = (parse(&signer.certificate), parse(&signer.chain));
@@ -91,7 +91,7 @@ pub fn path(signer: &Signer) -> Vec<Certificate> {
 /// Checks that clients would accept a certificate of each profile from this CA.
 ///
 /// # Errors
-/// The first flaw in its chain.
+/// Returns the first flaw in the CA's chain.
 pub fn check(signer: &Signer, profiles: &[Profile]) -> Result<(), Unusable> {
     for (depth, ca) in (0..).zip(&path(signer)) {
         let name =
@@ -134,7 +134,7 @@ fn has_unsupported_constraint(x509: &X509Certificate<'_>, depth: u32) -> bool {
     let mut permitted = constraints.value.permitted_subtrees.iter().flatten();
     let excluded = constraints.value.excluded_subtrees.iter().flatten();
     if 0 < depth {
-        // OpenSSL compares it with the subject of a leaf, which has only a common name and a group.
+        // OpenSSL compares a directory name constraint with the leaf's subject, which has only a common name and a group.
         return permitted.any(|it| matches!(it.base, GeneralName::DirectoryName(_)));
     }
     permitted.chain(excluded).any(|it| match it.base {
@@ -142,7 +142,7 @@ fn has_unsupported_constraint(x509: &X509Certificate<'_>, depth: u32) -> bool {
         | GeneralName::IPAddress(_)
         | GeneralName::RFC822Name(_)
         | GeneralName::URI(_) => false,
-        // rustls rejects it even in an extension that is not critical.
+        // rustls rejects a directory name constraint even if the extension is not critical.
         GeneralName::DirectoryName(_) => true,
         _ => constraints.critical,
     })
@@ -176,7 +176,7 @@ pub(super) fn forbidden_name(
 #[derive(Default)]
 struct Subtrees {
     domains: Vec<String>,
-    /// Each is an address followed by its mask.
+    /// IP ranges, each encoded as an address followed by its mask.
     ranges: Vec<Vec<u8>>,
 }
 
@@ -194,7 +194,7 @@ impl Subtrees {
     }
 }
 
-/// Matches as RFC 5280 does. A domain that begins with a dot covers only its subdomains.
+/// Returns true if `name` is in `domain`, as RFC 5280 defines it. A domain that begins with a dot covers only its subdomains.
 fn is_in_domain(name: &str, domain: &str) -> bool {
     let is_whole_label = |rest: &str| rest.is_empty() || rest.ends_with('.');
     name.strip_suffix(domain)

@@ -1,4 +1,4 @@
-//! What is to be done about the certificates of a cluster.
+//! Choice of the next certificate step, and detection of certificate drift.
 
 use std::collections::BTreeSet;
 
@@ -6,22 +6,22 @@ use super::plan::{Desired, Found, Leaf, Observed, Pair, Refusal, Seen, Spec, Ste
 use super::{Certificate, Profile, Reason, due};
 use crate::Next;
 
-/// The one next step: the CA first, then keys, then certificates.
+/// Returns the next step: the CA comes first, then keys, then certificates.
 ///
 /// # Guarantees
-/// - A CA is made only when every host was seen, and none has any part of one, nor a certificate.
-/// - Where there are two CAs, or there is what cannot be read, nothing is overwritten.
-/// - A key that is there stays: what is renewed is the certificate.
+/// - A CA is created only if every host has answered, and none has a CA key, a CA certificate or a leaf certificate.
+/// - Nothing is overwritten if hosts have different CAs, or if a key or a CA certificate is unreadable.
+/// - An existing key is never replaced. A renewal replaces only the certificate.
 ///
-/// A desired host that was not seen is waited for in the end, and holds up nothing before.
+/// An unreachable configured host does not block steps on other hosts. The planner waits for it at the end.
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     plan(desired, observed).unwrap_or_else(Next::Refuse)
 }
 
-/// What is not as desired, a sentence each: "a: server certificate expires on 2027-02-03". Of hosts that were seen.
+/// Returns a message for each difference on the hosts that answered, such as "a: server certificate expires on 2027-02-03".
 pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
     let Ok(Some((_, ca))) = ca(desired, observed) else {
-        return vec!["the CA is missing or in doubt".to_owned()];
+        return vec!["the CA is missing or unreadable, or it differs between hosts".to_owned()];
     };
     let mut sentences = Vec::new();
     for (host, spec, seen) in specified(desired, observed) {
@@ -32,7 +32,9 @@ pub fn drift(desired: &Desired, observed: &Observed) -> Vec<String> {
             let pair = leaf(seen, name);
             match &pair.key {
                 Found::Absent => sentences.push(format!("{host}: {name} key is missing")),
-                Found::Broken(why) => sentences.push(format!("{host}: {name} key: {why}")),
+                Found::Broken(why) => {
+                    sentences.push(format!("{host}: {name} key cannot be read: {why}"));
+                }
                 Found::Is(_) => {}
             }
             if let Some(reason) = reason(profile, &pair, ca, observed) {
@@ -81,7 +83,7 @@ fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, R
                 Found::Broken(why) => return Err(unreadable(host, &format!("{name} key"), why)),
                 Found::Is(_) => match reason(profile, &pair, ca, observed) {
                     None => {}
-                    // While not all were seen, it may be this CA that is foreign.
+                    // While some hosts are unobserved, the CA that was found may be the foreign one, and the leaf may be right.
                     Some(Reason::OtherCa) if !unobserved.is_empty() => {
                         return Err(Refusal::ForeignCa { leaf: named, unobserved });
                     }
@@ -104,7 +106,8 @@ fn plan(desired: &Desired, observed: &Observed) -> Result<Next<Step, Refusal>, R
     Ok(Next::Wait(format!("{} to answer", awaited.join(", "))))
 }
 
-/// The one CA of all hosts, and the first that holds the whole of it. None when there is none, beyond doubt.
+/// Returns the first host that has both the CA's key and its certificate, and that certificate. Refuses if hosts have different CAs.
+/// Returns `None` only if it is certain that no CA exists.
 fn ca<'a>(
     desired: &'a Desired,
     observed: &'a Observed,
@@ -112,7 +115,7 @@ fn ca<'a>(
     let all = || observed.hosts.iter().filter_map(|(host, seen)| Some((host, seen.as_ref()?)));
     for (host, seen) in all() {
         if let Found::Broken(why) = &seen.ca.key {
-            return Err(unreadable(host, "key of the CA", why));
+            return Err(unreadable(host, "CA key", why));
         }
         if let Found::Broken(why) = &seen.ca.certificate {
             return Err(unreadable(host, "CA certificate", why));
@@ -123,10 +126,10 @@ fn ca<'a>(
         _ => None,
     });
     let Some((holder, key, ca)) = whole.next() else {
-        return nowhere(desired, observed).map(|()| None);
+        return verify_no_ca_exists(desired, observed).map(|()| None);
     };
     if ca.public_key != *key {
-        return Err(Refusal::Torn(holder.clone()));
+        return Err(Refusal::CaKeyMismatch(holder.clone()));
     }
     if !ca.is_ca {
         return Err(Refusal::NoCa(holder.clone()));
@@ -141,8 +144,8 @@ fn ca<'a>(
     Ok(Some((holder, ca)))
 }
 
-/// That no host has any part of a CA, nor anything that one has signed.
-fn nowhere(desired: &Desired, observed: &Observed) -> Result<(), Refusal> {
+/// Verifies that no host has a CA key, a CA certificate or a leaf certificate.
+fn verify_no_ca_exists(desired: &Desired, observed: &Observed) -> Result<(), Refusal> {
     let unobserved = unobserved(desired, observed);
     if !unobserved.is_empty() {
         return Err(Refusal::StateUnknown(unobserved));
@@ -155,8 +158,8 @@ fn nowhere(desired: &Desired, observed: &Observed) -> Result<(), Refusal> {
             (Pair { key: Found::Absent, certificate: Found::Absent }, Some((name, _))) => {
                 format!("a {name} certificate")
             }
-            (Pair { key: Found::Absent, .. }, _) => "its certificate without the key".to_owned(),
-            _ => "its key without the certificate".to_owned(),
+            (Pair { key: Found::Absent, .. }, _) => "the CA certificate without its key".to_owned(),
+            _ => "the CA key without its certificate".to_owned(),
         };
         return Err(Refusal::Lost { host: host.clone(), what });
     }
@@ -167,13 +170,13 @@ fn seen<'a>(observed: &'a Observed, host: &str) -> Option<&'a Seen> {
     observed.hosts.get(host)?.as_ref()
 }
 
-/// Hosts of the cluster that did not answer, desired or not.
+/// Returns the hosts that did not answer, including those that are no longer configured.
 fn unobserved(desired: &Desired, observed: &Observed) -> Vec<String> {
     let all: BTreeSet<_> = desired.hosts().keys().chain(observed.hosts.keys()).collect();
     all.into_iter().filter(|it| seen(observed, it).is_none()).cloned().collect()
 }
 
-/// The desired hosts that were seen.
+/// Returns the configured hosts that answered.
 fn specified<'a>(
     desired: &'a Desired,
     observed: &'a Observed,
@@ -186,12 +189,13 @@ fn leaf(seen: &Seen, name: &str) -> Pair {
     seen.leaves.get(name).cloned().unwrap_or_default()
 }
 
-/// As much of it as specified.
+/// Returns true if the host has the CA certificate, and also the CA key if the spec requires it.
 fn has_ca(spec: &Spec, seen: &Seen) -> bool {
     seen.ca.certificate != Found::Absent && (!spec.holds_ca || seen.ca.key != Found::Absent)
 }
 
-/// Why the certificate of a pair has to be signed again. A missing key is reported elsewhere, and no certificate is of one.
+/// Returns the reason why the pair's certificate must be reissued. Returns `None` if the key is missing or unreadable, because the
+/// callers report that separately.
 fn reason(profile: &Profile, pair: &Pair, ca: &Certificate, observed: &Observed) -> Option<Reason> {
     let Found::Is(key) = &pair.key else { return None };
     let present = match &pair.certificate {
@@ -215,9 +219,9 @@ mod tests {
     use super::super::samples::{Ca, Fleet, desired, now};
     use super::*;
 
-    /// Hosts by words: `A` whole CA, `K` its key, `C` its certificate, `B` another whole one, `x` something
-    /// that is none; `k` a key of a leaf, `l` with its certificate, `o` with one that is old, `f` with a foreign one,
-    /// `?` unobserved.
+    /// Checks the next step for hosts in this notation. CA files: `A` key and certificate, `K` only the key, `C` only the certificate,
+    /// `B` another CA, `x` an unreadable key. Leaf files: `k` only a key, `l` a key with a valid certificate, `o` with one that is due
+    /// for renewal, `f` with one from another CA. `?` marks an unreachable host.
     fn check(hosts: &str, expected: &str) {
         let (ca, other) = (Ca::new("ca"), Ca::new("ca"));
         let fleet = Fleet::of(hosts, &ca, &other);
@@ -232,54 +236,55 @@ mod tests {
 
     #[test]
     fn creates_ca_then_keys_then_certificates() {
-        check("a: b: c:", "make the CA on a");
-        check("a:k b:k c:k", "make the CA on a");
+        check("a: b: c:", "create the CA on a");
+        check("a:k b:k c:k", "create the CA on a");
         check("a:A b: c:", "copy the CA from a to b");
         check("a: b:A c:", "copy the CA from b to a");
         check("a:A b:K c:", "copy the CA from a to b");
         check("a:C b:A c:", "copy the CA from b to a");
         check("a:A b:A c:", "copy the CA certificate from a to c");
-        check("a:A b:A c:C", "make the keys server of a, server of b, server of c");
-        check("a:Al b:A c:C", "make the keys server of b, server of c");
-        check("a:Al b:Ak c:Co", "sign on a the certificates server of b, server of c");
-        check("a:Al b:Al c:Cf", "sign on a the certificates server of c");
+        check("a:A b:A c:C", "generate private keys (server on a, server on b, server on c)");
+        check("a:Al b:A c:C", "generate private keys (server on b, server on c)");
+        check("a:Al b:Ak c:Co", "issue certificates (server on b, server on c) with the CA on a");
+        check("a:Al b:Al c:Cf", "issue certificates (server on c) with the CA on a");
         check("a:Al b:Al c:Cl", "done");
-        // The holder that signs may be on its way out.
+        // The only host with the CA may be one that is being removed.
         check("a: b: c:C z:A", "copy the CA from z to a, b");
     }
 
     #[test]
     fn continues_without_unreachable_host() {
-        check("a:A b:? c:C", "make the keys server of a, server of c");
+        check("a:A b:? c:C", "generate private keys (server on a, server on c)");
         check("a:Al b:? c:Cl", "wait for b to answer");
         check("a:Al c:Cl", "wait for b to answer");
         check("a:Al b:Al c:Cl z:?", "done");
         check(
             "a:Al b:Af c:Cl z:?",
-            "refuse: the server certificate of b was signed by another CA, which may be on z",
+            "refuse: the server certificate on b was signed by another CA, which may be on an unreachable host (z)",
         );
     }
 
     #[test]
     fn creates_ca_only_if_none_exists() {
-        let unobserved = "refuse: no host that answers holds the CA, and it may be on";
-        check("a: b:? c:", &format!("{unobserved} b: make it reachable first"));
-        check("a: b: c: z:?", &format!("{unobserved} z: make it reachable first"));
-        check("a: c:", &format!("{unobserved} b: make it reachable first"));
-        let lost = "refuse: no host holds the CA any more, but";
-        check("a: b:l c:", &format!("{lost} b has a server certificate"));
-        check("a: b: c:f", &format!("{lost} c has a server certificate"));
-        check("a: b: c: z:l", &format!("{lost} z has a server certificate"));
-        check("a:K b: c:", &format!("{lost} a has its key without the certificate"));
-        check("a: b: c:C", &format!("{lost} c has its certificate without the key"));
+        let unobserved =
+            "refuse: no reachable host has the CA, but an unreachable host may have it";
+        check("a: b:? c:", &format!("{unobserved}. Make b reachable first"));
+        check("a: b: c: z:?", &format!("{unobserved}. Make z reachable first"));
+        check("a: c:", &format!("{unobserved}. Make b reachable first"));
+        let lost = "refuse: no host has the complete CA any more, but";
+        check("a: b:l c:", &format!("{lost} b still has a server certificate"));
+        check("a: b: c:f", &format!("{lost} c still has a server certificate"));
+        check("a: b: c: z:l", &format!("{lost} z still has a server certificate"));
+        check("a:K b: c:", &format!("{lost} a still has the CA key without its certificate"));
+        check("a: b: c:C", &format!("{lost} c still has the CA certificate without its key"));
     }
 
     #[test]
     fn keeps_doubtful_files() {
-        check("a:A b:B c:", "refuse: b has another CA than a");
-        check("a:A b:A c: z:B", "refuse: z has another CA than a");
-        check("a:x b: c:", "refuse: on a the key of the CA cannot be read: it is x");
-        check("a:A b:x c:", "refuse: on b the key of the CA cannot be read: it is x");
+        check("a:A b:B c:", "refuse: b and a have different CAs");
+        check("a:A b:A c: z:B", "refuse: z and a have different CAs");
+        check("a:x b: c:", "refuse: the CA key on a cannot be read: it is x");
+        check("a:A b:x c:", "refuse: the CA key on b cannot be read: it is x");
     }
 
     #[test]
@@ -297,7 +302,10 @@ mod tests {
                 "c: server key is missing",
             ]
         );
-        assert_eq!(drift("a:l b: c:"), ["the CA is missing or in doubt"]);
+        assert_eq!(
+            drift("a:l b: c:"),
+            ["the CA is missing or unreadable, or it differs between hosts"]
+        );
     }
 
     #[test]

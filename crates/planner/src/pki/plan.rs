@@ -1,4 +1,4 @@
-//! The words of the planner: what is desired, what was observed, what is to be done, and what must not be.
+//! Types of the certificate planner: desired state, observed state, steps and refusals.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,44 +8,44 @@ use time::{Date, Duration, OffsetDateTime};
 use super::{Certificate, CertificateError, Digest, Profile};
 use crate::Kind;
 
-/// The certificates of a cluster, by the names of its hosts.
+/// The desired CA of a cluster, and the desired certificates of each host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Desired {
     ca: CaSpec,
     hosts: BTreeMap<String, Spec>,
 }
 
-/// A CA as it is made, once.
+/// Parameters for creating a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaSpec {
-    /// The common name of its subject.
+    /// Common name of the subject.
     pub common_name: String,
-    /// How long it is to live.
+    /// Validity period of the CA certificate.
     pub lifetime: Duration,
 }
 
-/// What one host is to have.
+/// The desired CA files and certificates of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Spec {
-    /// The CA with its key. Without it the host has only its certificate, to trust in.
+    /// True if the host keeps the CA's key and certificate. Otherwise it gets only the certificate, as a trust anchor.
     pub holds_ca: bool,
-    /// Certificates by their names among people, as "server".
+    /// Leaf certificates by the names that messages use, such as "server".
     pub leaves: BTreeMap<String, Profile>,
 }
 
-/// Why that cannot be specified for.
+/// An error in the desired state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DesiredError {
-    /// No host could sign.
-    #[error("no host is to hold the CA")]
+    /// No host would have the CA key, so none could sign certificates.
+    #[error("no host is configured to hold the CA key")]
     NoHolder,
 }
 
 impl Desired {
-    /// A CA and what each host is to have of it.
+    /// Creates the desired state from the CA's parameters and the spec of each host.
     ///
     /// # Errors
-    /// No host is to hold the CA.
+    /// No host is configured to hold the CA key.
     pub fn new(ca: CaSpec, hosts: BTreeMap<String, Spec>) -> Result<Self, DesiredError> {
         if hosts.values().any(|it| it.holds_ca) {
             return Ok(Self { ca, hosts });
@@ -53,58 +53,58 @@ impl Desired {
         Err(DesiredError::NoHolder)
     }
 
-    /// For the caller that makes it.
+    /// Returns the parameters for creating the CA.
     pub fn ca(&self) -> &CaSpec {
         &self.ca
     }
 
-    /// By name.
+    /// Returns the spec of each host, by host name.
     pub fn hosts(&self) -> &BTreeMap<String, Spec> {
         &self.hosts
     }
 }
 
-/// What was seen, of desired hosts and of others that belong or belonged to the cluster.
+/// Observed certificates of the configured hosts, and of other current or former hosts of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// When it was looked.
+    /// Time of the observation.
     pub now: OffsetDateTime,
-    /// None, or not in it: unobserved, whatever may be there.
+    /// Observations by host name. A host that is `None` or missing from the map is unobserved, so it may have any files.
     pub hosts: BTreeMap<String, Option<Seen>>,
 }
 
-/// What is on a host that answered.
+/// The keys and certificates on a host that answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// The CA; only the certificate on a host that trusts in it.
+    /// The CA. A host that only trusts the CA has no key.
     pub ca: Pair,
-    /// What was looked for. A leaf that is not in it was proven to be absent.
+    /// The leaf keys and certificates by name. A leaf that is missing from the map is known to be absent.
     pub leaves: BTreeMap<String, Pair>,
 }
 
-/// A private key and a certificate that should belong to it.
+/// A private key, and the certificate that is expected to match it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pair {
-    /// The digest of the public half.
+    /// The private key, identified by the digest of its public key.
     pub key: Found<Digest>,
-    /// What is next to it.
+    /// The certificate that is stored next to the key.
     pub certificate: Found<Certificate>,
 }
 
-/// What is at a place.
+/// The result of looking for a key or a certificate at a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Found<T> {
-    /// Proven to be nothing.
+    /// Nothing exists at the path.
     #[default]
     Absent,
-    /// Something else, or what cannot be checked; why.
+    /// The file is unreadable or has other content. The field is the reason.
     Broken(String),
-    /// What was looked for.
+    /// The file exists and is valid.
     Is(T),
 }
 
 impl Found<Certificate> {
-    /// From the content of a file; None when there is no file.
+    /// Parses the content of a certificate file. Pass `None` if the file does not exist.
     pub fn parse(pem: Option<&[u8]>) -> Self {
         let parsed = pem.map(Certificate::parse);
         match parsed {
@@ -115,7 +115,7 @@ impl Found<Certificate> {
     }
 }
 
-/// One certificate of one host.
+/// A reference to one leaf certificate on one host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Leaf {
     /// The name of the host.
@@ -124,94 +124,98 @@ pub struct Leaf {
     pub name: String,
 }
 
-/// One thing to do. Nothing that runs notices.
+/// A step of the certificate planner. No step affects running services.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Make the CA: key and certificate as a whole.
+    /// Create the CA's key and certificate atomically.
     MakeCa {
-        /// There.
+        /// The host that creates the CA.
         on: String,
     },
-    /// Copy the key and the certificate of the CA, in this order, through memory alone.
+    /// Copy the CA's key and then its certificate. The provider keeps both only in memory.
     CopyCa {
-        /// It holds the whole of it.
+        /// A host that has both files.
         from: String,
-        /// They lack it or a part of it.
+        /// The hosts that lack one or both files.
         to: Vec<String>,
     },
-    /// Copy the certificate of the CA and not its key.
+    /// Copy the CA certificate without the key.
     Trust {
-        /// It has it.
+        /// A host that has the certificate.
         from: String,
-        /// They lack it.
+        /// The hosts that lack the certificate.
         to: Vec<String>,
     },
-    /// Make private keys where there are none.
+    /// Generate the missing private keys.
     MakeKeys(Vec<Leaf>),
-    /// Let each host make a request with the key that it has, let it be signed, and put the certificate in its place in
-    /// one go. The key stays, so that there is a working pair before and after, whenever it is cut off.
+    /// Create a signing request with each existing key, have it signed, and replace the certificate atomically. The key does not change,
+    /// so the host has a matching pair wherever the step is interrupted.
     IssueCertificates {
-        /// It signs.
+        /// The host that signs.
         by: String,
-        /// These.
+        /// The certificates to issue.
         leaves: Vec<Leaf>,
     },
 }
 
-/// Why it must not continue. Nothing was changed.
+/// A reason why the planner refuses to continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// One of them may have it.
-    #[error("no host that answers holds the CA, and it may be on {}: make it reachable first", .0.join(", "))]
+    /// No reachable host has the CA, but one of these unreachable hosts may have it.
+    #[error("no reachable host has the CA, but an unreachable host may have it. Make {} reachable first", .0.join(", "))]
     StateUnknown(Vec<String>),
-    /// A new one would not be trusted by what was signed with the old one.
+    /// The CA is lost, but files that depend on it remain. A new CA would not match them.
     #[error(
-        "no host holds the CA any more, but {host} has {what}: restore its directory from a copy, or remove what is left of it on all hosts to start again"
+        "no host has the complete CA any more, but {host} still has {what}. Restore the CA's directory from a copy, or start again by removing the remaining CA files and certificates from all hosts"
     )]
     Lost {
-        /// Where something is.
+        /// The host with a remaining file.
         host: String,
-        /// What it is.
+        /// Description of the remaining file.
         what: String,
     },
-    /// Two clusters, or a host with a past.
-    #[error("{host} has another CA than {other}: remove the one that is not this cluster's")]
+    /// Two hosts have different CAs, for example because one used to belong to another cluster.
+    #[error(
+        "{host} and {other} have different CAs. Remove the CA that does not belong to this cluster"
+    )]
     Differ {
-        /// One of them.
+        /// The host whose CA differs.
         host: String,
-        /// The other.
+        /// The first host that has a complete CA.
         other: String,
     },
-    /// It may be that the cluster is the other one's.
-    #[error("the {} certificate of {} was signed by another CA, which may be on {}: make it reachable first", leaf.name, leaf.host, unobserved.join(", "))]
+    /// A certificate was signed by another CA, which may be the cluster's real CA and may be on an unreachable host.
+    #[error("the {} certificate on {} was signed by another CA, which may be on an unreachable host ({}). Make those hosts reachable first", leaf.name, leaf.host, unobserved.join(", "))]
     ForeignCa {
-        /// It would be replaced.
+        /// The certificate that would be replaced.
         leaf: Leaf,
-        /// They may hold its CA.
+        /// The unreachable hosts, which may have the certificate's CA.
         unobserved: Vec<String>,
     },
-    /// They are not a pair.
-    #[error("on {0} the key of the CA does not belong to its certificate")]
-    Torn(String),
-    /// It may not sign.
-    #[error("on {0} the CA certificate is not one of a CA")]
+    /// The CA key on this host does not match the CA certificate.
+    #[error("the CA key on {0} does not match the CA certificate")]
+    CaKeyMismatch(String),
+    /// The CA certificate on this host is not marked as a CA.
+    #[error("the certificate that is installed as the CA on {0} lacks `CA:TRUE`")]
     NoCa(String),
-    /// Nothing that it signed is valid.
+    /// The CA expired on this date, so none of its certificates is valid.
     #[error(
         "the CA expired on {0}: raise its number in `rotations`, or set a new `ca.certificate`"
     )]
     Expired(Date),
-    /// Clocks are wrong.
-    #[error("the CA is not valid before {0}: are the clocks right?")]
+    /// The CA is not valid before this date, which suggests a wrong clock.
+    #[error(
+        "the CA is not valid before {0}: check the clocks of the hosts and of the machine that runs Terraform"
+    )]
     NotYetValid(Date),
-    /// It is neither used nor overwritten.
-    #[error("on {host} the {what} cannot be read: {why}")]
+    /// A key or a CA certificate is unreadable. It is neither used nor overwritten.
+    #[error("the {what} on {host} cannot be read: {why}")]
     Unreadable {
-        /// There.
+        /// The host that has the file.
         host: String,
-        /// What should be there.
+        /// Description of the file, such as "CA key".
         what: String,
-        /// What is instead.
+        /// The reason why the file is unreadable.
         why: String,
     },
 }
@@ -239,23 +243,23 @@ impl crate::Step for Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MakeCa { on } => write!(f, "make the CA on {on}"),
+            Self::MakeCa { on } => write!(f, "create the CA on {on}"),
             Self::CopyCa { from, to } => {
                 write!(f, "copy the CA from {from} to {}", to.join(", "))
             }
             Self::Trust { from, to } => {
                 write!(f, "copy the CA certificate from {from} to {}", to.join(", "))
             }
-            Self::MakeKeys(leaves) => write!(f, "make the keys {}", list(leaves)),
+            Self::MakeKeys(leaves) => write!(f, "generate private keys ({})", list(leaves)),
             Self::IssueCertificates { by, leaves } => {
-                write!(f, "sign on {by} the certificates {}", list(leaves))
+                write!(f, "issue certificates ({}) with the CA on {by}", list(leaves))
             }
         }
     }
 }
 
-/// As "server of a, peer of a".
+/// Formats leaves as "server on a, peer on a".
 fn list(leaves: &[Leaf]) -> String {
-    let names: Vec<_> = leaves.iter().map(|it| format!("{} of {}", it.name, it.host)).collect();
+    let names: Vec<_> = leaves.iter().map(|it| format!("{} on {}", it.name, it.host)).collect();
     names.join(", ")
 }

@@ -1,4 +1,4 @@
-//! What a certificate is wanted to contain.
+//! The desired contents of a certificate.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,30 +7,30 @@ use time::Duration;
 
 use super::Usage;
 
-/// How the certificates of a cluster are to be made.
+/// Certificate settings of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateSpec {
-    /// Which CAs sign.
+    /// The desired CAs.
     pub cas: super::rotation::CaSpecs,
-    /// Of a leaf.
+    /// Validity period of leaf certificates.
     pub validity: Duration,
-    /// Of a CA.
+    /// Validity period of CA certificates.
     pub ca_validity: Duration,
-    /// Names and addresses in addition to those that follow from the cluster.
+    /// Subject alternative names in addition to those that are derived from the cluster's configuration.
     pub extra_sans: Vec<String>,
-    /// Whether hosts renew them between applies. None: all but local ones.
+    /// True if hosts renew their certificates between applies. `None` enables renewal on all hosts except local ones.
     pub auto_renew: Option<bool>,
 }
 
 impl CertificateSpec {
-    /// For how many seconds a host renews its certificates. None: it does not.
+    /// Returns the lifetime in seconds of the certificates that a host renews itself, or `None` if automatic renewal is off.
     pub fn renewal_lifetime(&self, is_local: bool) -> Option<u32> {
         let seconds = self.validity.whole_seconds().try_into().unwrap_or(u32::MAX);
         self.auto_renew.unwrap_or(!is_local).then_some(seconds)
     }
 }
 
-/// A certificate as it is wanted. Names and addresses have one spelling.
+/// The desired contents of a certificate. Names and addresses are normalised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
     common_name: String,
@@ -41,42 +41,42 @@ pub struct Profile {
     lifetime: Duration,
 }
 
-/// Why no certificate can express that.
+/// A reason why a profile is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
-    /// Of the subject: what, and how it was given.
-    #[error("the {what} {text:?} does not have 1 to {LONGEST_NAME} printable characters")]
+    /// A field of the subject is empty, is too long or contains control characters.
+    #[error("the {what} {text:?} must have 1 to {MAX_SUBJECT_FIELD_LENGTH} printable characters")]
     Subject {
-        /// Which part.
+        /// Name of the field.
         what: &'static str,
-        /// As given.
+        /// The invalid value.
         text: String,
     },
-    /// It is neither.
+    /// A subject alternative name is neither an IP address nor a DNS name.
     #[error("{0:?} is neither an IP address nor a DNS name")]
     Name(String),
-    /// It would be due at once, or cannot be counted.
+    /// The lifetime is so short that renewal would be due immediately, or too long to represent.
     #[error("a lifetime of {0} is not between 10 minutes and 100 years")]
     Lifetime(Duration),
-    /// It could be used for everything.
-    #[error("it is for neither a server nor a client")]
+    /// No usage was given, so the certificate would be valid for every purpose.
+    #[error("the certificate has neither server nor client usage")]
     NoUsage,
 }
 
-/// Of a common name and of an organization: `ub-common-name` and `ub-organization-name` of RFC 5280.
-const LONGEST_NAME: usize = 64;
-/// Of a DNS name and of its labels, RFC 1035.
-const LONGEST_DNS_NAME: usize = 253;
-const LONGEST_LABEL: usize = 63;
-/// Twice the 5 minutes that certificates are dated back.
-const SHORTEST: Duration = Duration::minutes(10);
-const LONGEST: Duration = Duration::days(36_525);
+/// Maximum length of a common name or an organization: `ub-common-name` and `ub-organization-name` in RFC 5280.
+const MAX_SUBJECT_FIELD_LENGTH: usize = 64;
+/// Maximum lengths of a DNS name and of its labels (RFC 1035).
+const MAX_DNS_NAME_LENGTH: usize = 253;
+const MAX_LABEL_LENGTH: usize = 63;
+/// Minimum lifetime: twice the 5 minutes by which certificates are backdated.
+const MIN_LIFETIME: Duration = Duration::minutes(10);
+const MAX_LIFETIME: Duration = Duration::days(36_525);
 
 impl Profile {
-    /// A certificate for a subject that is found under these names: IP addresses and DNS names in any mixture.
+    /// Creates a profile. `names` are the subject alternative names: IP addresses and DNS names, in any order.
     ///
     /// # Errors
-    /// No certificate can express that, or should.
+    /// The subject, a name or the lifetime is invalid, or no usage is given.
     pub fn new(
         (common_name, organization): (&str, Option<&str>),
         names: impl IntoIterator<Item = impl AsRef<str>>,
@@ -103,38 +103,36 @@ impl Profile {
         if profile.usages.is_empty() {
             return Err(ProfileError::NoUsage);
         }
-        if lifetime < SHORTEST || LONGEST < lifetime {
+        if lifetime < MIN_LIFETIME || MAX_LIFETIME < lifetime {
             return Err(ProfileError::Lifetime(lifetime));
         }
         Ok(profile)
     }
 
-    /// The common name of the subject.
     pub fn common_name(&self) -> &str {
         &self.common_name
     }
 
-    /// The organization of the subject.
     pub fn organization(&self) -> Option<&str> {
         self.organization.as_deref()
     }
 
-    /// In lower case, without a dot at the end.
+    /// Returns the DNS names, in lower case and without a trailing dot.
     pub fn dns_names(&self) -> &BTreeSet<String> {
         &self.dns_names
     }
 
-    /// An IPv4 address is never written as IPv6.
+    /// Returns the IP addresses. IPv4-mapped IPv6 addresses have been converted to IPv4.
     pub fn addresses(&self) -> &BTreeSet<IpAddr> {
         &self.addresses
     }
 
-    /// Server, client or both.
+    /// Returns the extended key usages: server, client or both.
     pub fn usages(&self) -> &BTreeSet<Usage> {
         &self.usages
     }
 
-    /// How long it is to live from the moment that it is signed.
+    /// Returns the validity period, counted from the time of signing.
     pub fn lifetime(&self) -> Duration {
         self.lifetime
     }
@@ -142,28 +140,29 @@ impl Profile {
 
 fn text(what: &'static str, text: &str) -> Result<String, ProfileError> {
     let count = text.chars().count();
-    if count == 0 || count > LONGEST_NAME || text.chars().any(char::is_control) {
+    if count == 0 || count > MAX_SUBJECT_FIELD_LENGTH || text.chars().any(char::is_control) {
         return Err(ProfileError::Subject { what, text: text.to_owned() });
     }
     Ok(text.to_owned())
 }
 
-/// Letters, digits and hyphens; the whole first label may be an asterisk. None when it is no such name.
+/// Normalises a DNS name, or returns `None` if it is invalid. Labels consist of letters, digits and hyphens. The first label may be `*`.
 fn dns_name(name: &str) -> Option<String> {
     let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     let plain = name.strip_prefix("*.").unwrap_or(&name);
-    let is_label = |it: &str| {
+    let is_label = |label: &str| {
         let is_allowed = |it: char| it.is_ascii_alphanumeric() || it == '-';
-        !it.is_empty()
-            && it.len() <= LONGEST_LABEL
-            && it.chars().all(is_allowed)
-            && !it.starts_with('-')
-            && !it.ends_with('-')
+        !label.is_empty()
+            && label.len() <= MAX_LABEL_LENGTH
+            && label.chars().all(is_allowed)
+            && !label.starts_with('-')
+            && !label.ends_with('-')
     };
-    // What looks like an address and is none is a mistake, and no top-level domain has digits alone.
+    // No top-level domain is numeric, so such a name is a mistyped IP address.
     let is_number = plain.rsplit('.').next().is_some_and(|it| it.parse::<u64>().is_ok());
-    let is_one = name.len() <= LONGEST_DNS_NAME && plain.split('.').all(is_label) && !is_number;
-    is_one.then_some(name)
+    let is_valid =
+        name.len() <= MAX_DNS_NAME_LENGTH && plain.split('.').all(is_label) && !is_number;
+    is_valid.then_some(name)
 }
 
 #[cfg(test)]

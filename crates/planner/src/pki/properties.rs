@@ -1,4 +1,4 @@
-//! Whatever a fleet begins with, whenever a step is cut off and whichever host falls unreachable.
+//! Property tests of the certificate planner, with arbitrary initial files, interrupted steps and unreachable hosts.
 
 use proptest::prelude::*;
 
@@ -6,10 +6,10 @@ use super::samples::{Ca, Fleet, desired, now};
 use super::{Certificate, Desired, Found, Pair, Step, due, next};
 use crate::Next;
 
-/// More than the steps of a run, with one of each kind cut off.
-const MOST_STEPS: usize = 20;
+/// Step limit of a test run. It exceeds the steps needed even if one step of each kind is interrupted.
+const MAX_STEPS: usize = 20;
 
-/// What a host may have, in the notation of the tables of `next`.
+/// Generates the files of four hosts, in the notation of the tests of `next`.
 fn any_fleet(cas: &'static str, leaves: &'static str) -> impl Strategy<Value = String> {
     let letter = |of: &'static str| prop::sample::select(of.chars().collect::<Vec<_>>());
     let host = (letter(cas), letter(leaves), prop::bool::weighted(0.15));
@@ -25,15 +25,15 @@ fn any_fleet(cas: &'static str, leaves: &'static str) -> impl Strategy<Value = S
     })
 }
 
-/// The hosts whose key and certificate work together now, under a CA that some host holds.
+/// Returns the hosts that have a valid certificate that matches their key and is signed by a CA that some host holds.
 fn working(fleet: &Fleet<'_>, desired: &Desired) -> Vec<String> {
-    let held = |it: &Certificate| {
+    let held = |leaf: &Certificate| {
         let held = fleet.hosts.values().filter(|it| it.ca.key != Found::Absent);
         let mut held = held.filter_map(|it| match &it.ca.certificate {
             Found::Is(ca) => Some(ca),
             _ => None,
         });
-        held.any(|ca| it.is_signed_by(ca))
+        held.any(|ca| leaf.is_signed_by(ca))
     };
     let works = |host: &String| match fleet.hosts[host].leaves.get("server") {
         Some(Pair { key: Found::Is(key), certificate: Found::Is(it) }) => {
@@ -46,18 +46,18 @@ fn working(fleet: &Fleet<'_>, desired: &Desired) -> Vec<String> {
 }
 
 fn is_bare(fleet: &Fleet<'_>) -> bool {
-    fleet.hosts.values().all(|it| {
-        it.ca.key == Found::Absent
-            && it.ca.certificate == Found::Absent
-            && it.leaves.values().all(|it| it.certificate == Found::Absent)
+    fleet.hosts.values().all(|host| {
+        host.ca.key == Found::Absent
+            && host.ca.certificate == Found::Absent
+            && host.leaves.values().all(|it| it.certificate == Found::Absent)
     })
 }
 
-/// Follows the planner to its end. `cuts`: how many writes of each of the first steps are done before it is cut off.
+/// Runs the planner to the end. Each element of `cuts` interrupts one of the first steps after that number of writes.
 fn follow(fleet: &mut Fleet<'_>, cuts: &[usize]) -> Result<String, TestCaseError> {
     let desired = desired("a b -c");
     let mut cuts = cuts.iter().copied();
-    for _ in 0..MOST_STEPS {
+    for _ in 0..MAX_STEPS {
         let step = match next(&desired, &fleet.observed()) {
             Next::Act(step) => step,
             Next::Done => return Ok("done".to_owned()),
@@ -80,7 +80,7 @@ fn follow(fleet: &mut Fleet<'_>, cuts: &[usize]) -> Result<String, TestCaseError
             }
         }
     }
-    prop_assert!(false, "{MOST_STEPS} steps did not suffice");
+    prop_assert!(false, "{MAX_STEPS} steps did not suffice");
     Ok(String::new())
 }
 
@@ -101,7 +101,7 @@ proptest! {
                 it if it.key == Found::Absent => None,
                 it => Some(it.certificate.clone()),
             });
-            let Some(Found::Is(ca)) = holder else { panic!("no host holds it") };
+            let Some(Found::Is(ca)) = holder else { panic!("no host holds the CA") };
             for (host, spec) in desired("a b -c").hosts() {
                 let seen = &fleet.hosts[host];
                 prop_assert_eq!(&seen.ca.certificate, &Found::Is(ca.clone()));
@@ -123,10 +123,10 @@ proptest! {
     ) {
         let (ca, other) = (Ca::new("ca"), Ca::new("ca"));
         let mut fleet = Fleet::of(&hosts, &ca, &other);
-        fleet.mark_whole("y");
+        fleet.add_ca_holder("y");
         let printed = follow(&mut fleet, &cuts)?;
         prop_assert!(!printed.starts_with("refuse"), "{}", printed);
-        // Once all answer, all is done.
+        // Once all hosts are reachable, the planner finishes.
         fleet.unreachable.clear();
         prop_assert_eq!(follow(&mut fleet, &[])?, "done");
     }

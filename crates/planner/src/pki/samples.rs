@@ -1,4 +1,4 @@
-//! CAs, certificates and pretend fleets for tests.
+//! CAs, certificates and simulated hosts for tests.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{
     Usage,
 };
 
-/// The moment of all tests.
+/// Returns the fixed current time of all tests.
 pub(super) fn now() -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(1_893_456_000).unwrap() // 2030-01-01
 }
@@ -29,7 +29,7 @@ pub(super) fn digest(key: &KeyPair) -> Digest {
     Sha256::digest(key.subject_public_key_info())
 }
 
-/// A CA that can sign, made on 2029-01-01 for ten years.
+/// A CA with its key, valid for ten years from 2029-01-01.
 #[derive(Debug)]
 pub(super) struct Ca {
     pub(super) certificate: Certificate,
@@ -52,7 +52,7 @@ impl Ca {
     }
 }
 
-/// A leaf that was signed at some time.
+/// Issues a leaf certificate that is valid from `at`.
 pub(super) fn leaf(profile: &Profile, ca: &Ca, key: &KeyPair, at: OffsetDateTime) -> Certificate {
     let mut params = CertificateParams::default();
     params.not_before = at;
@@ -80,7 +80,7 @@ fn usage(usage: Usage) -> ExtendedKeyUsagePurpose {
     }
 }
 
-/// Hosts with a `server` certificate each; `-c` trusts in the CA and does not hold it.
+/// Returns a desired state with one `server` certificate per host. A host with the prefix `-`, as in `-c`, does not hold the CA key.
 pub(super) fn desired(hosts: &str) -> Desired {
     let hosts = hosts.split(' ').map(|it| {
         let host = it.trim_start_matches('-');
@@ -91,19 +91,19 @@ pub(super) fn desired(hosts: &str) -> Desired {
     Desired::new(ca, hosts.collect()).unwrap()
 }
 
-/// Hosts as they really are, and which of them answer.
+/// The actual files of simulated hosts, and the list of unreachable hosts.
 #[derive(Debug)]
 pub(super) struct Fleet<'a> {
     pub(super) hosts: BTreeMap<String, Seen>,
     pub(super) unreachable: Vec<String>,
-    /// The private keys of leaves, by their digests.
+    /// The private keys of leaves, by the digests of their public keys.
     keys: BTreeMap<Digest, KeyPair>,
-    /// Those that may be made or are there.
+    /// The cluster's CA and a foreign CA.
     cas: [&'a Ca; 2],
 }
 
 impl<'a> Fleet<'a> {
-    /// In the notation of the tables.
+    /// Parses hosts in the notation of the tests of `next`.
     pub(super) fn of(text: &str, ca: &'a Ca, other: &'a Ca) -> Self {
         let (hosts, unreachable) = (BTreeMap::new(), Vec::new());
         let mut fleet = Self { hosts, unreachable, keys: BTreeMap::new(), cas: [ca, other] };
@@ -118,8 +118,8 @@ impl<'a> Fleet<'a> {
         fleet
     }
 
-    /// One more host that holds the first CA.
-    pub(super) fn mark_whole(&mut self, host: &str) {
+    /// Adds a host that has the key and the certificate of the cluster's CA.
+    pub(super) fn add_ca_holder(&mut self, host: &str) {
         let mut seen = Seen::default();
         self.mark(&mut seen, host, 'A');
         self.hosts.insert(host.to_owned(), seen);
@@ -163,10 +163,10 @@ impl<'a> Fleet<'a> {
         Observed { now: now(), hosts: hosts.collect() }
     }
 
-    /// Does the first `most` writes of a step; each is one that is there as a whole or not at all. How many there were.
-    pub(super) fn perform(&mut self, step: &Step, desired: &Desired, most: usize) -> usize {
+    /// Performs at most `max_writes` of a step's atomic writes. Returns the total number of writes in the step.
+    pub(super) fn perform(&mut self, step: &Step, desired: &Desired, max_writes: usize) -> usize {
         let writes = self.writes(step);
-        for write in writes.iter().take(most) {
+        for write in writes.iter().take(max_writes) {
             self.write(write, desired);
         }
         writes.len()
@@ -234,7 +234,7 @@ impl<'a> Fleet<'a> {
     }
 }
 
-/// What is on a host before or after, and not between.
+/// An atomic write on a host.
 enum Write {
     CaSpec(String),
     Copy(String, Box<Pair>),

@@ -20,9 +20,9 @@ pub struct CaStatus {
     pub generation: u32,
     /// The last phase that has begun.
     pub phase: Phase,
-    /// The CA that remains in the end.
+    /// The CA that remains when the rotation has finished.
     pub newest: Summary,
-    /// The CA that is still trusted next to it.
+    /// The CA that is being replaced, and is still trusted.
     pub previous: Option<Summary>,
 }
 
@@ -30,7 +30,7 @@ pub struct CaStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     fingerprint: String,
-    /// The hosts generated this CA when the resource was created.
+    /// True if the hosts generated this CA when the resource was created.
     is_first: bool,
     is_expired: bool,
 }
@@ -40,23 +40,23 @@ pub struct Summary {
 pub enum Transition {
     /// Returns to the previous CA, and keeps trusting the new one.
     Reverse,
-    /// Takes a reversal back.
+    /// Resumes a rotation that was reversed.
     Resume,
     /// Replaces a new CA that has expired before the hosts depended on it.
     Retry,
     /// Replaces an expired CA at once, because no service works with it.
     Replace,
-    /// Phase 3 without waiting, because the previous CA has expired.
+    /// Performs phase 3 without waiting, because the previous CA has expired.
     LeaveExpired,
-    /// Takes phase 3 back.
+    /// Undoes phase 3.
     SwitchBack,
-    /// Phase 1.
+    /// Phase 1: hosts trust both CAs.
     Trust,
-    /// Phase 2.
+    /// Phase 2: clients get both CAs, and certificates from the new one.
     Publish,
-    /// Phase 3.
+    /// Phase 3: hosts present certificates from the new CA.
     Switch,
-    /// Phase 4.
+    /// Phase 4: the previous CA is deleted.
     Drop,
 }
 
@@ -101,7 +101,7 @@ impl CaStatus {
         if let Some(own) = &spec.own {
             return previous.is(&own.certificate);
         }
-        // After an interrupted apply, the state does not have the `ca` that was removed.
+        // After an interrupted apply, the state does not contain the `ca` that was removed from the configuration.
         let is_removed = spec.removed.as_ref().is_some_and(|it| self.newest.is(it))
             || !spec.is_managed() && previous.is_first;
         is_removed && self.generation == spec.generation && self.phase != Phase::Reversed
@@ -126,7 +126,7 @@ impl CaStatus {
             };
         }
         if self.newest.is_expired {
-            // The CA that a reversal has left may be unusable.
+            // The CA that a reversal has abandoned may be unusable.
             let can_use_previous = has_previous && self.phase != Phase::Reversed;
             return match (is_outdated, can_use_previous) {
                 (true, true) => Ok(Some(Transition::Retry)),
@@ -181,12 +181,12 @@ impl Transition {
         }
     }
 
-    /// Returns true if it needs a CA that the hosts do not have yet.
+    /// Returns true if the transition needs a CA that the hosts do not have yet.
     pub fn introduces_ca(self) -> bool {
         matches!(self, Self::Trust | Self::Retry | Self::Replace)
     }
 
-    /// Returns true if it is performed without waiting for healthy services, because they may not work until it is.
+    /// Returns true if the transition does not wait for healthy services, because they may not work until it has been performed.
     pub fn is_repair(self) -> bool {
         self < Self::Trust
     }
@@ -196,7 +196,7 @@ impl Transition {
         matches!(self, Self::Switch | Self::Drop | Self::Replace)
     }
 
-    /// Returns true if the newest CA is verified first. A transition that leads back to a working CA is never held up.
+    /// Returns true if the newest CA must be verified first. A transition back to a working CA is never blocked by verification.
     pub fn needs_trial(self) -> bool {
         self.introduces_ca() || matches!(self, Self::Resume | Self::Switch)
     }
@@ -222,23 +222,23 @@ impl fmt::Display for Transition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Reverse => {
-                "reverse the rotation: sign with the earlier CA again and trust both, restarting one host at a time"
+                "reverse the CA rotation: sign with the earlier CA again and trust both CAs, restarting services one host at a time"
             }
-            Self::Resume => "resume the rotation that was reversed, restarting one host at a time",
-            Self::Retry => "replace the new CA, which has expired, restarting one host at a time",
-            Self::Replace => "replace the expired CA and all its certificates, restarting all hosts",
+            Self::Resume => "resume the reversed CA rotation, restarting services one host at a time",
+            Self::Retry => "replace the new CA, which has expired, restarting services one host at a time",
+            Self::Replace => "replace the expired CA and all its certificates, restarting services on all hosts",
             Self::LeaveExpired => {
-                "give all hosts certificates of the new CA and restart them, because the previous CA has expired"
+                "issue certificates from the new CA to all hosts and restart their services: the previous CA has expired"
             }
             Self::SwitchBack => {
-                "give all hosts certificates of the previous CA again, restarting one at a time"
+                "issue certificates from the previous CA to all hosts again, restarting services one host at a time"
             }
             Self::Trust => {
-                "trust the new CA next to the previous one, restarting one host at a time"
+                "trust the new CA in addition to the previous CA, restarting services one host at a time"
             }
-            Self::Publish => "sign for clients with the new CA",
-            Self::Switch => "give all hosts certificates of the new CA, restarting one at a time",
-            Self::Drop => "delete the previous CA, restarting one host at a time",
+            Self::Publish => "sign client certificates with the new CA from now on",
+            Self::Switch => "issue certificates from the new CA to all hosts, restarting services one host at a time",
+            Self::Drop => "delete the previous CA, restarting services one host at a time",
         })
     }
 }
@@ -269,7 +269,7 @@ mod tests {
         CaStatus { generation, phase, newest: cas.next().unwrap(), previous: cas.next() }
     }
 
-    /// Parses a generation, an own CA as `+b`, a removed CA as `-b`, and `end` for `trust_previous_ca = false`.
+    /// Parses a generation, a user-provided CA as `+b`, a removed CA as `-b`, and `end` for `trust_previous_ca = false`.
     fn spec(words: &str) -> CaSpec {
         let find = |sign| words.split(' ').find_map(|it| it.strip_prefix(sign)).map(pem);
         CaSpec {

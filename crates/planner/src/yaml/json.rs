@@ -61,7 +61,7 @@ impl<'a> Converter<'a> {
             Event::SequenceStart { anchor_id, .. } => (anchor_id, self.sequence()?),
             Event::MappingStart { anchor_id, .. } => (anchor_id, self.mapping()?),
             Event::Alias { anchor_id, .. } => (0, self.alias(anchor_id)?),
-            _ => return Err(YamlError::Unsupported("it ends early")),
+            _ => return Err(YamlError::Unsupported("the document ends unexpectedly")),
         };
         self.size = self.size.max(size_before + 1);
         // The parser numbers anchors from 1.
@@ -112,7 +112,7 @@ impl<'a> Converter<'a> {
             let key = match self.value(event)? {
                 Value::String(key) => key,
                 Value::Array(_) | Value::Object(_) => {
-                    return Err(YamlError::Unsupported("the name of a field is not a text"));
+                    return Err(YamlError::Unsupported("a mapping key is not a string"));
                 }
                 key => key.to_string(),
             };

@@ -14,7 +14,7 @@ use super::restore::STORE;
 use super::state::State;
 use super::{network, pki};
 
-/// What a call returns.
+/// The result of a call.
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -30,7 +30,7 @@ impl Agent for Calls {
     }
 
     async fn facts(&self, request: Request<FactsRequest>) -> Answer<FactsReply> {
-        // That it fails is for changes alone.
+        // Injected failures apply only to calls that change the host.
         self.host.comes(None);
         Ok(Response::new(self.host.state().facts(&request.into_inner())))
     }
@@ -107,7 +107,7 @@ impl Agent for Calls {
     }
 
     async fn listen(&self, _: Request<ListenRequest>) -> Answer<ListenReply> {
-        // That it fails is for changes alone.
+        // Injected failures apply only to calls that change the host.
         self.host.comes(None);
         Ok(Response::new(self.host.state().conflicts.clone()))
     }
@@ -131,7 +131,7 @@ impl Agent for Calls {
         let path = request.arguments.last().map(|it| String::from_utf8_lossy(it));
         let rejection = self.host.check(request.program(), &path.unwrap_or_default());
         let (status, stderr) = rejection.map(|it| (it.status, it.output)).unwrap_or_default();
-        // Whatever it is waited for to report, it reports.
+        // The fake program prints whatever output the caller waits for.
         let (end, stdout) = (Some(run_reply::End::Status(status)), request.until);
         let ended = RunReply { end, stdout, stderr: stderr.into(), ..RunReply::default() };
         self.change(request.claim, line, |_| Ok(ended)).await

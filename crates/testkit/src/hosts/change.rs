@@ -1,4 +1,4 @@
-//! A call that changes something in memory, or fails as it was asked to.
+//! The common handling of calls that change a fake host: the lock check, the transcript and injected failures.
 
 use std::future::pending;
 
@@ -10,7 +10,7 @@ use tonic::{Response, Status};
 use super::state::State;
 use super::{Failure, FakeHost};
 
-/// One connection.
+/// The server side of one connection.
 pub(super) struct Calls {
     pub(super) host: FakeHost,
     ends: CancellationToken,
@@ -21,7 +21,7 @@ impl Calls {
         Self { host, ends }
     }
 
-    /// A call that changes something: it may be the one that fails.
+    /// Performs a change and adds `line` to the transcript, unless an injected failure prevents it.
     pub(super) async fn change<T>(
         &self,
         claim: Option<Claim>,
@@ -56,7 +56,7 @@ impl Calls {
         };
         done.map(Response::new)
     }
-    /// What is asked of a service.
+    /// Handles a `Service` call.
     pub(super) async fn serve(
         &self,
         request: ServiceRequest,

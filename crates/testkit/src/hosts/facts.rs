@@ -1,5 +1,5 @@
-//! What a host in memory reports itself.
-#![expect(clippy::disallowed_methods, reason = "its clock is that of this machine")]
+//! The facts that a fake host reports.
+#![expect(clippy::disallowed_methods, reason = "a fake host reads the clock of this machine")]
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -51,8 +51,8 @@ impl State {
     }
 }
 
-/// As the agent wants it, which takes no path with two spellings.
+/// Returns true if the path is absolute and has no empty, `.` or `..` segment, as the agent requires.
 fn is_plain(path: &[u8]) -> bool {
-    let parts = path.strip_prefix(b"/").map(|it| it.split(|it| *it == b'/'));
-    parts.is_some_and(|mut it| !it.any(|it| matches!(it, b"" | b"." | b"..")))
+    let parts = path.strip_prefix(b"/").map(|rest| rest.split(|it| *it == b'/'));
+    parts.is_some_and(|mut parts| !parts.any(|it| matches!(it, b"" | b"." | b"..")))
 }

@@ -1,4 +1,4 @@
-//! Files of a host in memory.
+//! The file system of a fake host.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use tonic::Status;
 use super::state::{Entry, State};
 
 impl State {
-    /// Whether it was another.
+    /// Writes a file. Returns true if its content or mode changed.
     pub(super) fn put(&mut self, path: String, content: &[u8], mode: u32) -> bool {
         let entry = Entry { content: content.to_vec(), mode, is_directory: false };
         let before = self.files.insert(path, entry);
@@ -25,7 +25,7 @@ impl State {
         Ok(ReadReply { file: Some(file), content: content.unwrap_or_default().into() })
     }
 
-    /// Whether it was another.
+    /// Writes the agent's binary to `path`. Returns true if the file changed.
     pub(super) fn install_agent(&mut self, path: String) -> bool {
         let agent = self.agent.clone();
         self.put(path, &agent, 0o755)
@@ -58,7 +58,7 @@ impl State {
         Ok(self.files.len() < before)
     }
 
-    /// On the same disk.
+    /// Returns the path with the suffix `end` on the same disk: next to `path`, or inside it if it is a mount point.
     pub(super) fn sibling(&self, path: &str, end: &str) -> String {
         let name = path.rsplit('/').next().unwrap_or_default();
         if self.mounts.contains(path) {
@@ -68,14 +68,14 @@ impl State {
         }
     }
 
-    /// What is below a path, but for what is in a mount point for want of a place next to it.
+    /// Returns the paths below `path`, except the siblings that [`Self::sibling`] places inside a mount point.
     pub(super) fn content(&self, path: &str) -> Vec<String> {
         let (below, own) = (format!("{path}/"), self.sibling(path, "."));
         let is_content = |it: &&String| it.starts_with(&below) && !it.starts_with(&own);
         self.files.keys().filter(is_content).cloned().collect()
     }
 
-    /// Whether there was something.
+    /// Renames a file or a tree. Returns false if `path` does not exist.
     pub(super) fn rename(&mut self, path: &str, goal: &str) -> bool {
         let below = format!("{path}/");
         let all = self.files.keys().cloned();
@@ -106,7 +106,7 @@ impl State {
     }
 }
 
-/// As a line of the transcript has it.
+/// Formats an owner for a line of the transcript.
 pub(super) fn owner(user: &str, group: &str) -> String {
     if user.is_empty() && group.is_empty() { String::new() } else { format!(" {user}:{group}") }
 }

@@ -1,4 +1,4 @@
-//! What a connection to a port of a host in memory brings.
+//! Connections to the ports and sockets of a fake host.
 
 use agent_api::{
     DialReply, DialRequest, Dialled, ForwardEnded, ForwardOpen, ForwardOpened, ForwardReply,
@@ -13,12 +13,12 @@ use tonic::{Status, Streaming};
 use super::FakeHost;
 use super::files::text;
 
-/// What waits on the way before its sender waits.
-const WAITING: usize = 4;
+/// Number of replies that are buffered before the sender waits.
+const BUFFERED_REPLIES: usize = 4;
 
 type Replies = mpsc::Sender<Result<ForwardReply, Status>>;
 
-/// That it is open, and what its service reports.
+/// Connects to the requested target. The returned stream confirms the connection, then carries the service's output.
 pub(super) async fn answers(
     host: &FakeHost,
     mut requests: Streaming<ForwardRequest>,
@@ -35,14 +35,14 @@ pub(super) async fn answers(
     let Some(stream) = host.connect(&address) else {
         return Err(Status::internal(format!("cannot connect to {address}: refused")));
     };
-    let (replies, answers) = mpsc::channel(WAITING);
+    let (replies, answers) = mpsc::channel(BUFFERED_REPLIES);
     let (reader, writer) = split(stream);
     tokio::spawn(receive(requests, writer));
     tokio::spawn(send(reader, replies));
     Ok(ReceiverStream::new(answers))
 }
 
-/// To the service.
+/// Copies the client's data to the service.
 async fn receive(mut requests: Streaming<ForwardRequest>, mut writer: WriteHalf<DuplexStream>) {
     while let Ok(Some(ForwardRequest { message })) = requests.message().await {
         let Some(forward_request::Message::Data(data)) = message else { continue };
@@ -53,7 +53,7 @@ async fn receive(mut requests: Streaming<ForwardRequest>, mut writer: WriteHalf<
     let _ = writer.shutdown().await;
 }
 
-/// From the service.
+/// Copies the service's data to the client.
 async fn send(mut reader: ReadHalf<DuplexStream>, replies: Replies) {
     let reply = |message| Ok(ForwardReply { message: Some(message) });
     let opened = forward_reply::Message::Opened(ForwardOpened {});
@@ -74,7 +74,7 @@ async fn send(mut reader: ReadHalf<DuplexStream>, replies: Replies) {
     }
 }
 
-/// Who is reached from there.
+/// Reports which targets the host can reach.
 pub(super) fn dial(host: &FakeHost, request: DialRequest) -> DialReply {
     let state = host.state();
     let dialled = |target: String| {

@@ -1,4 +1,4 @@
-//! Locks and the journal of a host in memory.
+//! The locks and the journal of a fake host.
 
 use agent_api::lock_reply::Outcome;
 use agent_api::{AppendJournalRequest, Claim, Holder, JournalEntry, LockRequest};
@@ -41,7 +41,7 @@ impl State {
         self.journal.push(entry);
     }
 
-    /// What was noted under a lock; without one all of it.
+    /// Returns the journal entries of a lock, or all entries if `lock` is empty.
     pub(super) fn noted(&self, lock: &str) -> Vec<JournalEntry> {
         let is_asked = |it: &&JournalEntry| lock.is_empty() || it.lock == lock;
         self.journal.iter().filter(is_asked).cloned().collect()

@@ -1,14 +1,14 @@
-//! A host in memory, for tests: what it was asked to change is in a transcript, and it fails when asked to.
+//! A fake host in memory, which keeps a transcript of the requested changes and fails on demand.
 //!
-//! The real client speaks to it, over a pipe instead of a connection, so a test of a planner with its actions runs all
-//! of that. It runs no binary and serves no socket; what happens [around](Around) it may do so for it.
+//! The real client talks to it over a pipe, so a test of a planner and its actions also covers that client. The host itself runs no
+//! programs and serves no sockets; an [`Around`] can simulate them.
 
-mod around;
 mod calls;
 mod change;
 mod facts;
 mod files;
 mod forward;
+mod hooks;
 mod locks;
 mod network;
 mod pki;
@@ -33,8 +33,8 @@ use agent_api::agent_server::AgentServer;
 use host::{ConnectError, Connector, Stream};
 use sha256::Sha256;
 
-pub use self::around::{Around, Rejection};
 use self::change::Calls;
+pub use self::hooks::{Around, Rejection};
 use self::slow::Slow;
 use self::state::State;
 
@@ -42,49 +42,49 @@ use self::state::State;
 #[derive(Clone)]
 pub struct FakeHost(Arc<Mutex<State>>);
 
-/// What [`host::Hosts`] connects by to these hosts.
+/// Returns the connectors by which [`host::Hosts`] reaches these hosts, by address.
 pub fn connectors(
     hosts: impl IntoIterator<Item = (String, FakeHost)>,
 ) -> HashMap<String, Arc<dyn Connector>> {
     hosts.into_iter().map(|(address, it)| (address, Arc::new(it) as Arc<dyn Connector>)).collect()
 }
 
-/// How the host fails, once.
+/// A failure that is injected into one call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The connection ends before the call is done.
+    /// The connection is lost before the call takes effect.
     LostBefore,
-    /// The connection ends after the call was done, without an answer.
+    /// The connection is lost after the call took effect, before the answer.
     LostAfter,
     /// The call is refused, with this text.
     Refused(String),
 }
 
-/// What a pipe holds before its writer waits.
-const PIPE: usize = 256 << 10;
+/// Capacity of the pipe to the client, in bytes.
+const PIPE_BYTES: usize = 256 << 10;
 
 impl FakeHost {
-    /// A host with nothing on it. The name becomes its machine-id.
+    /// Creates an empty host. The name becomes its machine-id.
     pub fn new(name: &str) -> Self {
         Self(Arc::new(Mutex::new(State::new(name))))
     }
 
-    /// What it was asked to change, one line each, oldest first. Asking again for what is so already is in it too.
+    /// Returns one line for each requested change, oldest first, including requests that changed nothing.
     pub fn transcript(&self) -> Vec<String> {
         self.state().transcript.clone()
     }
 
-    /// Fails at the call after `count` more calls that change something.
+    /// Injects a failure into the changing call that follows `count` more such calls.
     pub fn fails_after(&self, count: usize, failure: Failure) {
         self.state().failure = Some((count, failure));
     }
 
-    /// How long each call waits before it begins, from now on: with a clock of their own, tests count round trips by it.
+    /// Sets the delay before each call. With a paused clock, tests count round trips by it.
     pub fn set_delay(&self, delay: Duration) {
         self.state().delay = delay;
     }
 
-    /// Whether it answers at all from now on. Connections that stand end when it falls unreachable.
+    /// Makes the host unreachable, which ends its connection, or reachable again.
     pub fn set_unreachable(&self, unreachable: bool) {
         let mut state = self.state();
         state.is_unreachable = unreachable;
@@ -93,7 +93,7 @@ impl FakeHost {
         }
     }
 
-    /// Another machine with the same address: nothing is on it.
+    /// Replaces the host by an empty machine with the same address.
     pub fn rebuild(&self, machine: &str) {
         let mut state = self.state();
         state.connection.cancel();
@@ -101,17 +101,17 @@ impl FakeHost {
         *state = State { around, ..State::new(machine) };
     }
 
-    /// A file as it is now.
+    /// Returns the content of a file.
     pub fn file(&self, path: &str) -> Option<Vec<u8>> {
         self.state().files.get(path).map(|it| it.content.clone())
     }
 
-    /// Puts a file there behind the back of the provider.
+    /// Writes a file, bypassing the provider.
     pub fn edit(&self, path: &str, content: &[u8]) {
         self.state().edit(path, content);
     }
 
-    /// A disk is mounted there, with what was on it before.
+    /// Mounts a disk at `point`, with the files that it had when it was unmounted.
     pub fn mount(&self, point: &str) {
         let mut state = self.state();
         state.mounts.insert(point.to_owned());
@@ -119,7 +119,7 @@ impl FakeHost {
         state.files.extend(files);
     }
 
-    /// The disk is not there any more.
+    /// Unmounts the disk at `point`, which hides its files.
     pub fn unmount(&self, point: &str) {
         let mut state = self.state();
         state.mounts.remove(point);
@@ -128,66 +128,66 @@ impl FakeHost {
         state.unmounted = files;
     }
 
-    /// Whether the service runs.
+    /// Returns true if the service runs.
     pub fn runs(&self, unit: &str) -> bool {
         self.state().units.get(unit).is_some_and(|it| it.is_active)
     }
 
-    /// Ends a service behind the back of the provider.
+    /// Stops a service, bypassing the provider.
     pub fn crash(&self, unit: &str) {
         if let Some(unit) = self.state().units.get_mut(unit) {
             unit.is_active = false;
         }
     }
 
-    /// By how much its clock is ahead of the one of this machine from now on.
+    /// Sets how far the host's clock is ahead of this machine's.
     pub fn set_clock_ahead(&self, ahead: Duration) {
         self.state().clock_ahead = ahead;
     }
 
-    /// From now on none of its packets reach this address and port. All others are reached, and a process listens there.
+    /// Drops the host's packets to this address and port. All other targets are reachable and have a listener.
     pub fn wall_off(&self, target: &str) {
         self.state().walls.insert(target.to_owned());
     }
 
-    /// Everything that is on it, one line each, for comparison: files, services that run, records.
+    /// Returns one line for each file, running or enabled service, and record, for comparisons.
     pub fn contents(&self) -> Vec<String> {
         self.state().contents()
     }
 
-    /// Stands for the same, and for what was installed of releases, and how many keys were made.
+    /// Returns a digest of the [contents](Self::contents), the installed releases, the number of generated keys and the reachability.
     pub fn digest(&self) -> [u8; 32] {
         self.state().digest()
     }
 
-    /// Another party takes a lock, by a connection of his own.
+    /// Makes another client hold a lock.
     pub fn hold(&self, lock: &str, caller: &str) {
         self.state().taken.insert(lock.to_owned(), (caller.to_owned(), None));
     }
 
-    /// Another party has a lock, by a connection that is lost: his last step ends when the lock was asked for so often.
+    /// Makes a disconnected client hold a lock. Its last step ends, and the lock is released, after `asks` requests for the lock.
     pub fn hold_to_the_end_of_a_step(&self, lock: &str, caller: &str, asks: u32) {
         self.state().taken.insert(lock.to_owned(), (caller.to_owned(), Some(asks)));
     }
 
-    /// Another party gives it back.
+    /// Releases a lock that another client holds.
     pub fn let_go(&self, lock: &str) {
         self.state().taken.remove(lock);
     }
 
-    /// From now on something else answers where it looks for this address.
+    /// Puts a proxy between the host and `address`, so that TLS verification fails with `error`.
     pub fn put_between(&self, address: &str, error: &str) {
         self.state().between.insert(address.to_owned(), error.to_owned());
     }
 
-    /// All ways are free again.
+    /// Undoes [`Self::wall_off`] and [`Self::put_between`].
     pub fn unblock_all(&self) {
         let mut state = self.state();
         state.between.clear();
         state.walls.clear();
     }
 
-    /// The key that it proves to have, as a client pins it: another machine has another.
+    /// Returns the SSH host key in the form that a client pins. It depends on the machine-id.
     pub fn host_key(&self) -> String {
         const KIND: &str = "ssh-ed25519";
         let key = Sha256::digest(self.machine());
@@ -202,7 +202,7 @@ impl FakeHost {
         self.state().machine.clone()
     }
 
-    /// A new connection; the one before ends, and with it its locks.
+    /// Opens a connection. The previous connection ends, which releases its locks.
     fn open(&self) -> Result<impl Stream + use<>, ConnectError> {
         let mut state = self.state();
         if state.is_unreachable {
@@ -213,14 +213,14 @@ impl FakeHost {
         state.connection = CancellationToken::new();
         let ends = state.connection.clone();
         drop(state);
-        let (near, far): (DuplexStream, DuplexStream) = tokio::io::duplex(PIPE);
+        let (near, far): (DuplexStream, DuplexStream) = tokio::io::duplex(PIPE_BYTES);
         let calls = Calls::new(self.clone(), ends.clone());
         let inner = AgentServer::new(calls).max_decoding_message_size(32 << 20);
         let service = TowerToHyperService::new(Slow { inner, host: self.clone() });
         tokio::spawn(async move {
             let server = http2::Builder::new(TokioExecutor::new());
             let serving = server.serve_connection(TokioIo::new(far), service);
-            // How it ended is for the client to see.
+            // The client reports how the connection ended.
             let _ = ends.run_until_cancelled(serving).await;
         });
         Ok(near)
@@ -321,7 +321,7 @@ mod tests {
         fake.fails_after(0, Failure::Refused("no space left on device".to_owned()));
         let error = host.put(file("/x", "1")).await.unwrap_err();
         assert!(matches!(error, HostError::Failed { .. }), "{error:?}");
-        assert_eq!(error.to_string(), "a: cannot put /x: no space left on device");
+        assert_eq!(error.to_string(), "a: cannot write /x: no space left on device");
 
         for (failure, is_done) in [(Failure::LostBefore, false), (Failure::LostAfter, true)] {
             let host = lease.locked(WaitPolicy::Once).await.unwrap();
@@ -329,7 +329,7 @@ mod tests {
             let error = host.put(file("/x", "1")).await.unwrap_err();
             assert!(matches!(error, HostError::Interrupted { .. }), "{error:?}");
             assert_eq!(fake.file("/x").is_some(), is_done);
-            // The connection is gone, and what is asked of it now never runs.
+            // The connection is lost, so further calls on it never run.
             let error = host.put(file("/x", "1")).await.unwrap_err();
             assert!(matches!(error, HostError::Unreachable { .. }), "{error:?}");
         }
@@ -353,7 +353,10 @@ mod tests {
         let error = again.put(file("/x", "1")).await.unwrap_err();
         assert!(!matches!(error, HostError::Failed { .. }), "{error:?}");
         let error = first.locked(WaitPolicy::Once).await.unwrap_err();
-        assert_eq!(error.to_string(), "a: cannot lock service-x: run 2 has been at work since");
+        assert_eq!(
+            error.to_string(),
+            "a: cannot lock service-x: another run (run 2) has held the lock in the meantime"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -372,15 +375,15 @@ mod tests {
         });
         tokio::time::sleep(Duration::from_mins(2)).await;
         assert!(!waits.is_finished());
-        let observations = hosts.connect(&target, WaitPolicy::Once);
-        timeout(Duration::from_secs(15), observations).await.unwrap().unwrap_err();
+        let attempt = hosts.connect(&target, WaitPolicy::Once);
+        timeout(Duration::from_secs(15), attempt).await.unwrap().unwrap_err();
         fake.set_unreachable(false);
         let host = waits.await.unwrap().unwrap();
-        let facts = host.facts(messages(&["/x"])).await.unwrap();
+        let facts = host.facts(facts_of_files(&["/x"])).await.unwrap();
         assert_eq!((facts.machine_id.as_str(), facts.files[0].kind()), ("m1", Kind::Absent));
     }
 
-    fn messages(files: &[&str]) -> agent_api::FactsRequest {
+    fn facts_of_files(files: &[&str]) -> agent_api::FactsRequest {
         agent_api::FactsRequest {
             files: files.iter().map(|&it| it.to_owned().into()).collect(),
             ..Default::default()

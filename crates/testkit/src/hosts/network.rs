@@ -1,4 +1,4 @@
-//! What a host in memory finds on its network.
+//! The network checks of a fake host.
 
 use std::net::SocketAddr;
 
@@ -15,9 +15,9 @@ use super::forward::dial;
 
 pub(super) type Replies = Once<Result<CheckNetworkReply, Status>>;
 
-/// No port is in use, and no name leads anywhere.
+/// Answers a network check. No port is in use, and no name resolves.
 pub(super) fn check(host: &FakeHost, request: CheckNetworkRequest) -> Replies {
-    // That it fails is for changes alone.
+    // Injected failures apply only to calls that change the host.
     host.comes(None);
     let CheckNetworkRequest { ports, targets, names, .. } = request;
     let open = |port: String| {

@@ -1,7 +1,7 @@
-//! Real keys and certificates on a host in memory, without the checks of the agent.
+//! Real keys and certificates on a fake host, without the agent's checks.
 //!
-//! What is made once more under the same circumstances is the same: a host that goes its own way from the same moment has
-//! the same keys as the other, so that both can be compared. A second key at one place is another one.
+//! Keys and certificates are cached by their inputs. So two forks of a host generate the same keys, and can be compared. A second key at
+//! the same path differs from the first.
 #![expect(clippy::disallowed_methods, reason = "a certificate begins now")]
 
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use x509_parser::prelude::FromDer as _;
 
 use super::state::{Entry, State};
 
-/// As the agent's: clocks of other hosts may be behind.
+/// Backdating of certificates, as in the agent: the clocks of other hosts may be behind.
 const BACKDATED: Duration = Duration::minutes(5);
 
 pub(super) fn make_key(state: &mut State, path: &str) -> Result<MakeKeyReply, Status> {
@@ -67,7 +67,7 @@ pub(super) fn make_ca(
         _ => return Err(Status::failed_precondition("only half of a CA is there")),
     }
     let text = new_key(state, &at_key)?;
-    let certificate = once(format!("{text} {} {}", request.common_name, request.days), || {
+    let certificate = cached(format!("{text} {} {}", request.common_name, request.days), || {
         let mut params = valid_for(Duration::days(request.days.into()));
         params.distinguished_name.push(DnType::CommonName, &request.common_name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -95,7 +95,7 @@ pub(super) fn sign(
     let owner = public.der_bytes();
     let (server, client, lifetime) = (request.server, request.client, request.lifetime);
     let what = format!("{certificate} {owner:?} {subject:?} {server} {client} {lifetime}");
-    let certificate = once(what, || {
+    let certificate = cached(what, || {
         let issuer = Issuer::from_ca_cert_pem(&certificate, key).map_err(failed)?;
         issue_certificates(&issuer, subject, request, &public)
     })?;
@@ -150,16 +150,16 @@ pub(super) fn seal_files(
 }
 
 impl super::FakeHost {
-    /// Puts a certificate that has just expired in the place of the one at `path`, for the key next to it.
+    /// Replaces the certificate at `path` by one that has just expired, for the key next to it.
     pub fn expire(&self, path: &str, ca: &str, subject: &Subject) {
         self.issue_certificates(path, ca, subject, 0);
     }
 
-    /// Puts a certificate for so many seconds at `path`, for the key next to it, which is made where there is none.
+    /// Writes a certificate with a lifetime in seconds to `path`, for the key next to it. A missing key is generated.
     pub fn issue_certificates(&self, path: &str, ca: &str, subject: &Subject, lifetime: u32) {
         let mut state = self.state();
         let key = path.replace(".crt", ".key");
-        // Where a key is there already, it stays.
+        // An existing key is kept.
         let _ = make_key(&mut state, &key);
         let csr = make_csr(&state, &key).map(|it| it.csr).unwrap_or_default();
         let ca = ca.to_owned().into();
@@ -170,7 +170,7 @@ impl super::FakeHost {
         }
     }
 
-    /// Makes a CA behind the back of the provider. Its certificate in PEM.
+    /// Creates a CA, bypassing the provider, and returns its certificate in PEM.
     pub fn make_ca(&self, directory: &str, common_name: &str) -> String {
         let common_name = common_name.to_owned();
         let request = MakeCaRequest { common_name, days: 3650, ..Default::default() };
@@ -182,7 +182,7 @@ impl super::FakeHost {
 pub(super) fn describe(state: &State, path: &[u8]) -> Key {
     let key = Key { path: path.to_vec().into(), ..Key::default() };
     let path = String::from_utf8_lossy(path);
-    match known(state, &path) {
+    match key_digest(state, &path) {
         Some(public_key) => Key { kind: Kind::Key.into(), public_key, ..key },
         None if state.files.contains_key(&*path) => {
             Key { error: format!("{path} is not a private key"), ..key }
@@ -191,8 +191,8 @@ pub(super) fn describe(state: &State, path: &[u8]) -> Key {
     }
 }
 
-/// The digest of a key. Each is read once: to determine it takes longer than anything else that an observation asks for.
-fn known(state: &State, path: &str) -> Option<bytes::Bytes> {
+/// Returns the digest of a key's public key. It is cached, because parsing a key is the slowest part of an observation.
+fn key_digest(state: &State, path: &str) -> Option<bytes::Bytes> {
     static KNOWN: Mutex<BTreeMap<Vec<u8>, bytes::Bytes>> = Mutex::new(BTreeMap::new());
     let content = &state.files.get(path)?.content;
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -204,16 +204,16 @@ fn known(state: &State, path: &str) -> Option<bytes::Bytes> {
     Some(digest)
 }
 
-/// A key that no host has had at this place.
+/// Returns a key that this host has not had at this path before.
 fn new_key(state: &mut State, path: &str) -> Result<String, Status> {
     let made = state.keys.entry(path.to_owned()).or_default();
     *made += 1;
     let what = format!("{} {path} {made}", state.machine);
-    once(what, || Ok(KeyPair::generate().map_err(failed)?.serialize_pem()))
+    cached(what, || Ok(KeyPair::generate().map_err(failed)?.serialize_pem()))
 }
 
-/// Whatever this is called, as it was made the first time.
-fn once(what: String, make: impl FnOnce() -> Result<String, Status>) -> Result<String, Status> {
+/// Returns the text that is cached under `what`, and creates it on first use.
+fn cached(what: String, make: impl FnOnce() -> Result<String, Status>) -> Result<String, Status> {
     static MADE: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
     let mut texts = MADE.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(text) = texts.get(&what) {

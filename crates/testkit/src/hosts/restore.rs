@@ -1,4 +1,4 @@
-//! Snapshots and what is made of them, on a host in memory. No test looks into one.
+//! Snapshots and restores on a fake host. The content of a snapshot is never parsed.
 
 use agent_api::put_snapshot_request::Message;
 use agent_api::{
@@ -12,11 +12,11 @@ use tonic::{Status, Streaming};
 use super::files::text;
 use super::state::State;
 
-/// Where a host in memory has what others have in a store.
+/// The directory in which a fake host keeps the files of the object store.
 pub(super) const STORE: &str = "/store";
 const MARK: &str = "member/ha-restored";
 
-/// What a client sends, once it has sent all.
+/// Receives an uploaded snapshot, and verifies its digest.
 pub(super) async fn received(
     mut requests: Streaming<PutSnapshotRequest>,
 ) -> Result<(PutSnapshotOpen, Vec<u8>), Status> {
@@ -35,7 +35,7 @@ pub(super) async fn received(
 }
 
 impl State {
-    /// Every manifest counts.
+    /// Lists a backup for every manifest in the directory, without verifying it.
     pub(super) fn backups(&self, directory: &str) -> ListBackupsReply {
         let name = |path: &String| {
             let name = path.strip_prefix(directory)?.strip_prefix('/')?.strip_suffix(".json")?;
@@ -48,7 +48,7 @@ impl State {
         ListBackupsReply { backups: backups.collect(), ..ListBackupsReply::default() }
     }
 
-    /// With the names that both have on a host.
+    /// Copies a snapshot and its manifest from the object store into `directory`.
     pub(super) fn fetch_backup(
         &mut self,
         name: &str,
@@ -93,7 +93,7 @@ impl State {
         })
     }
 
-    /// Reports which cluster the data is, for the test that plays etcd.
+    /// Creates a restored data directory. It records the cluster's token and members, for the test that simulates etcd.
     pub(super) fn prepare_member(
         &mut self,
         request: &PrepareMemberRequest,

@@ -1,4 +1,4 @@
-//! A way to count round trips: each call takes a while before it begins, so calls at the same time take as long as one.
+//! A delay before each call, by which tests count round trips: concurrent calls together take as long as one.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use tonic::codegen::Service;
 
 use super::FakeHost;
 
-/// What serves the calls of a connection, after the delay of its host.
+/// A service that waits for the host's delay before it handles a call.
 #[derive(Clone)]
 pub(super) struct Slow<S> {
     pub(super) inner: S,

@@ -1,4 +1,4 @@
-//! What is on a host in memory.
+//! The state of a fake host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
@@ -16,44 +16,44 @@ use tonic::Status;
 
 use super::{Around, Failure};
 
-/// Where unit files lie.
+/// The directory of unit files.
 pub(super) const UNITS: &str = "/etc/systemd/system";
 
-/// Everything.
+/// The files, services, locks and injected faults of a host.
 #[derive(Clone)]
 pub(super) struct State {
     pub(super) machine: String,
     /// The binary that answers the calls.
     pub(super) agent: Vec<u8>,
     pub(super) files: BTreeMap<String, Entry>,
-    /// Where disks are mounted, and what is on those that are not.
+    /// The mount points of disks. `unmounted` has the files of a disk that is not mounted.
     pub(super) mounts: BTreeSet<String>,
     pub(super) unmounted: BTreeMap<String, Entry>,
     pub(super) units: BTreeMap<String, Unit>,
     pub(super) records: BTreeMap<String, Record>,
-    /// What was installed from releases, by project.
+    /// The installed releases, by project.
     pub(super) projects: BTreeMap<String, Project>,
     pub(super) packages: BTreeSet<String>,
-    /// How many keys were made at a path.
+    /// The number of keys that were generated at each path.
     pub(super) keys: BTreeMap<String, u32>,
-    /// The last number of each lock.
+    /// The latest generation of each lock.
     pub(super) generations: BTreeMap<String, u64>,
-    /// The locks of the present connection.
+    /// The locks that the current connection holds.
     pub(super) held: BTreeSet<String>,
-    /// Locks that another party has, by his own connection, and who. A number: the connection is lost, and the lock is let
-    /// go when it was asked for so often.
+    /// The locks that other clients hold, each with its holder. A number means that the holder is disconnected, and that the lock is
+    /// released after so many requests for it.
     pub(super) taken: BTreeMap<String, (String, Option<u32>)>,
-    /// By address: how a meeting fails with something between the hosts that answers for the host that is there.
+    /// The TLS error for each address at which a proxy answers instead of the real host.
     pub(super) between: BTreeMap<String, String>,
-    /// Addresses that none of its packets reach.
+    /// The addresses to which the host's packets are dropped.
     pub(super) walls: BTreeSet<String>,
     /// The issuer that each reachable OIDC discovery document names, by the URL of the document.
     pub(super) issuers: BTreeMap<String, String>,
     pub(super) addresses: Vec<Address>,
     pub(super) enforces_selinux: bool,
-    /// From where its services run binaries, if that is elsewhere.
+    /// The directory from which the host's services run binaries, if it is not the configured one.
     pub(super) other_directory: String,
-    /// Who else is on the network of it.
+    /// The address and router ID conflicts on the host's network.
     pub(super) conflicts: ListenReply,
     pub(super) journal: Vec<JournalEntry>,
     pub(super) transcript: Vec<String>,
@@ -78,7 +78,7 @@ pub(super) struct Entry {
 pub(super) struct Unit {
     pub(super) is_active: bool,
     pub(super) is_enabled: bool,
-    /// The unit file as it was when it was started.
+    /// The unit file as it was when the service started.
     pub(super) read: Vec<u8>,
     starts: u32,
     pub(super) reloads: u32,
@@ -88,7 +88,7 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// 0: none.
+    /// Returns the process id, or 0 if the service does not run.
     pub(super) fn process(&self) -> u32 {
         if self.is_active { 1000 + self.starts } else { 0 }
     }
@@ -128,7 +128,7 @@ impl State {
         }
     }
 
-    /// Installs what is missing.
+    /// Installs the missing packages.
     pub(super) fn ensure_packages(&mut self, names: Vec<String>) -> EnsurePackagesReply {
         let package = |name: &String| Package {
             name: name.clone(),
@@ -138,7 +138,7 @@ impl State {
         let packages: Vec<_> = names.iter().map(package).collect();
         let changed = names.iter().any(|it| !self.packages.contains(it));
         for name in &names {
-            // Where those lie that are looked for.
+            // Create the file by which the provider detects the package.
             let path = match name.as_str() {
                 "nginx-mod-stream" => "/usr/share/nginx/modules/mod-stream.conf".to_owned(),
                 program => format!("/usr/sbin/{program}"),
@@ -166,7 +166,7 @@ impl State {
             .collect()
     }
 
-    /// Of all that makes a difference. The size marks where a content ends.
+    /// Returns a digest of all state that affects a run. Each content is preceded by its size, which marks where it ends.
     pub(super) fn digest(&self) -> [u8; 32] {
         let mut all = Sha256::new();
         for (path, it) in &self.files {
@@ -189,7 +189,7 @@ impl State {
         self.files.insert(path.to_owned(), entry);
     }
 
-    /// As the agent: the lock is held, and by this run.
+    /// Checks, as the agent does, that this run holds the claimed lock.
     pub(super) fn admit(&self, claim: Option<&Claim>) -> Result<(), Status> {
         let Some(claim) = claim else {
             return Err(Status::invalid_argument("the call shows no lock"));
@@ -222,7 +222,7 @@ impl State {
         Project { name: name.to_owned(), ..project }
     }
 
-    /// Trusts that the artifact is what its digest claims. Whether it was not there yet.
+    /// Installs an artifact without verifying its digest. Returns true if anything changed.
     pub(super) fn install(&mut self, artifact: &Artifact) -> bool {
         let file = |it: &agent_api::Member| InstalledFile {
             name: it.name.clone(),
@@ -232,8 +232,8 @@ impl State {
         };
         let files: Vec<_> = artifact.members.iter().map(file).collect();
         let project = self.projects.entry(artifact.project.clone()).or_default();
-        let is_it = |it: &&mut InstalledVersion| it.name == artifact.version;
-        let Some(version) = project.versions.iter_mut().find(is_it) else {
+        let is_version = |it: &&mut InstalledVersion| it.name == artifact.version;
+        let Some(version) = project.versions.iter_mut().find(is_version) else {
             let name = artifact.version.clone();
             project.versions.push(InstalledVersion { name, files, ..InstalledVersion::default() });
             return true;
@@ -245,13 +245,13 @@ impl State {
         version.files != before
     }
 
-    /// Whether another version was current.
+    /// Makes a version the current one. Returns true if another version was current.
     pub(super) fn switch(&mut self, project: String, version: String) -> bool {
         let project = self.projects.entry(project).or_default();
         std::mem::replace(&mut project.current, version) != project.current
     }
 
-    /// Whether the version was there.
+    /// Removes a version. Returns true if it was installed.
     pub(super) fn uninstall(&mut self, project: String, version: &str) -> bool {
         let project = self.projects.entry(project).or_default();
         let before = project.versions.len();
@@ -272,7 +272,7 @@ impl State {
             process: unit.process(),
             restarts: 0,
             stale: unit.is_active && text.is_some_and(|it| it.content != unit.read),
-            // It is what the notes of the provider specify.
+            // The provider then takes the version from its own records.
             version: String::new(),
             age: if unit.is_active { 3600 } else { 0 },
             frozen: unit.is_active && unit.is_frozen,

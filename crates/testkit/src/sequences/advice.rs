@@ -39,7 +39,7 @@ impl<S: System> Operator<S> {
             let mut first = config.clone();
             first.ended.remove(&ca);
             pending.push(first);
-        } else if text.contains("keep one, apply, and remove it then") {
+        } else if text.contains("keep one of them") {
             let mut earlier = self.history.iter().rev().flat_map(|it| it.hosts(*resource));
             let is_new = |it: &Machine| config.hosts(*resource).values().any(|new| new == it);
             let present = earlier.find(|it| !is_new(it.1) && self.has_keys(*it.1, *resource));
@@ -52,11 +52,33 @@ impl<S: System> Operator<S> {
             }
             first.hosts_mut(*resource).insert(*key, *present);
             pending.push(first);
-        } else if let Some(generation) = number_after(text, "a restore of generation ") {
+        } else if let Some(generation) = number_after(text, "the restore of generation ") {
             config.restore = self.restores.get(&generation).cloned();
-        } else if text.contains("`generation` cannot be lowered") {
+        } else if let Some(generation) = number_after(text, "raise `restore.generation` to ") {
+            for machine in last_applied.members.values() {
+                if !config.all_hosts().values().any(|it| it == machine) {
+                    self.system.reinstall(*machine);
+                }
+            }
+            let restore = config.restore.as_mut().ok_or("no restore is set")?;
+            let secrets = self.unchecked_restores.get(&restore.generation).cloned();
+            restore.generation = generation;
+            restore.discard_current_data = true;
+            self.unchecked_restores.extend(secrets.map(|it| (generation, it)));
+            self.restores.insert(generation, restore.clone());
+        } else if text.contains("apply that configuration again") {
+            let interrupted = self.history.iter().rfind(|it| {
+                it.members.values().any(|machine| {
+                    !config.members.values().any(|kept| kept == machine)
+                        && self.has_keys(*machine, Resource::Etcd)
+                })
+            });
+            let members = interrupted.ok_or("no apply has added a member")?.members.clone();
+            let first = Config { members, ..config.clone() };
+            pending.push(first);
+        } else if text.contains("The restore generation is lower than before") {
             config.restore = None;
-        } else if text.contains("set clients_stopped") {
+        } else if text.contains("set `restore.clients_stopped = true`") {
             config.restore.iter_mut().for_each(|it| it.clients_stopped = true);
         } else {
             return Err("the operator cannot follow this error".to_owned());

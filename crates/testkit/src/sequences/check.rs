@@ -48,6 +48,10 @@ impl<S: System> Operator<S> {
             allowed.retain(|it| **it == found);
         }
         self.secrets = allowed[0].clone();
+        // A restore that has happened also ends all earlier ones.
+        let done = restores.iter().rfind(|it| *it.1 == self.secrets).map_or(0, |it| *it.0);
+        self.abandoned_restores.extend(restores);
+        self.abandoned_restores.retain(|generation, _| done < *generation);
         Ok(())
     }
 

@@ -47,6 +47,8 @@ pub(super) struct Operator<S> {
     pub(super) restores: BTreeMap<u32, Restore>,
     /// The Secrets in each restore since the last check, by generation.
     pub(super) unchecked_restores: BTreeMap<u32, BTreeSet<String>>,
+    /// The Secrets in each restore that was taken back before it had an effect. Its generation still restores when it is applied again.
+    pub(super) abandoned_restores: BTreeMap<u32, BTreeSet<String>>,
     /// The number of refusals so far.
     refusals: usize,
     pub(super) log: Vec<String>,
@@ -73,6 +75,7 @@ impl<S: System> Operator<S> {
             wants_snapshot: false,
             restores: BTreeMap::new(),
             unchecked_restores: BTreeMap::new(),
+            abandoned_restores: BTreeMap::new(),
             refusals: 0,
             log: vec![format!("{layout:?}")],
         }
@@ -229,6 +232,10 @@ impl<S: System> Operator<S> {
     fn remember(&mut self, mut config: Config, target: Option<Resource>) {
         for key in Key::ALL.into_iter().filter(|it| !it.resource().is_included_in(target)) {
             config.rotations.insert(key, self.history.last().map_or(1, |it| it.generation(key)));
+        }
+        if let Some(restore) = &config.restore {
+            self.unchecked_restores
+                .extend(self.abandoned_restores.remove_entry(&restore.generation));
         }
         self.history.push(config);
     }

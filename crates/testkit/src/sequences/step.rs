@@ -89,7 +89,6 @@ pub(super) enum AfterInterrupt {
 
 /// A kind of operation, for counting. One step can count for several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "the names are those of the operations")]
 pub enum Kind {
     Scale,
     ReplaceHost,

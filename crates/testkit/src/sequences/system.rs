@@ -1,4 +1,4 @@
-//! The interface to Terraform, the hosts and the cluster.
+//! The trait through which a random sequence runs Terraform, breaks hosts and checks the cluster, in memory or with real components.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -28,7 +28,6 @@ pub enum Outcome {
 /// Terraform with its state, and the machines that it manages.
 ///
 /// A `Result` fails with a description of what was observed.
-#[expect(clippy::missing_errors_doc, reason = "the trait describes them")]
 pub trait System {
     /// The largest number of control plane nodes.
     const MAX_NODES: usize;

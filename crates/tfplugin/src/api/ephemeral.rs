@@ -49,7 +49,7 @@ pub trait Ephemeral: Send + Sync + Sized + 'static {
         _context: &Context,
     ) -> impl Future<Output = Result<Answer<Renewed<Self::Lease>>, Diagnostics>> + Send {
         async {
-            let detail = format!("{} has no renewal.", Self::NAME);
+            let detail = format!("{} does not support renewal.", Self::NAME);
             Err(Diagnostic::error("This ephemeral resource cannot be renewed", detail).into())
         }
     }

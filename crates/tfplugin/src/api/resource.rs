@@ -109,7 +109,7 @@ pub trait Resource: Send + Sync + Sized + 'static {
         _context: &Context,
     ) -> impl Future<Output = Result<Imported<Self>, Diagnostics>> + Send {
         async {
-            let detail = format!("{} has no import.", Self::NAME);
+            let detail = format!("{} does not support import.", Self::NAME);
             Err(Diagnostic::error("This resource cannot be imported", detail).into())
         }
     }
@@ -125,8 +125,10 @@ pub trait Resource: Send + Sync + Sized + 'static {
         _state: serde_json::Value,
     ) -> Result<serde_json::Value, Diagnostic> {
         let (name, now) = (Self::NAME, Self::VERSION);
-        let detail = format!("{name} stored with version {from} cannot be brought to {now}.");
-        Err(Diagnostic::error("The stored object is of an unknown version", detail))
+        let detail = format!(
+            "The state of {name} has schema version {from}, which cannot be upgraded to version {now}."
+        );
+        Err(Diagnostic::error("Unsupported schema version in the state", detail))
     }
 }
 

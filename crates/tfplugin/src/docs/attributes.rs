@@ -122,7 +122,10 @@ fn plain_section(ty: &Type, path: &[&str], parts: &mut Vec<String>) {
         let below = object_in(ty).map(|_| see_below(&inside(path, name))).unwrap_or_default();
         item('-', &format!("{} ({}){below}", code(name), type_text(ty)))
     };
-    parts.push(format!("Each has:\n\n{}", attributes.iter().map(entry).collect::<String>()));
+    parts.push(format!(
+        "Each object has these attributes:\n\n{}",
+        attributes.iter().map(entry).collect::<String>()
+    ));
     for (name, ty) in attributes {
         plain_section(ty, &inside(path, name), parts);
     }
@@ -212,15 +215,17 @@ fn facts(attribute: &Attribute, around: Around) -> Vec<String> {
         rules.checks.iter().map(|it| sentence(&format!("Must be {}", inline(it.wanted())))),
     );
     if rules.presence == Presence::OptionalComputed && rules.default.is_none() {
-        facts.push("Set by the provider when it is left out.".to_owned());
+        facts.push("Set by the provider if omitted.".to_owned());
         facts.extend(around.change.and_then(|_| followed(&rules.follows)));
     }
     if around.change.is_some() && rules.same.is_some() {
-        facts.push("Another spelling of the same value is no change.".to_owned());
+        facts.push(
+            "An equivalent spelling of the same value does not count as a change.".to_owned(),
+        );
     }
     match change_of(attribute, around) {
         Some(_) if rules.write_only && !matches!(rules.change, Change::Described(_)) => {
-            facts.push("Never stored, so a change of it alone is not seen.".to_owned());
+            facts.push("The value is never stored, so changing only this argument does not cause an update.".to_owned());
         }
         Some(change) => facts.push(reported(change, rules)),
         None => (),

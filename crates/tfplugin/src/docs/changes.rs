@@ -32,7 +32,7 @@ pub(super) fn followed(follows: &Follows) -> Option<String> {
         // A value that is planned as a constant appears in a plan only if the read returned a different value.
         Follows::Constant(value) => {
             let value = code(&literal(value));
-            Some(format!("Planned as {value}; another value is what a read found."))
+            Some(format!("Always planned as {value}; any other value was found by a refresh."))
         }
         Follows::Nothing => None,
     }
@@ -44,13 +44,17 @@ pub(super) fn legend(attributes: &[Attribute]) -> String {
     used.walk(attributes, Change::Online, false);
     let meanings: [(bool, &str, String); 5] = [
         (used.online, "online", "applied without a restart.".to_owned()),
-        (used.state, "state", "recorded in the state; nothing is contacted.".to_owned()),
-        (used.restart, "restart", "the named part is restarted, one host at a time.".to_owned()),
+        (used.state, "state", "only recorded in the state; no host is contacted.".to_owned()),
+        (
+            used.restart,
+            "restart",
+            "the named component is restarted, one host at a time.".to_owned(),
+        ),
         (
             used.refuse,
             "refuse",
             format!(
-                "an error in the plan. {DEFAULT_ALTERNATIVE} An attribute may name a better way."
+                "the plan fails with an error. {DEFAULT_ALTERNATIVE} Some attributes describe a better alternative."
             ),
         ),
         (used.replace, "replace", "the resource is destroyed and created again.".to_owned()),
@@ -65,9 +69,9 @@ pub(super) fn legend(attributes: &[Attribute]) -> String {
     }
 }
 
-const LEGEND: &str = "Each argument shows under *Change* what an apply does when its value changes";
-const NESTED: &str = "For an argument that holds objects this is what adding or removing one does; \
-                      the arguments inside state it for themselves.";
+const LEGEND: &str = "The *Change* entry of each argument shows what an apply does when the argument's value changes";
+const NESTED: &str = "For an argument that holds objects, the entry applies to adding or removing an object; \
+                      the nested arguments have their own entries.";
 
 /// The change keywords that occur in a schema, and a flag for arguments that contain nested objects.
 #[derive(Default)]

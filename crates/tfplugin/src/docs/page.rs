@@ -144,9 +144,10 @@ impl Subject<'_> {
 
 const EPHEMERAL: &str = "Ephemeral resources need Terraform 1.10 or OpenTofu 1.11.";
 const BY_ID: &str =
-    "An `import` block names an existing object by its id (Terraform 1.5, OpenTofu 1.6):";
-const BY_COMMAND: &str = "So does the command, which writes to the state at once:";
-const BY_IDENTITY: &str = "From Terraform 1.12 and OpenTofu 1.12 on an `import` block may name it \
+    "An `import` block identifies an existing object by its ID (Terraform 1.5, OpenTofu 1.6):";
+const BY_COMMAND: &str =
+    "The `import` command takes the same ID, and writes to the state immediately:";
+const BY_IDENTITY: &str = "Since Terraform 1.12 and OpenTofu 1.12, an `import` block can identify the object \
                            by its identity instead:";
 
 /// Joins the non-empty parts with a blank line between them.
@@ -158,7 +159,7 @@ fn joined(parts: Vec<String>) -> String {
 fn front_matter(page_title: &str, has_subcategory: bool, description: &str) -> String {
     let subcategory = if has_subcategory { "subcategory: \"\"\n" } else { "" };
     format!(
-        "---\n# Made of the schema and the examples; what is edited here is overwritten.\n\
+        "---\n# Generated from the schema and the examples. Manual edits are overwritten.\n\
          page_title: \"{page_title}\"\n{subcategory}description: |-\n  {description}\n---\n"
     )
 }

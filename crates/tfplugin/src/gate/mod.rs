@@ -60,18 +60,24 @@ pub enum Rule {
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::PlanFollowsConfig => "was planned to exist, or not to, against the configuration",
+            Self::PlanFollowsConfig => {
+                "was planned as present or absent contrary to the configuration"
+            }
             Self::PlannedValue => "was planned as neither the configured nor the stored value",
-            Self::PlannedElements => "was planned with other elements than are configured",
+            Self::PlannedElements => {
+                "was planned with elements that differ from the configured ones"
+            }
             Self::PlannedUnknown => "is configured, but was planned as unknown",
-            Self::WriteOnly => "is write-only, but was to be stored",
-            Self::ReplacePath => "demands replacement, but does not exist",
+            Self::WriteOnly => "is write-only, but would have been stored",
+            Self::ReplacePath => "is marked as requiring replacement, but does not exist",
             Self::Known => "is still unknown after the operation",
             Self::KnownIdentity => "has an identity that is still unknown after the operation",
-            Self::KeepsPlan => "is not what was planned",
-            Self::KeepsRefinements => "is not within the limits that were planned for it",
+            Self::KeepsPlan => "differs from the planned value",
+            Self::KeepsRefinements => {
+                "violates the constraints that the plan gave for its unknown value"
+            }
             Self::KeepsElements => "does not have the elements that were planned",
-            Self::Conforms => "does not have the type of the schema",
+            Self::Conforms => "does not have the type that the schema declares",
         })
     }
 }
@@ -87,9 +93,9 @@ pub fn explain(violations: &[Violation]) -> Diagnostics {
     let lines: Vec<_> = violations.iter().map(line).collect();
     let detail =
         format!("This is a bug in the provider; please report it.\n\n{}", lines.join("\n"));
-    Diagnostic::error("The provider broke a rule of Terraform", detail)
+    Diagnostic::error("The provider returned a result that Terraform does not allow", detail)
         .at(first.path.clone())
-        .hint("What can be saved of the object is saved in the state.")
+        .hint("The valid parts of the resource were saved in the state.")
         .into()
 }
 

@@ -63,10 +63,10 @@ pub fn repair(attributes: &[Attribute], object: &Datum, prior: &Datum) -> Datum 
             (_, prior) => repair(attributes, prior, &Datum::Null),
         };
     };
-    let one = |it: &Attribute| {
-        let [value, prior] =
-            [entries.get(it.name), prior.get(it.name)].map(|it| it.unwrap_or(&Datum::Null));
-        (it.name.to_owned(), repair_value(it, value, prior))
+    let one = |attribute: &Attribute| {
+        let [value, prior] = [entries.get(attribute.name), prior.get(attribute.name)]
+            .map(|it| it.unwrap_or(&Datum::Null));
+        (attribute.name.to_owned(), repair_value(attribute, value, prior))
     };
     Datum::Map(attributes.iter().map(one).collect())
 }

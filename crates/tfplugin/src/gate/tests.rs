@@ -371,8 +371,8 @@ fn hides_values_in_one_error() {
     assert_eq!(diag.path(), &Path::root("name"));
     assert_eq!(
         diag.detail(),
-        "This is a bug in the provider; please report it.\n\n- `name` is not what was planned\n- \
-         the object is still unknown after the operation\n\nWhat can be saved of the object is \
+        "This is a bug in the provider; please report it.\n\n- `name` differs from the planned value\n- \
+         the object is still unknown after the operation\n\nThe valid parts of the resource were \
          saved in the state.",
     );
     assert!(explain(&[]).is_empty());

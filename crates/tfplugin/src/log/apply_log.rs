@@ -15,12 +15,12 @@ use super::filter::Filter;
 use super::line::{Line, timestamp_in_seconds};
 
 /// The maximum number of lines queued for a slow disk. Further lines are dropped, so logging never delays an apply.
-const MOST_WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 /// The maximum size of a log file. A typical apply has a few hundred lines of a few hundred bytes each.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// The maximum length of a line, in characters.
-const LONGEST_LINE: usize = 4 << 10;
-const FULL: &str = "The rest is left out: this log has reached its limit of 1 MiB.\n";
+const MAX_LINE_BYTES: usize = 4 << 10;
+const FULL: &str = "Further lines are omitted: this log has reached its limit of 1 MiB.\n";
 
 /// The apply log of this process.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl ApplyLog {
     }
 
     fn start(&self, at: SystemTime) -> Option<SyncSender<Entry>> {
-        let (writer, entries) = sync_channel(MOST_WAITING);
+        let (writer, entries) = sync_channel(MAX_WAITING);
         let directory = self.directory.clone();
         let work = move || {
             let file = directory.create(at, std::process::id());
@@ -85,7 +85,7 @@ impl ApplyLog {
 
 /// Writes entries to the file until all senders are dropped.
 fn write(file: &mut File, entries: &Receiver<Entry>) -> io::Result<()> {
-    let mut left = MOST_BYTES;
+    let mut left = MAX_BYTES;
     for entry in entries {
         match entry {
             Entry::Flush(written) => drop(written),
@@ -118,7 +118,7 @@ fn render(line: &Line) -> String {
     }
     // Errors may quote a service's output, whose control characters must not reach a terminal.
     let clean = whole.chars().map(|it| if it.is_control() { ' ' } else { it });
-    clean.take(LONGEST_LINE).chain(['\n']).collect()
+    clean.take(MAX_LINE_BYTES).chain(['\n']).collect()
 }
 
 fn shown(value: &Value) -> String {
@@ -196,13 +196,13 @@ mod tests {
     fn limits_size_of_log() {
         let home = tempfile::tempdir().unwrap();
         let log = log(home.path());
-        let too_long = step(&"x".repeat(2 * LONGEST_LINE));
-        for _ in 0..2 * MOST_BYTES / LONGEST_LINE {
+        let too_long = step(&"x".repeat(2 * MAX_LINE_BYTES));
+        for _ in 0..2 * MAX_BYTES / MAX_LINE_BYTES {
             log.push(&too_long);
         }
         let text = written(&log);
         assert!(text.ends_with(FULL));
-        assert!(text.len() <= MOST_BYTES + FULL.len(), "{} bytes", text.len());
+        assert!(text.len() <= MAX_BYTES + FULL.len(), "{} bytes", text.len());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use super::line::timestamp_in_seconds;
 
 /// The number of logs to keep. The oldest are removed when a log is added.
-const MOST_FILES: usize = 20;
+const MAX_FILES: usize = 20;
 
 /// The directory with one log for each process that has applied something.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl LogDirectory {
         let file = OpenOptions::new().append(true).create_new(true).mode(0o600).open(path)?;
         // Where the file system has no locks, `watch` shows the log without following it.
         let _ = file.lock();
-        for old in self.logs()?.into_iter().rev().skip(MOST_FILES) {
+        for old in self.logs()?.into_iter().rev().skip(MAX_FILES) {
             // Another process may have removed it.
             let _ = fs::remove_file(old);
         }
@@ -92,8 +92,9 @@ impl LogDirectory {
     /// Returns true if `name` is the file name of a log. Other files in the directory are never read or removed.
     fn is_log(&self, name: &str) -> bool {
         let rest = name.strip_prefix(self.program.as_str()).and_then(|it| it.strip_suffix(".log"));
-        rest.is_some_and(|it| {
-            it.starts_with("-2") && it.bytes().all(|it| it.is_ascii_digit() || b"-TZ".contains(&it))
+        rest.is_some_and(|time| {
+            time.starts_with("-2")
+                && time.bytes().all(|it| it.is_ascii_digit() || b"-TZ".contains(&it))
         })
     }
 }
@@ -152,7 +153,7 @@ mod tests {
             begin(minute);
         }
         let logs = directory.logs().unwrap();
-        assert_eq!(logs.len(), MOST_FILES);
+        assert_eq!(logs.len(), MAX_FILES);
         assert!(logs[0].ends_with("terraform-provider-ha-20231114T221420Z-7.log"), "{logs:?}");
         assert!(foreign.exists());
     }

@@ -18,7 +18,7 @@ pub(super) fn watch(
     known.retain(|it| has_lines(it));
     let mut found = known.iter().rfind(|it| is_running(it)).cloned();
     if found.is_none() {
-        writeln!(out, "No apply is running. Waiting for the next one; Ctrl-C ends this.")?;
+        writeln!(out, "No apply is running. Waiting for the next one; press Ctrl-C to stop.")?;
         if let Some(last) = known.last() {
             writeln!(out, "Log of the last apply: {}", last.display())?;
         }

@@ -14,7 +14,7 @@ use crate::wire::decode_state;
 pub fn configured<M: Model>(json: &serde_json::Value) -> Result<M, Diagnostics> {
     let schema = M::schema(0);
     let config = decode_state(json, schema.ty()).map_err(|err| {
-        Diagnostic::error("A value is of another type", &err).at(err.path().clone())
+        Diagnostic::error("A value has the wrong type", &err).at(err.path().clone())
     })?;
     let errors = plan::check(&schema.attributes, &config);
     if errors.has_errors() {

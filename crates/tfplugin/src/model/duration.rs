@@ -15,12 +15,12 @@ pub enum DurationError {
     #[error("a number needs one of the units ns, us, ms, s, m, h, d, w")]
     NoUnit,
     /// The duration is longer than Rust or Go can represent.
-    #[error("it is too long")]
+    #[error("the duration is too long")]
     TooLong,
 }
 
 /// The longest duration that Go can hold: 2^63 - 1 nanoseconds, about 292 years.
-const LONGEST_NANOS: u128 = i64::MAX as u128;
+const MAX_NANOS: u128 = i64::MAX as u128;
 
 /// Parses a non-negative duration.
 ///
@@ -38,7 +38,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         let end = tail.find(|it: char| it.is_ascii_digit() || it == '.').unwrap_or(tail.len());
         let (unit, tail) = tail.split_at(end);
         nanos += nanoseconds(number, unit_nanos(number, unit)?)?;
-        if LONGEST_NANOS < nanos {
+        if MAX_NANOS < nanos {
             return Err(DurationError::TooLong);
         }
         if tail.is_empty() {
@@ -102,7 +102,7 @@ pub fn format_duration(duration: Duration) -> String {
 
 /// Returns true if two strings denote the same duration. Intended for `same_when`.
 pub fn same_duration(one: &Datum, other: &Datum) -> bool {
-    let read = |it: &Datum| it.as_str().and_then(|it| parse_duration(it).ok());
+    let read = |datum: &Datum| datum.as_str().and_then(|it| parse_duration(it).ok());
     one == other || read(one).is_some_and(|it| Some(it) == read(other))
 }
 

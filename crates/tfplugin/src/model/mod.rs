@@ -261,9 +261,9 @@ pub(super) fn mismatch<T>(
         Datum::List(_) => "a list",
         Datum::Set(_) => "a set",
         Datum::Map(_) => "a map or object",
-        Datum::Dynamic(_) => "a value of its own type",
+        Datum::Dynamic(_) => "a dynamically typed value",
     };
-    error(format!("This must be {wanted}, and is {found}."), at, errors)
+    error(format!("The value must be {wanted}, but is {found}."), at, errors)
 }
 
 /// Reports an error at the path `at`. The message omits the value, because it may be secret.
@@ -273,7 +273,7 @@ pub(super) fn error<T>(
     errors: &mut Diagnostics,
 ) -> Result<T, Faulty> {
     let path = at.path();
-    let summary = format!("`{path}` has a value that does not fit");
+    let summary = format!("Invalid type or format of `{path}`");
     errors.push(Diagnostic::error(summary, detail).at(path));
     Err(Faulty)
 }

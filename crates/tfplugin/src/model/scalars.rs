@@ -85,7 +85,7 @@ macro_rules! whole_number {
                     Some(Ok(value)) => Ok(Got::Known(value)),
                     _ => {
                         let (low, high) = (<$ty>::MIN, <$ty>::MAX);
-                        let detail = format!("This must be a whole number from {low} to {high}.");
+                        let detail = format!("The value must be a whole number from {low} to {high}.");
                         error(detail, at, errors)
                     }
                 }
@@ -120,7 +120,7 @@ impl Typed for Duration {
         match parse_duration(&text) {
             Ok(value) => Ok(Got::Known(value)),
             Err(err) => error(
-                format!("This must be a duration like \"250ms\" or \"8760h\": {err}."),
+                format!("The value must be a duration like \"250ms\" or \"8760h\": {err}."),
                 at,
                 errors,
             ),

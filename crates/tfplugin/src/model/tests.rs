@@ -104,7 +104,7 @@ fn reports_every_path() {
             errors.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
         assert_eq!(reported, errors);
     };
-    let port = "This must be a whole number from 0 to 65535.";
+    let port = "The value must be a whole number from 0 to 65535.";
     check(
         json!({
             "port": 65536, "small": -1, "total": 1.5, "wait": "1 day",
@@ -115,24 +115,24 @@ fn reports_every_path() {
         }),
         &[
             ("port", port),
-            ("small", "This must be a whole number from 0 to 255."),
+            ("small", "The value must be a whole number from 0 to 255."),
             (
                 "total",
-                "This must be a whole number from -9223372036854775808 to 9223372036854775807.",
+                "The value must be a whole number from -9223372036854775808 to 9223372036854775807.",
             ),
             (
                 "wait",
-                "This must be a duration like \"250ms\" or \"8760h\": a number needs one of the \
+                "The value must be a duration like \"250ms\" or \"8760h\": a number needs one of the \
                  units ns, us, ms, s, m, h, d, w.",
             ),
-            ("lines[1]", "This must be a string, and is null."),
+            ("lines[1]", "The value must be a string, but is null."),
             ("books[\"b\"].pages", port),
             ("books[\"c\"].pages", port),
             ("rows[1].pages", port),
             ("pile.pages", port),
             (
                 "first.lent",
-                "This must be a duration like \"250ms\" or \"8760h\": a number is missing.",
+                "The value must be a duration like \"250ms\" or \"8760h\": a number is missing.",
             ),
         ],
     );

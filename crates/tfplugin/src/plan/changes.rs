@@ -139,7 +139,7 @@ fn refusal(changed: &Changed<'_>) -> Diagnostic {
     let values = format!(" It is {before} and would become {after}.");
     let values = if changed.sensitive { "" } else { &values };
     let detail = format!("`{path}` is fixed when the resource is created.{values}");
-    Diagnostic::error(format!("`{path}` cannot be changed"), detail)
+    Diagnostic::error(format!("`{path}` is immutable"), detail)
         .at(path.clone())
         .hint(changed.rules.alternative.unwrap_or(DEFAULT_ALTERNATIVE))
 }
@@ -159,7 +159,7 @@ pub fn restarts(changes: &[Changed<'_>]) -> Vec<String> {
         }
     }
     let sentence = |(part, paths): (&str, Vec<String>)| {
-        format!("restart {part}, one host at a time, for {}", paths.join(", "))
+        format!("restart {part}, one host at a time: {} changed", paths.join(", "))
     };
     parts.into_iter().map(sentence).collect()
 }
@@ -171,7 +171,7 @@ fn show(datum: &Datum) -> String {
         Datum::Bool(value) => value.to_string(),
         Datum::Number(value) => value.to_string(),
         Datum::String(text) if text.chars().count() <= 64 => format!("{text:?}"),
-        Datum::String(_) => "a long text".to_owned(),
+        Datum::String(_) => "a long string".to_owned(),
         Datum::List(_) | Datum::Set(_) | Datum::Map(_) => "another value".to_owned(),
         Datum::Dynamic(inner) => show(&inner.1),
         Datum::Unknown(_) => "a value known only after apply".to_owned(),
@@ -230,7 +230,7 @@ mod tests {
     #[test]
     fn decides_at_deepest_attribute() {
         use serde_json::json;
-        let refused = &["`certificates.algorithm` cannot be changed"];
+        let refused = &["`certificates.algorithm` is immutable"];
         let rsa = json!({"certificates": {"algorithm": "rsa", "validity": "1h"}});
         let ec = json!({"certificates": {"algorithm": "ec", "validity": "1h"}});
         check(rsa.clone(), ec, refused);
@@ -239,10 +239,10 @@ mod tests {
         check(json!({}), rsa.clone(), refused);
         check(rsa, json!({}), refused);
         check(json!({}), json!({"certificates": {"algorithm": null, "validity": "1h"}}), &[]);
-        check(json!({"zone": "b"}), json!({"zone": "a"}), &["`zone` cannot be changed"]);
+        check(json!({"zone": "b"}), json!({"zone": "a"}), &["`zone` is immutable"]);
         // A state from before the attribute existed.
         check(json!({}), json!({"zone": "a"}), &[]);
-        let restart = &["restart etcd, one host at a time, for `version`"];
+        let restart = &["restart etcd, one host at a time: `version` changed"];
         check(json!({"version": "1"}), json!({"version": "2"}), restart);
         check(json!({"zone": "b"}), json!({"zone": "?"}), &[]);
     }

@@ -17,7 +17,7 @@ pub fn check(attributes: &[Attribute], object: &Datum) -> Diagnostics {
             let path = at.path();
             let found = if hidden { String::new() } else { found(value) };
             let detail = format!("`{path}` must be {}{found}.", check.wanted());
-            Diagnostic::error(format!("`{path}` has a wrong value"), detail).at(path)
+            Diagnostic::error(format!("Invalid value for `{path}`"), detail).at(path)
         }));
     });
     errors
@@ -97,8 +97,8 @@ fn walk(
 
 fn found(value: &Datum) -> String {
     match value {
-        Datum::String(text) if text.chars().count() <= 64 => format!(", and is {text:?}"),
-        Datum::Number(number) => format!(", and is {number}"),
+        Datum::String(text) if text.chars().count() <= 64 => format!(", but is {text:?}"),
+        Datum::Number(number) => format!(", but is {number}"),
         _ => String::new(),
     }
 }

@@ -111,7 +111,7 @@ fn config(attributes: &[Attribute], unknowns: bool) -> BoxedStrategy<Datum> {
         };
         let is_required = it.rules.is_configurable() && !it.rules.is_computed();
         let value = if is_required && it.rules.presence == required().presence {
-            value.prop_filter("required", |it| !it.is_null()).boxed()
+            value.prop_filter("required", |datum| !datum.is_null()).boxed()
         } else {
             prop_oneof![1 => Just(Datum::Null), 1 => value].boxed()
         };

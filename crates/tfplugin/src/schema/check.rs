@@ -69,7 +69,7 @@ pub fn at_least(low: i64) -> Check {
 
 /// Requires a non-empty string or collection.
 pub fn not_empty() -> Check {
-    Check::new("not empty", |value| size(value).is_some_and(|it| it > 0))
+    Check::new("non-empty", |value| size(value).is_some_and(|it| it > 0))
 }
 
 /// Requires a string or collection of `low` to `high` characters or elements, inclusive.

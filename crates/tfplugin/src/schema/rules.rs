@@ -69,7 +69,7 @@ pub enum Change {
 
 /// The advice for a refused change when the attribute does not declare its own alternative.
 pub const DEFAULT_ALTERNATIVE: &str =
-    "Set it back, or create a second resource next to this one and move over.";
+    "Revert the change, or create a second resource next to this one and migrate to it.";
 
 /// The condition under which a computed value becomes unknown in the plan of an update. At create it is unknown, unless it is a
 /// constant.

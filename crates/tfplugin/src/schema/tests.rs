@@ -37,7 +37,7 @@ fn validates_names() {
     for name in ["", "A", "a-b", "2a", "ä"] {
         check(
             vec![text(name)],
-            &[&format!("{name}: a name has lower-case letters, digits and `_`")],
+            &[&format!("{name}: a name may contain only lower-case letters, digits and `_`")],
         );
     }
     for name in ["count", "for_each", "depends_on", "lifecycle", "provider", "connection"] {
@@ -45,20 +45,20 @@ fn validates_names() {
         check(vec![nested(Nesting::Single, text(name))], &[]);
     }
     check(vec![text("a"), text("b"), text("a")], &["a: the name is used twice"]);
-    let bad = "outer.A: a name has lower-case letters, digits and `_`";
+    let bad = "outer.A: a name may contain only lower-case letters, digits and `_`";
     check(vec![nested(Nesting::Map, text("A"))], &[bad]);
 }
 
 #[test]
 fn validates_presence() {
-    let flaw = "a: a write-only attribute is neither computed nor has a default";
+    let flaw = "a: a write-only attribute must not be computed or have a default";
     check(vec![plain("a", Type::String, required().write_only())], &[]);
     check(vec![plain("a", Type::String, computed().write_only())], &[flaw]);
     check(vec![plain("a", Type::String, optional().write_only().default("x"))], &[flaw]);
     let checked = computed().check(super::not_empty());
     check(
         vec![plain("a", Type::String, checked)],
-        &["a: only a configurable attribute is checked"],
+        &["a: only a configurable attribute may have checks"],
     );
     // Presence is a single enum, so an attribute cannot be both required and computed, or required and optional.
     assert!(!required().is_computed() && required().is_configurable());
@@ -66,7 +66,7 @@ fn validates_presence() {
 
 #[test]
 fn validates_sets() {
-    let flaw = "outer.a: nothing in a set is write-only or dynamic";
+    let flaw = "outer.a: an attribute inside a set must not be write-only or dynamic";
     let objects = Type::Object([("x".to_owned(), Type::Dynamic)].into());
     for ty in [Type::Dynamic, Type::Map(Box::new(Type::Dynamic)), objects] {
         check(vec![nested(Nesting::Set, plain("a", ty.clone(), optional()))], &[flaw]);
@@ -75,8 +75,8 @@ fn validates_sets() {
     let secret = plain("a", Type::String, optional().write_only());
     check(vec![nested(Nesting::Set, secret.clone())], &[flaw]);
     check(vec![nested(Nesting::Map, secret)], &[]);
-    let flaw = "outer.a: an element of a set has no address, so nothing in it is computed or \
-                defaulted";
+    let flaw = "outer.a: an attribute inside a set must not be computed or have a default, because set \
+                elements have no path";
     for rules in [computed(), optional().default("x")] {
         check(vec![nested(Nesting::Set, plain("a", Type::String, rules.clone()))], &[flaw]);
         check(vec![nested(Nesting::Map, plain("a", Type::String, rules))], &[]);
@@ -85,29 +85,29 @@ fn validates_sets() {
 
 #[test]
 fn validates_references() {
-    let flaw = "a: only a computed attribute follows others";
+    let flaw = "a: only a computed attribute may follow other attributes";
     check(vec![plain("a", Type::String, optional().changes_always())], &[flaw]);
     check(vec![plain("a", Type::String, computed().changes_always())], &[]);
     let flaw = "a: it follows `b`, which does not exist";
     check(vec![plain("a", Type::String, computed().changes_with(&["b"]))], &[flaw]);
     check(vec![plain("a", Type::String, computed().changes_with(&["b"])), text("b")], &[]);
-    let flaw = "a: an attribute with a default follows nothing";
+    let flaw = "a: an attribute with a default must not follow other attributes";
     check(vec![plain("a", Type::String, optional().changes_always().default("x"))], &[flaw]);
 }
 
 #[test]
 fn validates_constants() {
-    let flaw = "a: its default is not of its type";
+    let flaw = "a: the default does not have the attribute's type";
     check(vec![plain("a", Type::Number, optional().default("x"))], &[flaw]);
     check(vec![plain("a", Type::Number, optional().default(1))], &[]);
-    let flaw = "a: the constant that it is planned as is not of its type";
+    let flaw = "a: the planned constant does not have the attribute's type";
     check(vec![plain("a", Type::Number, computed().planned_as("x"))], &[flaw]);
     let list = Type::List(Box::new(Type::String));
     check(vec![plain("a", list, computed().planned_as(Datum::List(Vec::new())))], &[]);
     let object = |key: &str, value: Datum| Datum::Map(BTreeMap::from([(key.to_owned(), value)]));
     let with =
         |nesting, default: Datum| vec![nested_as(nesting, text("a"), optional().default(default))];
-    let flaw = "outer: its default is not of its type";
+    let flaw = "outer: the default does not have the attribute's type";
     check(with(Nesting::Single, Datum::Map(BTreeMap::new())), &[]);
     check(with(Nesting::Single, object("a", "x".into())), &[]);
     check(with(Nesting::Single, object("b", "x".into())), &[flaw]);
@@ -134,7 +134,7 @@ fn validates_identities() {
     let of = |ty| plain("a", ty, required());
     check(of(Type::Number), &[]);
     check(of(Type::List(Box::new(Type::String))), &[]);
-    let flaw = "an identity holds primitives and lists of them";
+    let flaw = "an identity may contain only primitives and lists of primitives";
     let text = || Box::new(Type::String);
     let lists = Type::List(Box::new(Type::List(text())));
     for ty in [Type::Map(text()), Type::Set(text()), Type::Object([].into()), Type::Dynamic, lists]
@@ -144,7 +144,7 @@ fn validates_identities() {
     check(nested(Nesting::Single, super::tests::text("a")), &[flaw]);
     check(
         plain("a", Type::String, computed()),
-        &["an identity is required or optional for import"],
+        &["an identity attribute must be required or optional for import"],
     );
 }
 

@@ -61,11 +61,11 @@ impl Schema {
             };
             let path = Path::root(attribute.name);
             if !allowed {
-                let text = "an identity holds primitives and lists of them".into();
+                let text = "an identity may contain only primitives and lists of primitives".into();
                 flaws.push(Flaw { path: path.clone(), text });
             }
             if attribute.rules.is_computed() {
-                let text = "an identity is required or optional for import".into();
+                let text = "an identity attribute must be required or optional for import".into();
                 flaws.push(Flaw { path, text });
             }
         }
@@ -79,19 +79,19 @@ fn verify(attributes: &[Attribute], at: &Path, in_set: bool, flaws: &mut Vec<Fla
         let rules = &attribute.rules;
         let mut flaw = |text: &str| flaws.push(Flaw { path: path.clone(), text: text.into() });
         if !is_name(attribute.name) {
-            flaw("a name has lower-case letters, digits and `_`");
+            flaw("a name may contain only lower-case letters, digits and `_`");
         }
         if attributes[..index].iter().any(|it| it.name == attribute.name) {
             flaw("the name is used twice");
         }
         if rules.write_only && (rules.is_computed() || rules.default.is_some()) {
-            flaw("a write-only attribute is neither computed nor has a default");
+            flaw("a write-only attribute must not be computed or have a default");
         }
         if rules.follows != Follows::Nothing && !rules.is_computed() {
-            flaw("only a computed attribute follows others");
+            flaw("only a computed attribute may follow other attributes");
         }
         if rules.follows != Follows::Nothing && rules.default.is_some() {
-            flaw("an attribute with a default follows nothing");
+            flaw("an attribute with a default must not follow other attributes");
         }
         if let Follows::Attributes(names) = &rules.follows
             && let Some(name) = names.iter().find(|it| !attributes.iter().any(|a| a.name == **it))
@@ -99,21 +99,23 @@ fn verify(attributes: &[Attribute], at: &Path, in_set: bool, flaws: &mut Vec<Fla
             flaw(&format!("it follows `{name}`, which does not exist"));
         }
         if rules.default.as_ref().is_some_and(|it| !is_typed(attribute, it)) {
-            flaw("its default is not of its type");
+            flaw("the default does not have the attribute's type");
         }
         if let Follows::Constant(constant) = &rules.follows
             && wire::encode(constant, &attribute.ty()).is_err()
         {
-            flaw("the constant that it is planned as is not of its type");
+            flaw("the planned constant does not have the attribute's type");
         }
         if rules.presence == Presence::Computed && !rules.checks.is_empty() {
-            flaw("only a configurable attribute is checked");
+            flaw("only a configurable attribute may have checks");
         }
         if in_set && (rules.is_computed() || rules.default.is_some()) {
-            flaw("an element of a set has no address, so nothing in it is computed or defaulted");
+            flaw(
+                "an attribute inside a set must not be computed or have a default, because set elements have no path",
+            );
         }
         if in_set && (rules.write_only || is_open(&attribute.ty())) {
-            flaw("nothing in a set is write-only or dynamic");
+            flaw("an attribute inside a set must not be write-only or dynamic");
         }
         if let Some((nesting, nested)) = attribute.nested() {
             verify(nested, &path, in_set || nesting == Nesting::Set, flaws);

@@ -21,7 +21,7 @@ pub(super) fn reattach(about: &About, process: u32, socket: &Path) -> String {
     });
     let quoted = providers.to_string().replace('\'', r"'\''");
     format!(
-        "The provider serves until Ctrl-C. Set this where terraform or tofu runs:\n\n\
+        "The provider runs until you press Ctrl-C. Set this variable in the shell that runs terraform or tofu:\n\n\
          \tTF_REATTACH_PROVIDERS='{quoted}'\n\n"
     )
 }

@@ -13,7 +13,7 @@
 //! Only Unix is supported. On other systems go-plugin uses a TCP port, which every local user can reach.
 
 #[cfg(not(unix))]
-compile_error!("a plugin is served on a unix socket; TCP, for other systems, is not written yet");
+compile_error!("plugins are served on a Unix socket; TCP for other systems is not implemented");
 
 mod connections;
 mod debug;
@@ -141,15 +141,15 @@ enum Mode {
 enum StartError {
     #[error("cannot start the threads of the provider")]
     Runtime(#[source] io::Error),
-    #[error("cannot listen to signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[source] io::Error),
     #[error("cannot watch the parent process")]
     Watch(#[source] io::Error),
     #[error("cannot secure the connection to the client")]
     Tls(#[from] TlsError),
-    #[error("cannot make a place to be called at")]
+    #[error("cannot create the provider's socket")]
     Socket(#[from] SocketError),
-    #[error("cannot inform the client where to call")]
+    #[error("cannot send the socket's address to the client")]
     Announce(#[source] io::Error),
 }
 
@@ -204,7 +204,7 @@ async fn serve<P: Provider>(
     announce(&announcement).map_err(StartError::Announce)?;
 
     let ending = reported.next().await;
-    tracing::debug!(?ending, "the provider ends");
+    tracing::debug!(?ending, "the provider is shutting down");
     reported.advance(ending, &lifecycle).await;
     drain.cancel();
     let _ = timeout(ending.answer_limit(), all_closed.none()).await;

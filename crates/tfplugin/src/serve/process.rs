@@ -92,7 +92,7 @@ impl Reported {
             tokio::select! {
                 () = lifecycle.idle() => return,
                 () = sleep_until(deadline) => {
-                    tracing::warn!("ending while an operation has not reached a safe point");
+                    tracing::warn!("exiting although an operation has not reached a safe point");
                     return;
                 }
                 next = self.next() => {

@@ -25,7 +25,7 @@ pub(super) struct Socket {
 /// An error from creating the socket.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SocketError {
-    #[error("cannot make a directory for the socket in {}", parent.display())]
+    #[error("cannot create a directory for the socket in {}", parent.display())]
     Directory { parent: PathBuf, source: io::Error },
     #[error("cannot listen on {}", path.display())]
     Bind { path: PathBuf, source: io::Error },
@@ -33,7 +33,7 @@ pub(super) enum SocketError {
     Groups(#[source] io::Error),
     #[error("PLUGIN_UNIX_SOCKET_GROUP: there is no group {0:?} in /etc/group")]
     NoGroup(String),
-    #[error("cannot give {} to the group {group}", path.display())]
+    #[error("cannot change the group of {} to {group}", path.display())]
     Share { path: PathBuf, group: u32, source: io::Error },
 }
 
@@ -159,7 +159,7 @@ mod tests {
     async fn names_missing_directory() {
         let parent = tempfile::tempdir().unwrap();
         let error = Socket::bind("t", Some(parent.path().join("x")), None).unwrap_err();
-        assert!(error.to_string().starts_with("cannot make a directory for the socket in"));
+        assert!(error.to_string().starts_with("cannot create a directory for the socket in"));
     }
 
     #[test]

@@ -36,9 +36,9 @@ pub(super) struct Tls {
 /// An error from setting up TLS.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TlsError {
-    #[error("cannot make a server certificate")]
+    #[error("cannot create a server certificate")]
     Certificate(#[source] rcgen::Error),
-    #[error("cannot set TLS up")]
+    #[error("cannot set up TLS")]
     Configuration(#[source] rustls::Error),
 }
 

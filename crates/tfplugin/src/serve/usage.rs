@@ -36,7 +36,7 @@ pub(super) fn help(about: &About, commands: &[Command]) -> String {
     let source = about.source();
     format!(
         "{binary} {version} is a provider for Terraform and OpenTofu.
-They start it themselves. By hand it is started only for the commands and options below.
+They start it automatically. Run it by hand only for the commands and options below.
 
 To use it, put this into a configuration and run `terraform init` or `tofu init`:
 
@@ -50,12 +50,12 @@ To use it, put this into a configuration and run `terraform init` or `tofu init`
   }}
 
 Commands:
-  watch      show the steps of the apply that runs, or of the next one, until it ends
+  watch      show the steps of the running apply, or of the next one, until it ends
 {commands}
 Options:
   --debug    serve in the foreground until Ctrl-C, for a debugger; prints how to attach to it
   --version  print the version
-  --help     print this
+  --help     print this help
 "
     )
 }

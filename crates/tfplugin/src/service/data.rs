@@ -29,8 +29,8 @@ impl<P: Provider> Shared<P> {
         let limit = context.remaining();
         let reading = source.read(&client, &config, &context);
         let Ok((state, mut diags)) = tokio::time::timeout(limit, reading).await else {
-            let detail = format!("It took longer than {limit:?}.");
-            return Err(Diagnostic::error("Reading did not end in time", detail).into());
+            let detail = format!("The read took longer than {limit:?}.");
+            return Err(Diagnostic::error("Reading the data source timed out", detail).into());
         };
         if diags.has_errors() {
             return Err(diags);

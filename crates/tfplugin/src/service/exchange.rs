@@ -79,7 +79,7 @@ pub(super) fn null() -> DynamicValue {
 }
 
 fn unreadable(err: &WireError) -> Diagnostic {
-    Diagnostic::error("The provider was sent a value that it cannot read", err)
+    Diagnostic::error("The provider received a value that it cannot decode", err)
         .at(err.path().clone())
         .hint("State and configuration must come from this or an older version of the provider.")
 }

@@ -26,8 +26,8 @@ impl<P: Provider> Shared<P> {
         let identity = exchange::read_identity(request.identity.as_ref(), identity_schema);
         let key = match identity {
             Datum::Null if request.id.is_empty() => {
-                let detail = "An import needs the id of an existing object, or its identity.";
-                return Err(Diagnostic::error("Nothing to import was named", detail).into());
+                let detail = "An import needs the ID or the identity of an existing object.";
+                return Err(Diagnostic::error("Missing import ID", detail).into());
             }
             Datum::Null => ImportKey::Id(request.id.clone()),
             identity => ImportKey::Identity(identity),

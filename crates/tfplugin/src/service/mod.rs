@@ -69,8 +69,8 @@ impl<P: Provider> Shared<P> {
     fn client(&self) -> Result<Arc<Client<P>>, Diagnostic> {
         let client = self.client.read().unwrap_or_else(PoisonError::into_inner);
         client.clone().ok_or_else(|| {
-            let detail = "It was called without the settings of a provider block, which Terraform \
-                          sends first. Its errors, if it sent any, are shown before this one.";
+            let detail = "The provider was called before it had a valid provider block, which Terraform \
+                          sends first. Any errors in that block are shown before this error.";
             Diagnostic::error("The provider is not configured", detail)
         })
     }

@@ -42,9 +42,10 @@ impl<P: Provider> Shared<P> {
         let limit = context.remaining();
         let reading = resource.read(&client, &saved, &context);
         let Ok(mut seen) = tokio::time::timeout(limit, reading).await else {
-            let detail = format!("It took longer than {limit:?}; what is stored is kept.");
-            return Err(Diagnostic::error("Reading did not end in time", detail)
-                .hint("Raise `timeouts.read`, or check why the other side does not answer.")
+            let detail =
+                format!("The read took longer than {limit:?}. The stored state is kept unchanged.");
+            return Err(Diagnostic::error("Reading the resource timed out", detail)
+                .hint("Raise `timeouts.read`, or check why the remote system does not respond.")
                 .into());
         };
         if seen.diags.has_errors() {

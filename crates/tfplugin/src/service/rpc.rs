@@ -58,7 +58,7 @@ impl<P: Provider> Service<P> {
 
 fn crashed(panicked: &Panicked) -> Diagnostic {
     Diagnostic::error("The provider crashed in this operation", panicked)
-        .hint("This is a bug in the provider; please report it. The state is as it was before.")
+        .hint("This is a bug in the provider; please report it. The state is unchanged.")
 }
 
 /// Expands to a closure that builds a response containing only diagnostics, for calls that have no state to keep.

@@ -55,7 +55,7 @@ impl<P: Provider> Shared<P> {
         let moved = if from == to {
             self.upgraded(to, request.source_schema_version, request.source_state.as_ref())
         } else {
-            let detail = format!("An object of {from} cannot become one of {to}.");
+            let detail = format!("A resource of type {from} cannot be moved to type {to}.");
             Err(Diagnostic::error("Moving between resource types is not supported", detail)
                 .hint("Remove the `moved` block; import the object under its new type instead."))
         };
@@ -87,8 +87,8 @@ impl<P: Provider> Shared<P> {
             if version == schema.version { json } else { resource.upgrade(version, json)? };
         let state = with_defaults(&json, fitting(&json, schema)?, schema);
         if state.is_null() {
-            let detail = "It would be lost. This is a bug in the provider; please report it.";
-            return Err(Diagnostic::error("The stored object became nothing", detail));
+            let detail = "The resource would be lost from the state. This is a bug in the provider; please report it.";
+            return Err(Diagnostic::error("The state upgrade returned no object", detail));
         }
         // A write-only value cannot be stored, whatever an older version did.
         let state = gate::repair(&schema.attributes, &state, &Datum::Null);
@@ -102,7 +102,7 @@ impl<P: Provider> Shared<P> {
     ) -> Result<ResourceIdentityData, Diagnostic> {
         let resource = self.resource(type_name)?;
         let Some(schema) = resource.identity() else {
-            let detail = format!("{type_name} has none in this version.");
+            let detail = format!("{type_name} has no identity in this version of the provider.");
             return Err(Diagnostic::error("There is no identity to upgrade", detail));
         };
         let identity = fitting(&stored_json(raw)?, schema)?;
@@ -114,8 +114,8 @@ impl<P: Provider> Shared<P> {
 
 fn stored_json(raw: Option<&RawState>) -> Result<serde_json::Value, Diagnostic> {
     let raw = raw.filter(|it| !it.json.is_empty()).ok_or_else(|| {
-        let detail = "It was written by Terraform 0.11 or older, or is empty.";
-        Diagnostic::error("The stored object has no form that can be read", detail)
+        let detail = "The state was written by Terraform 0.11 or older, or is empty.";
+        Diagnostic::error("The stored object has an unsupported format", detail)
     })?;
     serde_json::from_slice(&raw.json)
         .map_err(|err| Diagnostic::error("The stored object is not valid JSON", &err))
@@ -136,7 +136,7 @@ fn with_defaults(json: &serde_json::Value, mut state: Datum, schema: &Schema) ->
 
 fn fitting(json: &serde_json::Value, schema: &Schema) -> Result<Datum, Diagnostic> {
     decode_state(json, schema.ty()).map_err(|err| {
-        Diagnostic::error("The stored object does not fit the schema", &err)
+        Diagnostic::error("The stored object does not match the schema", &err)
             .at(err.path().clone())
             .hint("The state was edited, or another provider wrote it. Restore it from a backup.")
     })

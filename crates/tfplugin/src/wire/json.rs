@@ -10,7 +10,7 @@ use crate::value::{Datum, Number, Set};
 /// Decodes `bytes`, which must contain exactly one JSON value.
 pub(super) fn parse(bytes: &[u8], ty: &Type) -> Result<Datum, WireError> {
     let json: Value = serde_json::from_slice(bytes)
-        .map_err(|it| WireError::new(format!("no JSON ({it})"), "one value in JSON"))?;
+        .map_err(|it| WireError::new(format!("invalid JSON ({it})"), "one value in JSON"))?;
     read(&json, ty)
 }
 
@@ -67,7 +67,7 @@ fn dynamic(parts: &Map<String, Value>) -> Result<Datum, WireError> {
         parts.get(name).ok_or_else(|| WireError::new(format!("no {name}"), "a value with its type"))
     };
     let ty = Type::from_value(part("type")?)
-        .map_err(|it| WireError::new(format!("no type ({it})"), "a type"))?;
+        .map_err(|it| WireError::new(format!("an invalid type ({it})"), "a type"))?;
     let datum = read(part("value")?, &ty)?;
     // The inner value is itself dynamic, so it already carries its type or has none.
     if ty == Type::Dynamic {

@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         }
         let Some(depth) = depth.checked_sub(1) else {
             let found = format!("a value nested more than {MAX_DEPTH} levels deep");
-            return Err(WireError::new(found, "a flatter one"));
+            return Err(WireError::new(found, "less deeply nested data"));
         };
         match ty {
             Type::Bool => self.bool().map(Datum::Bool),
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
         };
         let json = self.take(length.map_err(|it| invalid(&it, "a type in JSON"))?)?;
         let ty = Type::from_json(json)
-            .map_err(|it| WireError::new(format!("no type ({it})"), "a type in JSON"))?;
+            .map_err(|it| WireError::new(format!("an invalid type ({it})"), "a type in JSON"))?;
         let datum = self.value(&ty, depth)?;
         // The inner value is itself dynamic, so it already carries its type or has none.
         if ty == Type::Dynamic {
@@ -266,7 +266,7 @@ fn noun(marker: Marker) -> &'static str {
         Marker::Bin8 | Marker::Bin16 | Marker::Bin32 => "bytes",
         Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => "a list",
         Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => "a map",
-        Marker::Reserved => "a byte without meaning",
+        Marker::Reserved => "an invalid marker byte",
         it if is_extension(it) => "an unknown value",
         _ => "a number",
     }

@@ -59,7 +59,7 @@ fn bound(reader: &mut Reader<'_>) -> Result<Bound, WireError> {
 
 fn length(reader: &mut Reader<'_>) -> Result<u64, WireError> {
     let wanted = "a length";
-    reader.number()?.as_u64().ok_or_else(|| WireError::new("a number that is none", wanted))
+    reader.number()?.as_u64().ok_or_else(|| WireError::new("an invalid number", wanted))
 }
 
 fn invalid(ty: &Type) -> WireError {

@@ -199,7 +199,7 @@ fn keeps_order_of_elements() {
     refuses(r#""bool""#, &[0xc2, 0xc2], "found 1 more bytes, wanted the end of the value");
     refuses(r#""string""#, &[0xa1, 0xff], "found a string that is not UTF-8, wanted a string");
     refuses(r#""string""#, &[0xc4, 0], "found bytes, wanted a string");
-    refuses(r#""string""#, &[0xc1], "found a byte without meaning, wanted a string");
+    refuses(r#""string""#, &[0xc1], "found an invalid marker byte, wanted a string");
     refuses_to_write(r#"["set","bool"]"#, &list(&[]), "found a list of 0 elements, wanted a set");
     refuses_to_write(
         r#"["list","bool"]"#,
@@ -224,7 +224,7 @@ fn reads_dynamic_type() {
     refuses(
         json,
         b"\x92\xa5\"boo\"\xc3",
-        "found no type (there is no type \"boo\"), wanted a type in JSON",
+        "found an invalid type (unknown type \"boo\"), wanted a type in JSON",
     );
     refuses_to_write(json, &true.into(), "found a bool, wanted a value with its type");
     refuses_to_write(json, &dynamic(r#""bool""#, 1.into()), "found a number, wanted a bool");
@@ -273,7 +273,8 @@ fn limits_depth() {
         assert!(stored(r#""dynamic""#, &json).is_ok());
         for depth in [65, 100_000] {
             let err = decode(Some(&msgpack(&nested(depth))), &Type::Dynamic).unwrap_err();
-            let text = "found a value nested more than 128 levels deep, wanted a flatter one";
+            let text =
+                "found a value nested more than 128 levels deep, wanted less deeply nested data";
             assert_eq!(err.to_string(), text);
         }
     });

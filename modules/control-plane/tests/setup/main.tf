@@ -1,7 +1,7 @@
 # Hosts for tests: new directories on this machine, with loopback addresses.
 
 terraform {
-  # Not used here, but OpenTofu needs its source: the provider block of a test file covers all its runs.
+  # This module does not use the provider, but OpenTofu needs its source: the provider block of a test file applies to every run.
   required_providers {
     ha = {
       source = "terraform-ha/ha"
@@ -10,19 +10,19 @@ terraform {
 }
 
 variable "artifacts_directory" {
-  description = "As in the provider block. TF_VAR_artifacts_directory sets it for all tests."
+  description = "Value for `artifacts.directory` of the provider. TF_VAR_artifacts_directory sets it for all tests."
   type        = string
   default     = null
 }
 
 variable "network" {
-  description = "The first three numbers of the addresses. TF_VAR_network sets it for all tests."
+  description = "First three octets of the hosts' addresses. TF_VAR_network sets it for all tests."
   type        = string
   default     = "127.20.0"
 }
 
 variable "scratch_directory" {
-  description = "Where the hosts are made. TF_VAR_scratch_directory sets it for all tests."
+  description = "Directory in which the hosts' root directories are created. TF_VAR_scratch_directory sets it for all tests."
   type        = string
   default     = "/tmp"
 }

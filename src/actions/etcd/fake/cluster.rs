@@ -1,4 +1,4 @@
-//! A cluster as its quorum knows it. Nothing recovers automatically but the leadership, and nothing is repeated.
+//! The replicated state of a simulated cluster. Only leader election happens automatically, and no request is retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,53 +9,53 @@ use tonic::Status;
 
 use planner::etcd::{Name, PeerUrl, quorum};
 
-/// How many entries a member holds back before it writes down its state. It is informed of so many by one observation of the provider.
-const WRITES_AFTER: u64 = 1_000;
+/// The number of entries between two Raft snapshots. It equals the number that the provider appends between two polls.
+const SNAPSHOT_COUNT: u64 = 1_000;
 
-/// etcd changes no membership until its voters have been connected for so long.
+/// etcd refuses membership changes until its voters have been connected for this long.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cluster {
     pub(super) members: BTreeMap<u64, SimulatedMember>,
     pub(super) leader: Option<u64>,
-    /// Member and kind.
+    /// Active alarms, as member ID and alarm type.
     pub(super) alarms: BTreeSet<(u64, i32)>,
     /// Members that have had data.
     pub(super) started: BTreeSet<u64>,
     pub(super) has_quorum: bool,
-    /// The minor that all have agreed on.
+    /// The minor version of the cluster, which all members support.
     pub(super) minor: u16,
-    /// How often a member was added.
+    /// The number of members that have been added.
     pub(super) additions: u64,
-    /// Entries that changed nothing.
+    /// The number of no-op entries.
     pub(super) entries: u64,
     /// Members with nothing in their logs that 3.7 cannot read.
     pub(super) is_readable: BTreeSet<u64>,
-    /// The last values of all keys, in bytes.
+    /// The total size of the current values of all keys, in bytes.
     pub(super) live: u64,
     pub(super) is_compacted: bool,
-    /// What members hold on their disks, in bytes, where that is more.
+    /// The database size in bytes of each member whose database is larger than `live`.
     pub(super) sizes: BTreeMap<u64, u64>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct SimulatedMember {
-    /// Empty until it was started.
+    /// Empty until the member has started.
     pub(super) name: String,
     pub(super) peer_url: String,
     pub(super) is_learner: bool,
 }
 
 impl SimulatedMember {
-    /// Of one of the first members.
+    /// Creates a voter of a newly bootstrapped cluster.
     pub(super) fn first(name: &Name, peer_url: &PeerUrl) -> Self {
         let (name, peer_url) = (name.to_string(), peer_url.to_string());
         Self { name, peer_url, is_learner: false }
     }
 }
 
-/// Since when each member takes part, by its id.
+/// The running, reachable members by ID, each with the time at which it started.
 pub(super) type Present = BTreeMap<u64, Instant>;
 
 impl Cluster {
@@ -72,7 +72,7 @@ impl Cluster {
         quorum(voters) <= self.voters().filter(|it| present.contains_key(it)).count()
     }
 
-    /// A member leads while a quorum is there: the member that did, otherwise the one that is first by its URL.
+    /// Updates the quorum and the leader. A leader that is still present stays; otherwise the voter with the lowest URL is elected.
     pub(super) fn keep_up(&mut self, present: &Present) {
         self.has_quorum = self.has_majority(present);
         let is_fit = |id: &u64| self.is_voter(*id) && present.contains_key(id);
@@ -80,7 +80,7 @@ impl Cluster {
         self.leader = if self.has_quorum { self.leader.filter(is_fit).or(first) } else { None };
     }
 
-    /// `mayAddMember` of etcd; asked of the member `own`.
+    /// Adds a learner through the member `own`, with the checks of etcd's `mayAddMember`.
     pub(super) fn add(
         &mut self,
         url: String,
@@ -98,7 +98,7 @@ impl Cluster {
             return Err(Status::failed_precondition("etcdserver: too many learner members"));
         }
         self.additions += 1;
-        // In etcd it follows from the URL and the time.
+        // Real etcd derives the ID from the URL and the time.
         let digest = Sha256::digest(format!("{url} {}", self.additions));
         let id = digest.iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
         self.members
@@ -120,7 +120,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// `mayRemoveMember` of etcd; asked of the member `own`.
+    /// Removes a member through the member `own`, with the checks of etcd's `mayRemoveMember`.
     pub(super) fn remove(
         &mut self,
         id: u64,
@@ -150,9 +150,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// How often each member has written down its state, up to so many entries.
+    /// Returns the number of Raft snapshots that a member has written after this many entries.
     pub(super) fn written(entries: u64) -> u64 {
-        entries / WRITES_AFTER
+        entries / SNAPSHOT_COUNT
     }
 
     pub(super) fn move_leader(
@@ -172,7 +172,7 @@ impl Cluster {
     }
 }
 
-/// Whether `other` has been connected to `own` for long enough.
+/// Returns true if `other` has been connected to `own` for at least `HEALTH_INTERVAL`.
 fn is_connected(own: u64, other: u64, present: &Present, now: Instant) -> bool {
     let since = |id: u64| present.get(&id).copied();
     since(own).zip(since(other)).is_some_and(|(a, b)| a.max(b) + HEALTH_INTERVAL <= now)

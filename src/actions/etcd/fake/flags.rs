@@ -1,4 +1,4 @@
-//! What a member is started with, read from its unit as etcd reads its command line and environment.
+//! The flags and environment variables of a simulated member, parsed from its unit.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ pub(super) struct Flags {
     pub(super) version: Version,
     pub(super) data_dir: String,
     pub(super) wal_dir: Option<String>,
-    /// Where it makes that.
+    /// The existing directory in which the member creates `wal_dir`.
     wal_home: Option<String>,
-    /// Where it listens for members, and what it reports to them.
+    /// The URL at which the member listens for peers, which it also advertises.
     pub(super) peer_url: String,
     pub(super) client: SocketAddr,
     pub(super) metrics: SocketAddr,
-    /// Bytes.
+    /// The database quota in bytes.
     pub(super) quota: u64,
     pub(super) ca: String,
     pub(super) certificate: String,
@@ -27,15 +27,15 @@ pub(super) struct Flags {
     peer_files: [String; 2],
     pub(super) token: String,
     pub(super) is_new: bool,
-    /// The members that it is given.
+    /// The members in `ETCD_INITIAL_CLUSTER`.
     pub(super) initial: BTreeMap<Name, PeerUrl>,
 }
 
 impl Flags {
-    /// From the unit of this name.
+    /// Parses the text of the unit `unit`.
     ///
     /// # Errors
-    /// What etcd would report before it ends.
+    /// The flags are invalid, so that etcd would exit.
     pub(super) fn read(unit: &str, text: &[u8]) -> Result<Self, String> {
         let name = unit.trim_end_matches(".service");
         let text = std::str::from_utf8(text).map_err(|it| it.to_string())?;
@@ -79,30 +79,30 @@ impl Flags {
         })
     }
 
-    /// Everything that must lie there.
+    /// Lists the files and directories that must exist for the member to start.
     pub(super) fn files(&self) -> impl Iterator<Item = &String> {
         let own = [&self.data_dir, &self.ca, &self.certificate, &self.key];
         own.into_iter().chain(&self.wal_home).chain(&self.peer_files)
     }
 
-    /// What shows whose data is there.
+    /// Returns the path of the file that holds the cluster and member IDs of the simulated data.
     pub(super) fn data(&self) -> String {
         format!("{}/member/id", self.data_dir)
     }
 
-    /// What a snapshot was restored for, before the first start.
+    /// Returns the path of the file in which a restore leaves the token and the initial members for the first start.
     pub(super) fn restored(&self) -> String {
         format!("{}/member/restored", self.data_dir)
     }
 
-    /// Marks what waits to take the place of its data, next to that or in a mount point.
+    /// Returns the possible paths of the marker in prepared restore data: next to `data_dir`, or inside it if it is a mount point.
     pub(super) fn prepared(&self) -> [String; 2] {
         let name = self.data_dir.rsplit('/').next().unwrap_or_default();
         ["", &format!("/{name}")]
             .map(|it| format!("{}{it}.restore/member/ha-restored", self.data_dir))
     }
 
-    /// The list that it is informed of has it under this name and URL.
+    /// Returns true if `ETCD_INITIAL_CLUSTER` contains this member's name and peer URL.
     pub(super) fn lists_itself(&self) -> bool {
         self.initial
             .iter()
@@ -110,7 +110,7 @@ impl Flags {
     }
 }
 
-/// As etcd has them: `a=https://192.0.2.1:2380,…`.
+/// Parses a member list in etcd's format: `a=https://192.0.2.1:2380,…`.
 pub(super) fn members(text: &str) -> BTreeMap<Name, PeerUrl> {
     let member = |it: &str| {
         let (name, url) = it.split_once('=')?;

@@ -1,10 +1,10 @@
-//! What members keep of entries that change nothing.
+//! No-op entries and Raft snapshots in the simulated etcd.
 
 use super::cluster::{Cluster, Present};
 use super::programs::Programs;
 
 impl Programs {
-    /// What `/metrics` reports of the state that it has written down.
+    /// Returns the body of `/metrics`: the number of Raft snapshots that the process has written.
     pub(super) fn metrics(&self, at: &str) -> Option<String> {
         let process = self.running.get(at)?;
         let entries = self.clusters.get(&process.cluster)?.entries;
@@ -12,7 +12,7 @@ impl Programs {
         Some(format!("etcd_debugging_snap_save_total_duration_seconds_count {written}\n"))
     }
 
-    /// An entry for all. The member that has enough of them, and can read those before, writes down its state.
+    /// Appends a no-op entry. If that triggers a Raft snapshot, the logs of members that run etcd 3.6 or later become readable for 3.7.
     pub(super) fn pass(&self, id: u64, cluster: &mut Cluster, present: &Present) {
         let before = Cluster::written(cluster.entries);
         cluster.entries += 1;

@@ -1,9 +1,8 @@
-//! etcd in memory, on [hosts in memory](testkit::hosts): a process for each unit that is started, with the flags of its unit and
-//! the data of its host, and clusters that they form. All that the provider does to it goes through the agent and
-//! through etcd's own protocol.
+//! A simulated etcd on [in-memory hosts](testkit::hosts). Each started unit gets a process that uses the unit's flags and the host's
+//! data, and these processes form clusters. The provider reaches them only through the agent and etcd's own protocol.
 //!
-//! It is no optimist: a process that is given the wrong list ends, nothing comes back automatically, and
-//! [what must never happen](Machines::violations) is noted.
+//! The simulation is strict: a process with a wrong member list exits, nothing restarts automatically, and [violations of safety
+//! invariants](Machines::violations) are recorded.
 
 mod cluster;
 mod flags;
@@ -18,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clients::etcd::fake::{Answer, Player, Question, serve};
-use planner::etcd::MOST_QUOTA;
+use planner::etcd::MAX_QUOTA;
 use testkit::hosts::Failure;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
@@ -28,16 +27,17 @@ use self::programs::Declined;
 pub(crate) use self::programs::Programs;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
 
-/// etcd gives up on a quorum after this.
-const GIVES_UP: Duration = Duration::from_secs(7);
-const PIPE: usize = 64 << 10;
-const MANY: usize = 500;
+/// etcd fails a request after waiting this long for a quorum.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+const PIPE_BYTES: usize = 64 << 10;
+const NO_OPS_PER_CHANGE: usize = 500;
 
-/// Hosts, and etcd on them.
+/// In-memory hosts that run the simulated etcd.
 pub(crate) type Machines = machines::Machines<Programs>;
 
 impl Machines {
-    /// The clusters in words, without their ids: "a 10.0.0.1 leads, b 10.0.0.2, c (learner)".
+    /// Returns the members of each cluster that has a quorum, by cluster ID. Each member has its ID, its name and a description such as
+    /// "c (learner) https://10.0.0.3:2380".
     pub(crate) fn clusters(&self) -> BTreeMap<u64, Vec<(u64, String, String)>> {
         let programs = self.programs();
         let simulated = |(id, it): (&u64, &cluster::SimulatedMember)| {
@@ -48,22 +48,22 @@ impl Machines {
         clusters.map(|(id, it)| (*id, it.members.iter().map(simulated).collect())).collect()
     }
 
-    /// Clients write until the quota is used up; of what they wrote, `live` bytes are no history.
+    /// Simulates writes that exhaust the quota. `live` bytes are current values, and the rest is history that compaction can free.
     pub(crate) fn fill(&self, live: u64) {
         for cluster in self.programs().clusters.values_mut() {
             let first = cluster.voters().next().unwrap_or_default();
             cluster.alarms.insert((first, clients::etcd::AlarmType::Nospace.into()));
             (cluster.live, cluster.is_compacted) = (live, false);
-            cluster.sizes = cluster.members.keys().map(|id| (*id, MOST_QUOTA)).collect();
+            cluster.sizes = cluster.members.keys().map(|id| (*id, MAX_QUOTA)).collect();
         }
     }
 }
 
 impl Programs {
-    /// Counts an entry that changes nothing. They come by the thousand, so only a few count as changes.
+    /// Counts a no-op entry, and returns true if it should count as a change. Only a few do, because thousands are appended.
     fn is_first_of_many(&mut self) -> bool {
         self.asked += 1;
-        self.asked % MANY == 1
+        self.asked % NO_OPS_PER_CHANGE == 1
     }
 }
 
@@ -105,7 +105,7 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
     let mut all = machines.programs();
     let programs: &Programs = all.as_mut();
     let own = programs.on(at).map(|it| it.flags.metrics);
-    let (near, mut far) = tokio::io::duplex(PIPE);
+    let (near, mut far) = tokio::io::duplex(PIPE_BYTES);
     if Some(address) == own {
         let health = programs.health(at)?.to_owned();
         let metrics = programs.metrics(at)?;
@@ -120,7 +120,7 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
         });
         return Some(near);
     }
-    // An agent forwards to addresses of its own host alone.
+    // An agent only forwards to addresses of its own host.
     if programs.on(at)?.flags.client != address {
         return None;
     }
@@ -130,7 +130,7 @@ pub(crate) fn connect<P: SimulatedPrograms + AsMut<Programs>>(
     Some(near)
 }
 
-/// Plays the member on one host.
+/// The gRPC handler of the simulated member on one host.
 #[derive(Clone)]
 struct MemberProcess<P> {
     machines: Weak<machines::Machines<P>>,
@@ -170,7 +170,7 @@ impl<P: SimulatedPrograms + AsMut<Programs>> Player for MemberProcess<P> {
             Ok(answer) => Ok(answer),
             Err(Declined::Answered(status)) => Err(status),
             Err(Declined::Late) => {
-                sleep(GIVES_UP).await;
+                sleep(REQUEST_TIMEOUT).await;
                 Err(Status::unavailable("etcdserver: request timed out"))
             }
         }

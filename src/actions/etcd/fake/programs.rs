@@ -1,4 +1,4 @@
-//! The processes of etcd on hosts in memory, each with the data that is on its host.
+//! Simulated etcd processes on in-memory hosts. Each process uses the data files of its host.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,28 +14,28 @@ use super::cluster::{Cluster, Present, SimulatedMember};
 use super::flags::Flags;
 use crate::actions::machines::Hosts;
 
-/// From this minor on etcd ends at entries that members of 3.5 have written.
+/// From this minor version on, etcd exits if its log has entries that etcd 3.5 wrote.
 const READS_NO_V2: u16 = 7;
 
 /// The error of a member whose data cannot be read.
 const DAMAGED: &str = "walpb: crc mismatch";
 
-/// Clusters, and what runs.
+/// The simulated clusters and their running processes.
 #[derive(Clone, Default)]
 pub(crate) struct Programs {
-    /// By their ids.
+    /// The clusters, by cluster ID.
     pub(super) clusters: BTreeMap<u64, Cluster>,
-    /// By the hosts that they are on.
+    /// The running processes, by host address.
     pub(super) running: BTreeMap<String, Process>,
-    /// Why processes have ended, oldest first.
+    /// The reasons why processes exited, oldest first.
     pub(super) ends: Vec<String>,
-    /// What must never happen.
+    /// Violations of safety invariants.
     pub(super) violations: Vec<String>,
-    /// Entries that change nothing and were asked for.
+    /// The number of no-op entries that were requested.
     pub(super) asked: usize,
     /// Hosts whose members report another hash than the others.
     pub(crate) differing: BTreeSet<String>,
-    /// Whether a control plane has written objects.
+    /// True if a control plane has written objects.
     pub(crate) has_objects: bool,
 }
 
@@ -45,23 +45,23 @@ pub(super) struct Process {
     unit: String,
     pub(super) cluster: u64,
     pub(super) member: u64,
-    /// Whether the others know where it listens.
+    /// True if the process listens at the peer URL that the member list has for it.
     is_reachable: bool,
     since: Instant,
-    /// Entries of its cluster that were there before it.
+    /// The number of no-op entries that the cluster had when the process started.
     pub(super) skipped: u64,
     pub(super) flags: Flags,
 }
 
-/// Why a member does not do what it is asked.
+/// The ways in which a member fails a request.
 pub(super) enum Declined {
     Answered(Status),
-    /// It sends nothing until it gives up: there is no quorum.
+    /// The member has no quorum, so the request times out.
     Late,
 }
 
 impl Programs {
-    /// All but numbers of processes and times, for comparison.
+    /// Describes the state without process IDs and times, for comparing two states.
     pub(super) fn in_words(&self) -> String {
         let process = |(at, it): (&String, &Process)| {
             format!("{at} {} {:x} {} {:?}", it.unit, it.member, it.is_reachable, it.flags)
@@ -70,7 +70,7 @@ impl Programs {
         format!("{:?} {running:?}", self.clusters)
     }
 
-    /// Continues to where everything is by now.
+    /// Updates the simulation to match the units that are now running on the hosts.
     pub(super) fn catch_up(&mut self, hosts: &Hosts, now: Instant) {
         let mut begun = Vec::new();
         for (at, host) in hosts {
@@ -82,7 +82,7 @@ impl Programs {
                 continue;
             }
             if let Some(stopped) = self.running.remove(at) {
-                // All members stop before other data takes the place of theirs.
+                // A restore stops all members before it replaces their data, so losing the quorum is no violation then.
                 let prepared = stopped.flags.prepared();
                 let is_prepared =
                     |it: &FakeHost| prepared.iter().any(|path| it.file(path).is_some());
@@ -100,7 +100,7 @@ impl Programs {
                 }
             }
         }
-        // Who looks for others finds those that began with it.
+        // Boot the members that bootstrap first, so that members that join can find them.
         begun.sort_by_key(|(at, .., flags)| (!flags.is_new, (*at).clone()));
         for (at, unit, number, flags) in begun {
             match self.boot(hosts, at, &flags) {
@@ -137,7 +137,7 @@ impl Programs {
         }
     }
 
-    /// A member was stopped: the others must be a quorum without it, where that is possible.
+    /// Records a violation if stopping the member on `at` costs a cluster of three or more voters its quorum.
     fn judge(&mut self, hosts: &Hosts, at: &str) {
         for cluster in self.clusters.clone().into_values() {
             let present = self.present(hosts, &cluster);
@@ -172,7 +172,7 @@ impl Programs {
         }
     }
 
-    /// Who takes part in it.
+    /// Returns the members that are running and that their peers can reach.
     fn present(&self, hosts: &Hosts, cluster: &Cluster) -> Present {
         let is_there = |(at, it): &(&String, &Process)| {
             let is_alone = cluster.members.len() == 1;
@@ -183,7 +183,7 @@ impl Programs {
         self.running.iter().filter(is_there).map(|(_, it)| (it.member, it.since)).collect()
     }
 
-    /// Whose data the process has, from now on.
+    /// Simulates the start of a process. Returns its cluster and member IDs, or the reason why it exits.
     fn boot(&mut self, hosts: &Hosts, at: &str, flags: &Flags) -> Result<(u64, u64), String> {
         let host = &hosts[at];
         let version = flags.version.to_string();
@@ -202,7 +202,7 @@ impl Programs {
             return Ok((cluster, member));
         }
         if !flags.lists_itself() {
-            return Err(format!("{} is not in the list that it was given", flags.name));
+            return Err(format!("{} is not in its ETCD_INITIAL_CLUSTER", flags.name));
         }
         let (cluster, member) =
             if flags.is_new { self.found(flags) } else { self.join(hosts, flags)? };
@@ -225,7 +225,10 @@ impl Programs {
             Some((u64::from_str_radix(cluster, 16).ok()?, u64::from_str_radix(member, 16).ok()?))
         });
         let (cluster, member) = ids.ok_or(DAMAGED)?;
-        let known = self.clusters.get(&cluster).ok_or("it is of a cluster that is gone")?;
+        let known = self
+            .clusters
+            .get(&cluster)
+            .ok_or("its data belongs to a cluster that no longer exists")?;
         if !known.members.contains_key(&member) {
             return Err("the member has been permanently removed from the cluster".to_owned());
         }
@@ -233,7 +236,7 @@ impl Programs {
             return Err(format!("the cluster is at 3.{} already", known.minor));
         }
         if known.minor + 1 < flags.version.minor {
-            self.violations.push(format!("{} skips a minor", flags.name));
+            self.violations.push(format!("{} skips a minor version", flags.name));
         }
         if READS_NO_V2 <= flags.version.minor && !known.is_readable.contains(&member) {
             return Err("its log has entries that it cannot read".to_owned());
@@ -262,30 +265,32 @@ impl Programs {
         listed.sort();
         reported.sort();
         if listed != reported {
-            return Err(format!("it was given {reported:?}, and there are {listed:?}"));
+            return Err(format!(
+                "its initial peers are {reported:?}, but the members are {listed:?}"
+            ));
         }
         let own = cluster.members.iter().find(|(_, it)| it.peer_url == flags.peer_url);
-        let (member, _) = own.ok_or("it is in no list")?;
+        let (member, _) = own.ok_or("its peer URL is not in the member list")?;
         if cluster.started.contains(member) {
-            // etcd panics: the others count on entries that it has not.
+            // Real etcd panics: the leader expects the member to have entries that it has lost.
             self.violations.push(format!("{} starts again without its data", flags.name));
         }
         Ok((*id, *member))
     }
 
-    /// The process that is on this host.
+    /// Returns the process that runs on this host.
     pub(super) fn on(&self, at: &str) -> Option<&Process> {
         self.running.get(at)
     }
 
-    /// Returns the id of the cluster that the member on a host serves. None: it is down, a learner, or without quorum.
+    /// Returns the ID of the cluster that the member on a host serves, or `None` if the member is down, a learner or without a quorum.
     pub(crate) fn served_cluster(&self, at: &str) -> Option<u64> {
         let process = self.running.get(at)?;
         let cluster = self.clusters.get(&process.cluster)?;
         (cluster.has_quorum && cluster.is_voter(process.member)).then_some(process.cluster)
     }
 
-    /// What the process shows to clients: it reads its files again for each connection.
+    /// Returns the TLS configuration of the member. Like etcd, it reads the certificate files again for each connection.
     pub(super) fn identity(&self, host: &FakeHost, at: &str) -> Option<Arc<ServerConfig>> {
         let Flags { ca, certificate, key, .. } = &self.on(at)?.flags;
         let [ca, certificate, key] =
@@ -293,7 +298,7 @@ impl Programs {
         identity(&ca, &certificate, &key)
     }
 
-    /// The member on this host is asked.
+    /// Handles a request to the member on this host.
     pub(super) fn answer(
         &mut self,
         hosts: &Hosts,
@@ -376,7 +381,7 @@ impl Programs {
         Ok(Answer::Done)
     }
 
-    /// Who was removed ends.
+    /// Ends the processes of members that were removed from the cluster.
     fn evict(&mut self, hosts: &Hosts, id: u64) {
         let Some(cluster) = self.clusters.get(&id) else { return };
         let is_out = |it: &Process| it.cluster == id && !cluster.members.contains_key(&it.member);

@@ -1,4 +1,4 @@
-//! Members that form a cluster: the first ones, and those that start with the data of a snapshot.
+//! Formation of simulated clusters, by bootstrap or from a restored snapshot.
 
 use planner::etcd::{Name, PeerUrl};
 
@@ -8,14 +8,14 @@ use super::programs::Programs;
 use crate::actions::etcd::host_state::first_ids;
 
 impl Programs {
-    /// A start without data that is asked to form a new cluster.
+    /// Bootstraps a new cluster from a member without data. Returns the cluster and member IDs.
     pub(super) fn found(&mut self, flags: &Flags) -> (u64, u64) {
         let (id, members) = first_ids(&flags.token, &flags.initial);
         let own = members.iter().find(|(name, _)| name.as_str() == flags.name);
         let own = own.map_or(0, |(_, id)| id.0);
         if self.clusters.get(&id.0).is_some_and(|it| it.started.contains(&own)) {
             self.violations
-                .push(format!("{} founds its cluster once more, without data", flags.name));
+                .push(format!("{} bootstraps its cluster again, without data", flags.name));
         }
         let simulated =
             |(name, url): (&Name, &PeerUrl)| (members[name].0, SimulatedMember::first(name, url));
@@ -27,11 +27,12 @@ impl Programs {
         (id.0, own)
     }
 
-    /// The members that a snapshot was restored for are a cluster of their own.
+    /// Starts a member from a restored snapshot. The restored members form a new cluster. Returns the cluster and member IDs.
     pub(super) fn restore(&mut self, flags: &Flags, whose: &str) -> Result<(u64, u64), String> {
         let (token, initial) = whose.split_once(' ').ok_or("the data cannot be read")?;
         if flags.is_new {
-            self.violations.push(format!("{} would found a cluster without its data", flags.name));
+            self.violations
+                .push(format!("{} would bootstrap a new cluster if it lost its data", flags.name));
         }
         let initial = flags::members(initial);
         let (id, members) = first_ids(token, &initial);
@@ -40,15 +41,18 @@ impl Programs {
         let cluster = self.clusters.entry(id.0).or_insert_with(|| Cluster {
             members: initial.iter().map(simulated).collect(),
             minor: flags.version.minor,
-            // Their logs begin again.
+            // A restore starts with empty logs.
             is_readable: members.values().map(|it| it.0).collect(),
             ..Cluster::default()
         });
         let own = members.iter().find(|(name, _)| name.as_str() == flags.name);
-        let own = own.map(|(_, id)| id.0).ok_or("it is in no list")?;
+        let own = own.map(|(_, id)| id.0).ok_or("it is not a member of the restored cluster")?;
         cluster.started.insert(own);
         if self.running.values().any(|it| it.cluster != id.0) {
-            self.violations.push(format!("{} runs next to a member of before", flags.name));
+            self.violations.push(format!(
+                "{} runs while a member from before the restore still runs",
+                flags.name
+            ));
         }
         Ok((id.0, own))
     }

@@ -1,20 +1,20 @@
-//! What members hold on their disks, and what they report when that is too much.
+//! Database sizes, defragmentation and the NOSPACE alarm in the simulated etcd.
 
 use clients::etcd::AlarmType;
 
 use super::cluster::Cluster;
 use super::programs::Programs;
 
-/// Of a member with no keys.
+/// The database size in bytes of a member without keys.
 const EMPTY: u64 = 20_480;
 
 impl Cluster {
-    /// In bytes.
+    /// Returns the database size of a member in bytes.
     pub(super) fn size(&self, id: u64) -> u64 {
         self.sizes.get(&id).copied().unwrap_or(self.live.max(EMPTY))
     }
 
-    /// Only what was compacted is given back.
+    /// Shrinks the member's database, but only if the history has been compacted.
     pub(super) fn defragment(&mut self, id: u64) {
         if self.is_compacted {
             self.sizes.remove(&id);
@@ -23,7 +23,7 @@ impl Cluster {
 }
 
 impl Programs {
-    /// What `/health` reports.
+    /// Returns the body of `/health`.
     pub(super) fn health(&self, at: &str) -> Option<&'static str> {
         let cluster = self.clusters.get(&self.running.get(at)?.cluster)?;
         Some(match cluster.has_quorum {
@@ -37,7 +37,8 @@ impl Programs {
         let mut running = self.running.values();
         let is_full = running.any(|it| it.flags.quota <= cluster.size(it.member));
         if alarm == AlarmType::Nospace && is_full {
-            self.violations.push("a full member is to take writes".to_owned());
+            self.violations
+                .push("the NOSPACE alarm was cleared while a member is still full".to_owned());
         }
         cluster.alarms.remove(&(id, alarm.into()));
     }

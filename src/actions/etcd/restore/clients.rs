@@ -1,4 +1,4 @@
-//! API servers that use the cluster, on hosts of their own.
+//! Stopping and starting of the API servers that use the cluster, during a restore.
 
 use std::collections::BTreeSet;
 
@@ -8,25 +8,25 @@ use host::messages::service_request::Action;
 use planner::etcd::restore::Clients;
 
 use super::Restore;
+use crate::actions::control_plane::api_server_unit;
 use crate::actions::etcd::consumers::{Consumer, Consumers};
-use crate::actions::kubernetes::api_server_unit;
 use crate::engine::{Fleet, chain, most_severe};
 
-/// From what the hosts remember of a control plane to its hosts. None: they cannot be reached.
-pub type Reach<'a> = &'a (dyn Fn(&Consumer) -> Option<Fleet> + Send + Sync);
+/// A function that returns the hosts of a recorded control plane, or `None` if the record does not allow connecting to them.
+pub type ConnectFn<'a> = &'a (dyn Fn(&Consumer) -> Option<Fleet> + Send + Sync);
 
 /// A control plane whose hosts are known.
 #[derive(Debug)]
 pub(super) struct Client {
     fleet: Fleet,
-    /// Of its API servers.
+    /// The unit of its API servers.
     unit: String,
-    /// How it is called.
+    /// The name of the control plane.
     name: String,
 }
 
 impl Restore<'_, '_> {
-    /// Who uses the cluster, and whether they run.
+    /// Finds the control planes that use the cluster, and checks whether their API servers run.
     pub(super) async fn observe_clients(&mut self) -> Clients {
         let ours = self.cluster.observations.values().filter(|it| it.is_ours());
         let ids: BTreeSet<String> = ours.flat_map(|it| it.consumers.iter().cloned()).collect();
@@ -59,14 +59,14 @@ impl Restore<'_, '_> {
         found
     }
 
-    /// As the hosts remember them.
+    /// Returns the control planes that are recorded on the cluster's hosts.
     pub(super) fn known_clients(&self) -> Consumers {
         let ours = self.cluster.observations.values().filter(|it| it.is_ours());
         Consumers(ours.flat_map(|it| it.known.0.clone()).collect())
     }
 
-    /// Without a quorum an API server would wait for etcd until systemd kills it, after 105 s: nothing that it could still
-    /// finish is lost with it.
+    /// Stops the API servers. Without a quorum, it does not wait for a graceful shutdown: an API server could finish no request, and
+    /// would wait for etcd until systemd kills it after 105 s.
     pub(super) async fn stop_clients(&mut self) -> Result<(), HostError> {
         let has_quorum = self.cluster.round.cluster().is_some();
         self.act_on_clients(if has_quorum { Action::Stop } else { Action::End }).await
@@ -74,12 +74,12 @@ impl Restore<'_, '_> {
 
     pub(super) async fn start_clients(&mut self) -> Result<(), HostError> {
         self.act_on_clients(Action::Start).await?;
-        // Whether they become ready is for their own resource to see.
+        // The control plane resource checks whether the API servers become ready.
         self.are_started = true;
         Ok(())
     }
 
-    /// Those that do not answer were reported before.
+    /// Applies `action` to all API servers. Unreachable hosts are skipped, because the observation has already reported them.
     async fn act_on_clients(&mut self, action: Action) -> Result<(), HostError> {
         for client in self.clients.values_mut() {
             let all: BTreeSet<String> = client.fleet.keys().map(str::to_owned).collect();
@@ -94,11 +94,11 @@ impl Restore<'_, '_> {
                     Ok(())
                 })
                 .await;
-            // The control plane continues with its hosts in the same apply.
+            // Release the locks: the control plane resource needs these hosts later in the same apply.
             client.fleet.release().await;
             done.retain(|key, it| match it {
                 Err(error @ HostError::Unreachable { .. }) => {
-                    tracing::warn!(host = key, error = %chain(error), "its API server is left unchanged");
+                    tracing::warn!(host = key, error = %chain(error), "skipping the API server on an unreachable host");
                     false
                 }
                 _ => true,
@@ -112,7 +112,7 @@ impl Restore<'_, '_> {
 }
 
 impl Client {
-    /// Whether one of them runs, one does not, and one cannot be seen.
+    /// Returns three flags: at least one API server is running, at least one is stopped, and at least one host is unreachable.
     async fn observe(&self) -> (bool, bool, bool) {
         let request = || FactsRequest { units: vec![self.unit.clone()], ..FactsRequest::default() };
         let answers = self.fleet.observe(async |_, host| host.facts(request()).await).await;

@@ -1,12 +1,12 @@
-//! A restore: what is seen of it on the hosts, and how each step of its planner is done.
+//! Restore of an etcd cluster: observation of its progress, and execution of the restore planner's steps.
 //!
-//! [`Restore`] is the world that a run goes through before that of the cluster. `source` finds the
-//! snapshot, `stored` among those of backups.
+//! A run converges [`Restore`] before it converges the cluster itself. `source` fetches and verifies the snapshot, and `backup_snapshot`
+//! selects it from a backup.
 
+mod backup_snapshot;
 mod clients;
 mod perform;
 mod source;
-mod stored;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,75 +18,75 @@ use planner::etcd::restore::{Found, Observed, Refusal, Step, Wanted, next};
 use planner::{Kind, Next, Step as _};
 
 use self::clients::Client;
-pub use self::clients::Reach;
+pub use self::clients::ConnectFn;
 use super::EtcdCluster;
 use crate::actions::is_former;
 use crate::engine::World;
 
-/// Where a snapshot comes from.
+/// The source of the snapshot to restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A directory of the hosts.
+    /// A directory on the hosts.
     Directory {
-        /// Absolute.
+        /// The absolute path of the directory.
         path: String,
-        /// Its name. None: the newest that was verified.
+        /// The name of the snapshot. `None` selects the newest verified snapshot.
         snapshot: Option<String>,
     },
-    /// An object store, which hosts alone speak to.
+    /// An object store. Only the hosts connect to it.
     Store {
-        /// Where it is, and what opens it.
+        /// The location and credentials of the store.
         store: Arc<ObjectStore>,
-        /// Its name. None: the newest that was verified.
+        /// The name of the snapshot. `None` selects the newest verified snapshot.
         snapshot: Option<String>,
     },
-    /// A file of this machine, with its manifest next to it.
+    /// A file on the machine that runs Terraform, with its manifest next to it.
     File(PathBuf),
-    /// The member that is left whose data goes furthest.
+    /// The surviving member with the most recent data.
     Survivor,
 }
 
-/// A restore as a user specifies it.
+/// The restore that the user has configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreRequest {
-    /// For the planner.
+    /// The request in the form that the planner reads.
     pub wanted: Wanted,
-    /// What it means by its source.
+    /// The location of the snapshot that `wanted.source` describes.
     pub source: Source,
 }
 
-/// The world of a restore.
+/// A restore during one run. It implements [`World`] for the restore planner.
 pub struct Restore<'a, 'b> {
     cluster: &'a mut EtcdCluster<'b>,
     requested: RestoreRequest,
-    /// Once it was proven, and the key of the host where it is.
+    /// The snapshot once it is verified, and the fleet key of the host that has it.
     found: Option<(Found, String)>,
-    reach: Reach<'a>,
-    /// Control planes, by their ids.
+    reach: ConnectFn<'a>,
+    /// The control planes that use the cluster, by resource ID.
     clients: BTreeMap<String, Client>,
-    /// Those that were stopped were started again.
+    /// This run has started the API servers again.
     are_started: bool,
-    /// What is in the snapshot and cannot be read.
+    /// Warnings about Secrets in the snapshot that cannot be decrypted.
     unreadable: Vec<String>,
 }
 
 impl<'a, 'b> Restore<'a, 'b> {
-    /// Nothing is checked yet.
+    /// Creates the restore without contacting any host.
     pub fn new(
         cluster: &'a mut EtcdCluster<'b>,
         requested: RestoreRequest,
-        reach: Reach<'a>,
+        reach: ConnectFn<'a>,
     ) -> Self {
         let (found, clients, are_started) = (None, BTreeMap::new(), false);
         Self { cluster, requested, found, reach, clients, are_started, unreadable: Vec::new() }
     }
 
-    /// What the snapshot holds and no API server can read, as far as that is known; in words.
+    /// Returns a warning for each encryption key that the snapshot's Secrets need and that their control plane is known to lack.
     pub fn unreadable(&self) -> &[String] {
         &self.unreadable
     }
 
-    /// Returns true if the cluster is being created, and no host has recorded its id.
+    /// Returns true if the cluster is being created, and no host has recorded its ID.
     fn has_no_id_yet(&self) -> bool {
         self.cluster.run_config.own.claim.id.is_none()
             && !self.cluster.observations.values().any(super::HostObservation::is_ours)
@@ -106,8 +106,13 @@ impl World for Restore<'_, '_> {
         let name = |key: &String| cluster.layouts[key].name.clone();
         let mut progress: BTreeMap<_, _> =
             wanted.map(|(key, observation)| (name(key), observation.progress())).collect();
+        for progress in progress.values_mut() {
+            // The id of a restored cluster follows from its token and its peer URLs.
+            progress.is_for_other_members =
+                progress.begun.as_ref().is_some_and(|it| self.ids(&it.token).0 != it.cluster);
+        }
         if self.has_no_id_yet() && self.found.is_none() {
-            // The id follows from the manifest, so the snapshot that an interrupted run has left must be looked up again.
+            // The ID is derived from the manifest, so the snapshot that an interrupted run has left must be looked up again.
             for it in progress.values_mut() {
                 it.has_file = false;
             }
@@ -123,7 +128,7 @@ impl World for Restore<'_, '_> {
 
     async fn perform(&mut self, step: &Step) -> Result<(), HostError> {
         self.perform_step(step).await?;
-        // `Prepare` is the last before members stop: whether there is a quorum by now is waited for once more.
+        // `Prepare` is the last step before the members stop, so the observation after it waits once more for a quorum.
         if step.kind() == Kind::Prepare && !matches!(step, Step::Prepare { .. }) {
             self.cluster.round.expect_no_leader();
         }

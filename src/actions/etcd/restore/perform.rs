@@ -1,4 +1,4 @@
-//! How each step is done. What it must guarantee is in the documentation of the planner.
+//! Execution of the steps of the restore planner. The planner's documentation lists the guarantees of each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use host::messages::service_request::Action;
 use host::messages::{PrepareMemberRequest, SwitchMemberRequest};
 use host::{Feed, HostError};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{Begun, Step, bump, mark, proven_snapshot};
+use planner::etcd::restore::{Begun, Step, bump, mark, verified_snapshot_path};
 use planner::etcd::{ClusterId, MemberId, Name, PeerUrl, Token};
 
 use super::super::HostObservation;
@@ -38,32 +38,32 @@ impl Restore<'_, '_> {
         }
     }
 
-    /// The members of the cluster that it makes, by their names.
+    /// Returns the peer URLs of the restored cluster's members, by name.
     fn seeds(&self) -> BTreeMap<Name, PeerUrl> {
         self.cluster.seeds()
     }
 
-    fn ids(&self, token: &Token) -> (ClusterId, BTreeMap<Name, MemberId>) {
+    pub(super) fn ids(&self, token: &Token) -> (ClusterId, BTreeMap<Name, MemberId>) {
         first_ids(&self.token_of(token), &self.seeds())
     }
 
-    /// As etcd is given it.
+    /// Returns the bootstrap token in the form that is passed to etcd.
     fn token_of(&self, token: &Token) -> String {
         format!("{}-{}", self.cluster.run_config.desired.name, token.0)
     }
 
-    /// What was begun, as one of the hosts has it.
+    /// Returns the restore in progress, from the journal of any configured host.
     fn begun(&self) -> Result<Begun, HostError> {
         let noted = |it: &HostObservation| it.host_state.restoring.as_ref().map(Restoring::begun);
         let wanted = self.cluster.observations.iter().filter(|(key, _)| !is_former(key));
         let begun = wanted.map(|it| it.1).find_map(noted);
-        begun.ok_or_else(|| self.lost("nothing was begun"))
+        begun.ok_or_else(|| self.restore_error("no host has a record of a restore in progress"))
     }
 
-    fn lost(&self, reason: &str) -> HostError {
+    fn restore_error(&self, reason: &str) -> HostError {
         HostError::Failed {
             host: self.cluster.run_config.called.clone(),
-            call: "restore".to_owned(),
+            call: "restore the cluster".to_owned(),
             reason: reason.to_owned(),
         }
     }
@@ -76,7 +76,7 @@ impl Restore<'_, '_> {
         let (begun, has_file) = match (like, &self.found) {
             (Some(begun), _) => (begun.clone(), None),
             (None, Some((found, key))) => {
-                let token = Token(random_id().map_err(|it| self.lost(&it))?);
+                let token = Token(random_id().map_err(|it| self.restore_error(&it))?);
                 let noted = self.cluster.observations.values().map(|it| it.host_state.revision);
                 let reported = self.cluster.layouts.keys();
                 let reported = reported.filter_map(|it| self.cluster.status_on(it).ok());
@@ -93,12 +93,12 @@ impl Restore<'_, '_> {
                 };
                 (begun, Some(key.clone()))
             }
-            (None, None) => return Err(self.lost("no snapshot was found")),
+            (None, None) => return Err(self.restore_error("no snapshot was found")),
         };
         let holder = has_file.and_then(|it| self.cluster.layouts.get(&it));
         let holder = holder.map(|it| it.name.clone());
         self.cluster
-            .note(keys, |layout, host_state| {
+            .edit_journals(keys, |layout, host_state| {
                 let before = host_state.restoring.as_ref().filter(|it| it.begun() == begun);
                 let had = before.is_some_and(|it| it.has_file);
                 let has_file = had || holder.as_ref() == Some(&layout.name);
@@ -109,14 +109,17 @@ impl Restore<'_, '_> {
 
     async fn copy_snapshot(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let begun = self.begun()?;
-        let path = proven_snapshot(&self.cluster.run_config.desired.name);
-        let digest: Digest = begun.digest.parse().map_err(|_| self.lost("it has no digest"))?;
-        let has_file = |it: &HostObservation| {
-            it.host_state.restoring.as_ref().is_some_and(|it| it.has_file && it.begun() == begun)
+        let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
+        let digest: Digest = begun
+            .digest
+            .parse()
+            .map_err(|_| self.restore_error("the recorded snapshot digest is invalid"))?;
+        let has_file = |host: &HostObservation| {
+            host.host_state.restoring.as_ref().is_some_and(|it| it.has_file && it.begun() == begun)
         };
         let holder = self.cluster.observations.iter().find(|(_, it)| has_file(it));
         let holder = holder.map(|it| it.0.clone());
-        let holder = holder.ok_or_else(|| self.lost("no host has the snapshot"))?;
+        let holder = holder.ok_or_else(|| self.restore_error("no host has the snapshot"))?;
         let from = self.host(&holder).await?;
         let brought = self.cluster.fleet.some(keys, async |_, host| {
             let feed = Feed::There(from.clone(), path.clone());
@@ -124,24 +127,29 @@ impl Restore<'_, '_> {
         });
         most_severe(brought.await)?;
         self.cluster
-            .note(keys, |_, host_state| host_state.restoring = Some(Restoring::new(&begun, true)))
+            .edit_journals(keys, |_, host_state| {
+                host_state.restoring = Some(Restoring::new(&begun, true));
+            })
             .await
     }
 
     async fn prepare(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let (begun, seeds) = (self.begun()?, self.seeds());
         let desired = self.cluster.run_config.desired.clone();
-        // Without its data a member must never found a cluster of its own.
+        // A member that loses its data must never bootstrap a cluster of its own.
         let initial = Initial::new(&desired, &begun.token, &seeds, false);
         self.cluster.write_units(keys, desired.version, Some(initial)).await?;
         let members: Vec<_> = seeds.iter().map(|(name, url)| format!("{name}={url}")).collect();
         let (members, token) = (members.join(","), self.token_of(&begun.token));
-        let digest: Digest = begun.digest.parse().map_err(|_| self.lost("it has no digest"))?;
+        let digest: Digest = begun
+            .digest
+            .parse()
+            .map_err(|_| self.restore_error("the recorded snapshot digest is invalid"))?;
         let layouts = &self.cluster.layouts;
         let prepared = self.cluster.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
             let request = PrepareMemberRequest {
-                snapshot: proven_snapshot(&desired.name).into(),
+                snapshot: verified_snapshot_path(&desired.name).into(),
                 digest: digest.bytes().to_vec().into(),
                 programs: format!("{}/{}", layout.programs(), desired.version).into(),
                 name: layout.name.to_string(),
@@ -178,8 +186,8 @@ impl Restore<'_, '_> {
             host.switch_member(request).await
         });
         for (key, aside) in most_severe(switched.await)? {
-            let path = aside.unwrap_or_else(|| "nowhere: there was nothing".to_owned());
-            tracing::info!(host = key, path, "what was there before the restore is kept");
+            let path = aside.unwrap_or_else(|| "none: the host had no data".to_owned());
+            tracing::info!(host = key, path, "moved the data from before the restore aside");
         }
         Ok(())
     }
@@ -189,12 +197,12 @@ impl Restore<'_, '_> {
         let (cluster, members) = self.ids(&begun.token);
         let voters: BTreeSet<u64> = members.values().map(|it| it.0).collect();
         self.cluster
-            .note(keys, |layout, it| {
-                it.token = Some(begun.token.0.clone());
-                (it.cluster, it.is_formed) = (Some(cluster.0), true);
-                it.member = members.get(&layout.name).map(|it| it.0);
-                it.voters.clone_from(&voters);
-                (it.reported, it.started) = (Some(layout.placement.address), None);
+            .edit_journals(keys, |layout, journal| {
+                journal.token = Some(begun.token.0.clone());
+                (journal.cluster, journal.is_formed) = (Some(cluster.0), true);
+                journal.member = members.get(&layout.name).map(|it| it.0);
+                journal.voters.clone_from(&voters);
+                (journal.reported, journal.started) = (Some(layout.placement.address), None);
             })
             .await?;
         let version = self.cluster.run_config.desired.version;
@@ -202,14 +210,14 @@ impl Restore<'_, '_> {
     }
 
     async fn finish(&mut self, keys: &BTreeSet<String>, generation: u64) -> Result<(), HostError> {
-        let path = proven_snapshot(&self.cluster.run_config.desired.name);
+        let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let removed =
             self.cluster.fleet.some(keys, async |_, host| host.remove(&path, false).await);
         most_severe(removed.await)?;
         let reported = self.cluster.layouts.keys().filter_map(|it| self.cluster.status_on(it).ok());
         let revision = reported.map(|it| it.revision).max().unwrap_or_default();
         self.cluster
-            .note(keys, |_, it| {
+            .edit_journals(keys, |_, it| {
                 (it.generation, it.restoring) = (generation, None);
                 it.revision = it.revision.max(revision);
             })

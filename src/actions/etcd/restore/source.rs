@@ -1,15 +1,15 @@
-//! Where the snapshot comes from: it is proven on one host, and is there from then on.
+//! Retrieval of the snapshot to restore. It is verified on one host, from which the other hosts later copy it.
 
 use std::path::Path;
 
-use formats::backup::{Compression, MOST_MANIFEST, Manifest};
+use formats::backup::{Compression, MAX_MANIFEST, Manifest};
 use formats::consumers::Consumers;
 use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply, UnpackSnapshotRequest};
-use host::{Feed, File, Host, HostError, read_here, sum_here};
+use host::{Feed, File, Host, HostError, local_file_digest, read_local_file};
 use planner::artifacts::Digest;
-use planner::etcd::restore::{Found, Origin, descendant_id, proven_snapshot};
+use planner::control_plane::Kms;
+use planner::etcd::restore::{Found, Origin, descendant_id, verified_snapshot_path};
 use planner::etcd::state_directory;
-use planner::kubernetes::Kms;
 
 use super::{Restore, Source};
 use crate::actions::is_former;
@@ -22,11 +22,11 @@ impl Restore<'_, '_> {
                 self.in_directory(&path, snapshot.as_deref()).await?
             }
             Source::Store { store, snapshot } => self.in_store(&store, snapshot.as_deref()).await?,
-            Source::File(path) => self.of_this_machine(&path).await?,
-            Source::Survivor => self.of_survivor().await?,
+            Source::File(path) => self.upload_file(&path).await?,
+            Source::Survivor => self.snapshot_survivor().await?,
         };
         let digest = reply.digest.to_vec().try_into().map(Digest::new);
-        let digest = digest.map_err(|_| self.failed("its digest is none"))?;
+        let digest = digest.map_err(|_| self.failed("the agent returned an invalid digest"))?;
         let origin = match &reply.manifest[..] {
             [] => None,
             text => {
@@ -44,22 +44,23 @@ impl Restore<'_, '_> {
             own.claim.given = Some(own.id.clone());
         }
         let (size, revision) = (reply.size, reply.revision);
-        let key = if is_former(&key) { self.copy_over(&key, (&digest, size)).await? } else { key };
+        let key =
+            if is_former(&key) { self.move_snapshot(&key, (&digest, size)).await? } else { key };
         let found = Found { digest: digest.to_string(), size, revision, origin };
         self.found = Some((found, key));
         Ok(())
     }
 
-    /// From a host that is left to one that stays.
-    async fn copy_over(
+    /// Moves the verified snapshot from a host that is being removed to a configured host. Returns the key of that host.
+    async fn move_snapshot(
         &mut self,
         former: &str,
         (digest, size): (&Digest, u64),
     ) -> Result<String, HostError> {
-        let path = proven_snapshot(&self.cluster.run_config.desired.name);
+        let path = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let from = self.host(former).await?;
         let stays = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
-        let stays = stays.ok_or_else(|| self.failed("no wanted host answers"))?;
+        let stays = stays.ok_or_else(|| self.failed("no host in `members` is reachable"))?;
         let brought = self.cluster.fleet.one(&stays, async |_, host| {
             let feed = Feed::There(from.clone(), path.clone());
             host.put_snapshot(&path, (digest.bytes(), size), feed).await
@@ -69,26 +70,26 @@ impl Restore<'_, '_> {
         Ok(stays)
     }
 
-    /// For reading what is there.
+    /// Returns a connection to the host, for reading its files.
     pub(super) async fn host(&mut self, key: &str) -> Result<Host, HostError> {
         let found = self.cluster.fleet.one(key, async |_, host| Ok((*host).clone())).await?;
-        found.ok_or_else(|| self.failed("its host is gone"))
+        found.ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))
     }
 
     pub(super) fn failed(&self, reason: &str) -> HostError {
         HostError::Failed {
             host: self.cluster.run_config.called.clone(),
-            call: format!("use {}", self.requested.wanted.source),
+            call: format!("restore {}", self.requested.wanted.source),
             reason: reason.to_owned(),
         }
     }
 
-    /// Below it is what is not proven yet.
-    pub(super) fn unproven(&self) -> String {
+    /// Returns the staging directory for snapshots that are not verified yet.
+    pub(super) fn staging_dir(&self) -> String {
         format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
     }
 
-    async fn of_this_machine(
+    async fn upload_file(
         &mut self,
         path: &Path,
     ) -> Result<(String, UnpackSnapshotReply), HostError> {
@@ -96,17 +97,17 @@ impl Restore<'_, '_> {
         let unreadable = |it: std::io::Error| self.failed(&format!("{shown}: {it}"));
         let file = path.file_name().map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
         let name = Compression::before_end(&file)
-            .ok_or_else(|| self.failed("its name does not end as that of a snapshot"))?;
+            .ok_or_else(|| self.failed("the file name must end with `.db` or `.db.zst`"))?;
         let manifest_file = path.with_file_name(Manifest::file_name_of(name));
-        let manifest = read_here(&manifest_file, MOST_MANIFEST).await.map_err(|it| {
-            self.failed(&format!("{}, which describes it: {it}", manifest_file.display()))
+        let manifest = read_local_file(&manifest_file, MAX_MANIFEST).await.map_err(|it| {
+            self.failed(&format!("cannot read its manifest {}: {it}", manifest_file.display()))
         })?;
         let parsed = Manifest::parse(&manifest, name);
         parsed.map_err(|it| self.failed(&format!("{}: {it}", manifest_file.display())))?;
-        let sum = sum_here(path).await.map_err(unreadable)?;
+        let sum = local_file_digest(path).await.map_err(unreadable)?;
         let first = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
-        let key = first.ok_or_else(|| self.failed("no wanted host answers"))?;
-        let dir = self.unproven();
+        let key = first.ok_or_else(|| self.failed("no host in `members` is reachable"))?;
+        let dir = self.staging_dir();
         let (stored, description) =
             (format!("{dir}/{file}"), format!("{dir}/{}", Manifest::file_name_of(name)));
         let brought = self.cluster.fleet.one(&key, async |_, host| {
@@ -115,10 +116,10 @@ impl Restore<'_, '_> {
             host.put(File { path, content, mode: 0o600, ..File::default() }).await
         });
         let brought = brought.await.map(drop);
-        self.prove_unproven(key, brought, (&stored, &description)).await
+        self.verify_staged(key, brought, (&stored, &description)).await
     }
 
-    async fn of_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
+    async fn snapshot_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
         let cluster = &self.cluster;
         let reported = |key: &String| Some((cluster.status_on(key).ok()?, key.clone()));
         let furthest = cluster
@@ -126,20 +127,23 @@ impl Restore<'_, '_> {
             .keys()
             .filter_map(reported)
             .max_by_key(|it| (it.0.raft_index, it.0.revision));
-        let Some((status, key)) = furthest else { return self.of_stopped_survivor().await };
-        let dir = self.unproven();
-        let saved = self.cluster.save_on(&key, (&dir, "survivor"), (status.revision, 1)).await;
-        self.prove_unproven(key, saved, (&format!("{dir}/survivor.db"), "")).await
+        let Some((status, key)) = furthest else { return self.snapshot_stopped_survivor().await };
+        let dir = self.staging_dir();
+        let saved =
+            self.cluster.save_snapshot_on(&key, (&dir, "survivor"), (status.revision, 1)).await;
+        self.verify_staged(key, saved, (&format!("{dir}/survivor.db"), "")).await
     }
 
-    /// A member that was started without a quorum answers no client (`ReadyNotify` in etcd's `embed/serve.go`). So all are stopped,
-    /// and the database with the highest revision is taken.
-    async fn of_stopped_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
+    /// Stops all members and uses the database with the highest revision. This is needed when no member answers: a member that was
+    /// started without a quorum serves no client (`ReadyNotify` in etcd's `embed/serve.go`).
+    async fn snapshot_stopped_survivor(
+        &mut self,
+    ) -> Result<(String, UnpackSnapshotReply), HostError> {
         let all = self.cluster.observations.iter();
         let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
         let keys = holders.map(|it| it.0.clone()).collect();
         self.cluster.stop(&keys).await?;
-        let (dir, layouts) = (self.unproven(), &self.cluster.layouts);
+        let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);
         let copies = self.cluster.fleet.some(&keys, async |key, host| {
             let request = SaveSnapshotRequest {
                 member: key.clone(),
@@ -151,22 +155,22 @@ impl Restore<'_, '_> {
             };
             host.save_snapshot(request).await
         });
-        // One that cannot be read may be the newest.
+        // Fail if any database is unreadable, because it may be the newest.
         let newest = most_severe(copies.await)?.into_iter().max_by_key(|it| it.1.revision);
-        let (key, _) = newest.ok_or_else(|| self.failed("no host has data"))?;
+        let (key, _) = newest.ok_or_else(|| self.failed("no reachable host has etcd data"))?;
         for other in keys.iter().filter(|it| **it != key) {
             self.clear(other, &dir).await?;
         }
-        self.prove_unproven(key, Ok(()), (&format!("{dir}/survivor.db"), "")).await
+        self.verify_staged(key, Ok(()), (&format!("{dir}/survivor.db"), "")).await
     }
 
-    pub(super) async fn prove(
+    pub(super) async fn verify(
         &mut self,
         key: &str,
         path: &str,
         manifest: &str,
     ) -> Result<UnpackSnapshotReply, HostError> {
-        let into = proven_snapshot(&self.cluster.run_config.desired.name);
+        let into = verified_snapshot_path(&self.cluster.run_config.desired.name);
         let proven = self.cluster.fleet.one(key, async |_, host| {
             let request = UnpackSnapshotRequest {
                 path: path.to_owned().into(),
@@ -176,21 +180,24 @@ impl Restore<'_, '_> {
             };
             host.unpack_snapshot(request).await
         });
-        proven.await?.ok_or_else(|| self.failed("its host is gone"))
+        proven
+            .await?
+            .ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))
     }
 
-    /// The same of what was brought into the directory for that. It does not stay there, whatever came of it.
-    pub(super) async fn prove_unproven(
+    /// Verifies a snapshot in the staging directory, unless `brought` says that fetching it failed. Removes the staging directory in
+    /// either case.
+    pub(super) async fn verify_staged(
         &mut self,
         key: String,
         brought: Result<(), HostError>,
         (path, manifest): (&str, &str),
     ) -> Result<(String, UnpackSnapshotReply), HostError> {
         let reply = match brought {
-            Ok(()) => self.prove(&key, path, manifest).await,
+            Ok(()) => self.verify(&key, path, manifest).await,
             Err(error) => Err(error),
         };
-        let dir = self.unproven();
+        let dir = self.staging_dir();
         let swept = self.clear(&key, &dir).await;
         let reply = reply?;
         swept.map(|()| (key, reply))
@@ -202,7 +209,7 @@ impl Restore<'_, '_> {
     }
 }
 
-/// Describes each key in the manifest that the control plane no longer has. Both list their keys with commas between them.
+/// Returns a warning for each encryption key in the manifest that the control plane no longer has. Both key lists are comma-separated.
 fn unreadable(manifest: &Manifest, known: &Consumers) -> Vec<String> {
     let (known, snapshot) = (known.encryption_keys(), &manifest.name);
     let mut found = Vec::new();
@@ -211,10 +218,10 @@ fn unreadable(manifest: &Manifest, known: &Consumers) -> Vec<String> {
         let missing = keys.split(',').filter(|key| !now.split(',').any(|it| it == *key));
         found.extend(missing.map(|key| match key {
             Kms::NAME => format!(
-                "the Secrets of {control_plane} in {snapshot} are encrypted by a KMS plugin: run the plugin, and keep `kms.socket` set until an apply has encrypted them again"
+                "the Secrets of {control_plane} in {snapshot} are encrypted by a KMS plugin. Run the plugin, and keep `kms.socket` set until an apply has re-encrypted them"
             ),
             key => format!(
-                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, and its nodes have {now}: they can be read again where a recovery bundle of that time brings the key back"
+                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, but its nodes only have {now}. To read them, restore that key from a recovery bundle that was made at the time of the snapshot"
             ),
         }));
     }

@@ -1,4 +1,4 @@
-//! What others have written into etcd, or into the files of a node, is kept.
+//! Tests that the provider preserves data that others wrote to etcd or to a node's files.
 
 use super::*;
 
@@ -8,11 +8,11 @@ async fn keeps_foreign_objects() {
     machines.write_foreign_objects();
     let before = machines.checkpoints().remove(0).picture();
     let why = engine.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap_err();
-    assert!(why.contains("etcd holds objects below /registry"), "{why}");
+    assert!(why.contains("etcd already holds objects below /registry"), "{why}");
     assert_eq!(machines.checkpoints().remove(0).picture(), before);
 }
 
-/// What it encrypts could not be read without it.
+/// Overwriting the added key would make the objects that it encrypts unreadable.
 #[tokio::test(start_paused = true)]
 async fn keeps_added_encryption_key() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());

@@ -1,6 +1,6 @@
 //! OIDC issuers whose discovery documents name another issuer.
 
-use planner::kubernetes::without_component_rule;
+use planner::control_plane::without_component_rule;
 use serde_json::{Value as Json, json};
 
 use super::super::tests::login;
@@ -62,7 +62,7 @@ async fn warns_of_applied_issuer_and_still_repairs() {
     host.wipe(FILE);
     host.crash(SERVER);
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
 }
 
 /// The mismatch of the issuer must not block the new rule.
@@ -76,7 +76,7 @@ async fn adds_rule_for_component_names_without_restart() {
     host.edit(FILE, &without_component_rule(FILE, &current).unwrap());
     host.reach_issuer(DOCUMENT, "https://login.test/");
     let drift = engine.findings(&engine.client(&machines)).await.remove(0);
-    assert!(drift.contains("as an earlier provider version wrote it"), "{drift}");
+    assert!(drift.contains("was written by an earlier provider version"), "{drift}");
     engine.apply(&machines, Some(&spec)).await.unwrap();
     assert_eq!((host.file(FILE), host.processes()), (Some(current), processes));
 }

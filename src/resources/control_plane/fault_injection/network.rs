@@ -1,4 +1,4 @@
-//! Nodes that do not reach etcd.
+//! Tests with nodes that cannot reach etcd.
 
 use super::*;
 
@@ -12,7 +12,7 @@ async fn warns_of_blocked_etcd_after_create() {
     assert_eq!(machines.changes(), [""; 0]);
     machines.host(HOSTS[1]).unblock_all();
     engine.apply(&machines, Some(&plain("a1 b2"))).await.unwrap();
-    // It may be there for a repair.
+    // After the create, a blocked connection is only a warning, because the apply may be a repair.
     wall_off(2);
     engine.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use planner::kubernetes::EncryptionKey;
+use planner::control_plane::EncryptionKey;
 use tfplugin::value::Datum;
 
 use super::*;
 use crate::actions::OwnedResource;
 use crate::engine::record::FORMAT;
-use crate::resources::planned::edited;
+use crate::tests::plans::edited;
 
 const PKI: &str = "/etc/kubernetes-prod/pki";
 
@@ -81,7 +81,7 @@ async fn recover(
         assert_eq!(machines.changes(), before, "{why}");
         return Err(why);
     }
-    assert!(engine.is_content(&machines, Some(&config)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
     let all = machines.checkpoints();
     let start = all.iter().find(|it| it.next.contains("start kube-apiserver")).unwrap().resume();
     Ok(TRUST.map(|it| read(&start, it)))
@@ -170,10 +170,10 @@ async fn keeps_bundle_of_failed_rotation_in_state() {
 
     let new = stored_bundle(&mut engine).clone();
     assert!(new != old && new != Datum::Null);
-    assert!(!engine.is_content(&machines, Some(&second)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&second)).await);
     assert_eq!(*stored_bundle(&mut engine), new, "after a refresh");
     engine.apply(&machines, Some(&second)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&second)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&second)).await);
 }
 
 /// Backups copy the entry on the etcd hosts into their manifests.
@@ -216,5 +216,5 @@ async fn reads_older_keys_after_etcd_was_created_again() {
     restarts.retain(|it| it.next.contains("restart kube-apiserver"));
     let found: Vec<_> = restarts.iter().map(|it| has_first_key(&it.resume())).collect();
     assert_eq!(found, [true, false]);
-    assert!(engine.is_content(&machines, Some(&config)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
 }

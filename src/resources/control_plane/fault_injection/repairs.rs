@@ -1,12 +1,12 @@
-//! Nodes whose units are as specified, and yet something is wrong.
+//! Repairs of nodes whose units match the configuration but that have another fault.
 
 use serde_json::{Value as Json, json};
 
 use super::super::tests::{authorizer, login};
 use super::{HOSTS, Machines, new_engine, plain, spec};
-use crate::resources::planned::edited;
+use crate::tests::plans::edited;
 
-/// It could finish no request in the time that a restart would give it. One that serves has that time.
+/// A hanging server cannot finish its requests, so it is killed. A healthy server gets a graceful restart.
 #[tokio::test(start_paused = true)]
 async fn ends_hanging_api_server_before_its_time() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -23,13 +23,13 @@ async fn ends_hanging_api_server_before_its_time() {
     assert!(HOSTS[..2].iter().all(|it| of(it, "restart") && !of(it, "end")), "{changes:#?}");
 }
 
-/// It serves where it is until it restarts, and has the time that requests need.
+/// The server listens on its old address until it restarts, and must not be mistaken for a hanging one.
 #[tokio::test(start_paused = true)]
 async fn moves_api_server_to_other_address() {
     move_api_server(&json!({}), &json!({})).await;
 }
 
-/// Nor do files hide that of which only a part takes effect with a start.
+/// The old address must also be found when files change that are partly reloaded at runtime.
 #[tokio::test(start_paused = true)]
 async fn moves_api_server_with_other_issuer_and_credentials() {
     let access = |url: &str, version: i64| {
@@ -51,10 +51,10 @@ async fn move_api_server(first: &Json, second: &Json) {
     let of = |verb: &str| format!("{}: {verb} kube-apiserver-prod.service", HOSTS[2]);
     let count = |verb: &str| changes.iter().filter(|it| **it == of(verb)).count();
     assert_eq!((count("restart"), count("end")), (1, 0), "{changes:#?}");
-    assert!(engine.is_content(&machines, Some(&last)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&last)).await);
 }
 
-/// Nothing else on the host has its variables.
+/// The environment file holds the host's only copy of the secret variables.
 #[tokio::test(start_paused = true)]
 async fn writes_deleted_file_of_write_only_environment_again() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -62,16 +62,16 @@ async fn writes_deleted_file_of_write_only_environment_again() {
     let last = spec("a1", &json!({"scheduler": secret}));
     let (host, path) = (machines.host(HOSTS[0]), "/etc/systemd/system/kube-scheduler-prod.env");
     engine.apply(&machines, Some(&last)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&last)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&last)).await);
     let written = host.file(path);
     host.wipe(path);
-    assert!(!engine.is_content(&machines, Some(&last)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&last)).await);
     engine.apply(&machines, Some(&last)).await.unwrap();
     assert!(written.is_some() && host.file(path) == written);
-    assert!(engine.is_content(&machines, Some(&last)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&last)).await);
 }
 
-/// No state has it, so its file is judged by what it reports of itself.
+/// The state does not hold the kubeconfig, so the file is compared by its version line.
 #[tokio::test(start_paused = true)]
 async fn keeps_kubeconfig_of_webhook_on_nodes_alone() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -79,11 +79,11 @@ async fn keeps_kubeconfig_of_webhook_on_nodes_alone() {
     let path = "/etc/kubernetes-prod/webhook-authorization-policy.conf";
     let host = machines.host(HOSTS[0]);
     engine.apply(&machines, Some(&last)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&last)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&last)).await);
     let written = host.file(path).unwrap();
     assert!(written.ends_with(b"\ntoken: hunter1"));
     host.edit(path, b"token: hunter2");
-    assert!(!engine.is_content(&machines, Some(&last)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&last)).await);
     engine.apply(&machines, Some(&last)).await.unwrap();
     assert_eq!(host.file(path), Some(written));
     let state = &engine.stored.as_ref().unwrap().state;
@@ -92,7 +92,7 @@ async fn keeps_kubeconfig_of_webhook_on_nodes_alone() {
     let last = plain("a1");
     engine.apply(&machines, Some(&last)).await.unwrap();
     assert_eq!(host.file(path), None);
-    assert!(engine.is_content(&machines, Some(&last)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&last)).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,8 +102,8 @@ async fn replaces_binary_that_contradicts_pinned_checksum() {
     engine.apply(&machines, Some(&spec)).await.unwrap();
     let before = host.processes();
     engine.pin("v1.34.4/bin/linux/amd64/kube-apiserver", "b");
-    assert!(!engine.is_content(&machines, Some(&spec)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&spec)).await);
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
     assert_eq!(host.processes(), before, "nothing restarts");
 }

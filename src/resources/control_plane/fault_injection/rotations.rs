@@ -1,4 +1,4 @@
-//! Rotations while nodes go and come. The simulated API servers report when one cannot read what another may have written.
+//! Rotations while nodes fail, return and join. The simulation reports a violation if one API server cannot decrypt another's writes.
 
 use planner::pki::Certificate;
 use testkit::hosts::Failure;
@@ -14,7 +14,7 @@ fn rotated(nodes: &str, generation: u32) -> Json {
     )
 }
 
-/// The names of the keys that an API server has.
+/// Returns the concatenated names of the keys in a host's encryption configuration.
 fn keys(machines: &Machines, host: usize) -> String {
     let file = machines.host(HOSTS[host]).file("/etc/kubernetes-prod/encryption.yaml").unwrap();
     String::from_utf8(file)
@@ -30,7 +30,7 @@ async fn waits_for_node_and_continues() {
     engine.apply(&machines, Some(&rotated("a1 b2", 2))).await.unwrap();
     assert_eq!(keys(&machines, 0), "k2");
 
-    // One node gets the new key, and the other is gone.
+    // The apply fails after only one node has received the new key.
     machines.fails_after(1, Failure::Refused("no".to_owned()));
     engine.apply(&machines, Some(&rotated("a1 b2", 3))).await.unwrap_err();
     let why = engine.apply(&machines, Some(&rotated("a1 b2", 2))).await.unwrap_err();
@@ -60,7 +60,7 @@ fn trusted(machines: &Machines, host: usize) -> Vec<Certificate> {
     .unwrap()
 }
 
-/// At every moment each node trusts the certificate of the other. A run is killed where one of them has a phase and the other has not.
+/// Each node must trust the other's certificate at all times. The run is killed whenever the two nodes are in different phases.
 #[tokio::test(start_paused = true)]
 async fn continues_each_phase_of_ca_rotation() {
     let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
@@ -87,7 +87,7 @@ async fn continues_each_phase_of_ca_rotation() {
             let rings = [0, 1].map(|host| file(&it, host, "ca-rotation.json"));
             if rings[0] != rings[1] && killed.insert(rings) {
                 engine.apply(&it, Some(&spec)).await.unwrap();
-                assert!(engine.is_content(&it, Some(&spec)).await);
+                assert!(engine.has_empty_plan(&it, Some(&spec)).await);
                 assert_eq!((trusted(&it, 0), it.violations()), (trusted(&it, 1), vec![]));
                 assert_eq!(trusted(&it, 0).contains(&first), trusts_previous);
             }
@@ -114,7 +114,7 @@ async fn keeps_previous_ca_for_unreachable_node() {
     assert_eq!(machines.violations(), [""; 0]);
 }
 
-/// The apply is also killed before each change of the keyring, the file, the notes and the API server.
+/// The apply is also killed before each change to the keyring, the encryption configuration, the journal and the API server.
 #[tokio::test(start_paused = true)]
 async fn encrypts_secrets_again_after_identity_was_first() {
     const FILE: &str = "/etc/kubernetes-prod/encryption.yaml";
@@ -136,7 +136,7 @@ async fn encrypts_secrets_again_after_identity_was_first() {
         engine.apply(&machines, Some(&spec)).await.unwrap();
         assert!(!machines.programs().has_plaintext());
         assert_eq!((host.file(FILE), machines.violations()), (Some(own.into_bytes()), vec![]));
-        assert!(engine.is_content(&machines, Some(&spec)).await);
+        assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
         assert!(1 < generation || machines.host(HOSTS[0]).processes() == other, "a was restarted");
 
         let mut checkpoints = machines.checkpoints();

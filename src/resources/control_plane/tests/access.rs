@@ -1,4 +1,4 @@
-//! What a plan refuses of those who ask API servers, and of those whom API servers ask.
+//! Plan-time validation of authentication, webhooks, admission plugins and serving certificates.
 
 use serde_json::{Value as Json, json};
 
@@ -19,11 +19,11 @@ async fn refuses_unsafe_logins() {
     issuer(json!({"url": "https://a.test?b"}), "url", https).await;
     issuer(json!({"discovery_url": "http://a.test"}), "discovery_url", https).await;
     for audiences in [json!([]), json!([""])] {
-        issuer(json!({"audiences": audiences}), "audiences", "one or more texts").await;
+        issuer(json!({"audiences": audiences}), "audiences", "one or more non-empty strings").await;
     }
     let ca = "certificate_authority";
     issuer(json!({ca: PEM}), ca, "certificates in PEM").await;
-    let reserved = "which Kubernetes keeps for itself";
+    let reserved = "which Kubernetes reserves";
     for of in ["username", "groups"] {
         let mapping = async |it: Json, path: &str| {
             let mut mappings = json!({"username": {"claim": "email", "prefix": ""}});
@@ -68,19 +68,19 @@ async fn refuses_incomplete_logins() {
     let username = async |it: Json, words: &str| {
         part(json!({"claim_mappings": {"username": it}}), "claim_mappings.username", words).await;
     };
-    username(json!({}), "It has no `claim`").await;
-    username(json!({"claim": "email"}), "It has no `prefix`").await;
-    username(json!({"claim": "a", "expression": "claims.a"}), "It has an `expression`").await;
+    username(json!({}), "The mapping has no `claim`").await;
+    username(json!({"claim": "email"}), "has a `claim` but no `prefix`").await;
+    username(json!({"claim": "a", "expression": "claims.a"}), "combines `expression` with").await;
     let uid = json!({"username": {"claim": "email", "prefix": ""}, "uid": {}});
     part(json!({"claim_mappings": uid}), "claim_mappings.uid", "either `claim` or").await;
     let rules = "claim_validation_rules";
     let path = "claim_validation_rules[0]";
-    part(json!({rules: [{"claim": "a", "message": "b"}]}), path, "make two rules").await;
+    part(json!({rules: [{"claim": "a", "message": "b"}]}), path, "write two rules").await;
     let mut twice = login(json!({}));
     let one = twice["authentication"]["jwt"][0].clone();
     twice["authentication"]["jwt"].as_array_mut().unwrap().push(one);
-    check(twice, "authentication.jwt[1].issuer.url", "of an earlier element too").await;
-    // Its CA is made by the same apply.
+    check(twice, "authentication.jwt[1].issuer.url", "appears more than once").await;
+    // The issuer's CA is unknown, because the same apply creates it.
     let mut late = login(json!({}));
     late["authentication"]["jwt"][0]["issuer"]["certificate_authority"] = "?".into();
     passes(None, late).await;
@@ -96,7 +96,7 @@ async fn refuses_incomplete_webhooks() {
         check(authorizer(edit), &format!("authorization.webhooks[0].{path}"), words).await;
     };
     webhook(json!({"name": "A b"}), "name", "lower-case letters").await;
-    webhook(json!({"kubeconfig_wo": null}), "kubeconfig_wo", "It is not set").await;
+    webhook(json!({"kubeconfig_wo": null}), "kubeconfig_wo", "but `kubeconfig_wo` is not").await;
     let version = "kubeconfig_wo_version";
     webhook(json!({version: 0}), version, "at least 1").await;
     webhook(json!({"timeout": "31s"}), "timeout", "no more than 30 s").await;
@@ -104,8 +104,8 @@ async fn refuses_incomplete_webhooks() {
     let mut twice = authorizer(json!({}));
     let one = twice["authorization"]["webhooks"][0].clone();
     twice["authorization"]["webhooks"].as_array_mut().unwrap().push(one);
-    check(twice, "authorization.webhooks[1].name", "of an earlier authorizer").await;
-    webhook(json!({"name": "rbac"}), "name", "of an earlier authorizer").await;
+    check(twice, "authorization.webhooks[1].name", "is already used by").await;
+    webhook(json!({"name": "rbac"}), "name", "is already used by").await;
     let audit = async |edit: Json, path: &str, words: &str| {
         let usual = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
         let mut edit = edit;
@@ -114,10 +114,10 @@ async fn refuses_incomplete_webhooks() {
         check(edit, path, words).await;
     };
     let file = "audit.webhook.kubeconfig_wo";
-    audit(json!({"audit": {"kubeconfig_wo": null}}), file, "It is not set").await;
+    audit(json!({"audit": {"kubeconfig_wo": null}}), file, "but `kubeconfig_wo` is not").await;
     audit(json!({"audit": {}, "audit_log": false}), "audit.webhook", "`audit_log` is false").await;
     let blocking = json!({"extra_args": ["--audit-webhook-mode=blocking"]});
-    let own = "audit.webhook sets --audit-webhook-mode itself";
+    let own = "`audit.webhook` already sets --audit-webhook-mode";
     audit(json!({"audit": {}, "api_server": blocking}), "audit", own).await;
     let unversioned = json!({"admission": {"kubeconfig_wo": "kind: Config"}});
     check(unversioned, "admission.kubeconfig_wo_version", "set it to 1").await;
@@ -150,7 +150,7 @@ async fn limits_size_of_documents() {
     let large = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{}", "#".repeat(1 << 20));
     for audit_log in [true, false] {
         let edit = json!({"audit": {"policy": large}, "audit_log": audit_log});
-        check(edit, "audit.policy", "it has 1048617 bytes, and the limit is 1 MiB").await;
+        check(edit, "audit.policy", "the document has 1048617 bytes, and the limit is 1 MiB").await;
     }
     check(json!({"ca": {"certificate": large}}), "ca.certificate", "at most 1 MiB").await;
     let ca = rcgen::generate_simple_self_signed([]).unwrap().cert.pem();
@@ -177,7 +177,12 @@ async fn refuses_unusable_plugin_configuration() {
     let both = json!({
         "admission": {"pod_security": {}}, "disable_admission_plugins": ["PodSecurity"],
     });
-    check(both, "disable_admission_plugins", "is configured in `admission`, and disabled").await;
+    check(
+        both,
+        "disable_admission_plugins",
+        "is configured in `admission` but listed in `disable_admission_plugins`",
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -202,12 +207,12 @@ async fn refuses_unusable_serving_certificates() {
     for (name, value, words) in [
         ("certificate", json!(ca.pem() + &leaf), "wrong order"),
         ("certificate", json!(ca.pem()), "not for a server"),
-        ("certificate", json!(key), "block 1 of it is not a certificate"),
-        ("private_key_wo", json!(ca.key().serialize_pem()), "not the key of"),
-        ("private_key_wo", json!(leaf), "not a private key"),
-        ("private_key_wo", json!(null), "It is not set"),
+        ("certificate", json!(key), "PEM block 1 is not a certificate"),
+        ("private_key_wo", json!(ca.key().serialize_pem()), "does not match `certificate`"),
+        ("private_key_wo", json!(leaf), "not an unencrypted private key"),
+        ("private_key_wo", json!(null), "but `private_key_wo` is not"),
         ("names", json!(["a,b.example.test"]), "not a DNS name of the certificate"),
-        ("names", json!(null), "would be shown for api.example.test"),
+        ("names", json!(null), "would be presented for api.example.test"),
     ] {
         check(serving(json!({name: value})), &format!("serving_certificates[0].{name}"), words)
             .await;

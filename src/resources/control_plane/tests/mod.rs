@@ -1,32 +1,32 @@
-//! Plans as an engine makes them, from a configuration and a state, in tables. No host is asked.
+//! Table-driven tests of plans from a configuration and a state, and their helpers. No host is contacted.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
 mod access;
 mod predicted;
 mod refusals;
 mod rotations;
-pub(in crate::resources) mod shared_ca;
+pub(crate) mod shared_ca;
 
-use planner::kubernetes::Refusal;
+use planner::control_plane::Refusal;
 use serde_json::{Value as Json, json};
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::value::{Datum, Value};
 
 use super::model::complete;
 use super::*;
-use crate::resources::host_resource::OnHosts;
-use crate::resources::planned::{self, edited, expect, planned};
-use crate::resources::provider::tests::{USUAL, client};
+use crate::provider::tests::{USUAL, client};
+use crate::shared::host_resource::OnHosts;
+use crate::tests::plans::{self, edited, expect, planned};
 
 const PEM: &str = "-----BEGIN CERTIFICATE-----\nMII\n-----END CERTIFICATE-----\n";
 
-/// A recipient who can open a recovery bundle.
+/// A public age key for recovery bundles.
 const RECIPIENT: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
-/// One of them.
+/// A second public age key.
 const OTHER_RECIPIENT: &str = "age1d38cm6gvu37dqpfgahsq82m5fzprrffrdprjlyt50nwr0dl6yyfsj6pcfg";
 const BUNDLE: &str = "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n-----END AGE ENCRYPTED FILE-----\n";
 
-/// Nodes by letters, each on a machine of its own.
+/// Returns a `nodes` attribute with one node per letter, each on its own machine.
 fn nodes(names: &str) -> Json {
     let node = |name: &str| {
         let number = name.as_bytes()[0] - b'a' + 1;
@@ -35,8 +35,8 @@ fn nodes(names: &str) -> Json {
     Json::Object(names.split_whitespace().map(node).collect())
 }
 
-/// The etcd cluster, with these attributes instead.
-pub(in crate::resources) fn etcd(edit: Json) -> Json {
+/// Returns an `etcd` attribute with the overrides in `edit`.
+pub(crate) fn etcd(edit: Json) -> Json {
     let host = |address: &str| json!({"host": {"address": address}, "address": address});
     let etcd = json!({
         "id": "7", "name": "prod", "ca_certificate": PEM, "generation": 0,
@@ -46,8 +46,8 @@ pub(in crate::resources) fn etcd(edit: Json) -> Json {
     edited(etcd, &edit)
 }
 
-/// One issuer of tokens, with these attributes instead.
-pub(in crate::resources) fn login(edit: Json) -> Json {
+/// Returns an `authentication` attribute with one issuer, with the overrides in `edit`.
+pub(crate) fn login(edit: Json) -> Json {
     let usual = json!({
         "issuer": {"url": "https://login.example.test", "audiences": ["kubernetes"]},
         "claim_mappings": {"username": {"claim": "email", "prefix": ""}},
@@ -56,28 +56,28 @@ pub(in crate::resources) fn login(edit: Json) -> Json {
 }
 
 /// Returns one issuer of tokens with this mapping of groups.
-pub(in crate::resources) fn login_with_groups(groups: Json) -> Json {
+pub(crate) fn login_with_groups(groups: Json) -> Json {
     let username = json!({"claim": "email", "prefix": ""});
     login(json!({"claim_mappings": {"username": username, "groups": groups}}))
 }
 
-/// One webhook that decides what users may do, with these attributes instead.
-pub(in crate::resources) fn authorizer(edit: Json) -> Json {
+/// Returns an `authorization` attribute with one webhook, with the overrides in `edit`.
+pub(crate) fn authorizer(edit: Json) -> Json {
     let usual = json!({
         "name": "policy", "kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1,
     });
     json!({"authorization": {"webhooks": [edited(usual, &edit)]}})
 }
 
-/// Why an issuer is not applied whose CAs have expired.
-pub(in crate::resources) fn expired_issuer() -> Diagnostic {
+/// Returns the error for an issuer whose CA certificates have expired.
+pub(crate) fn expired_issuer() -> Diagnostic {
     let expired = Some((0, time::OffsetDateTime::UNIX_EPOCH));
     authentication::check_expiry(expired).err().unwrap().into_error()
 }
 
 /// Returns the warning about an issuer whose discovery document names it with a trailing slash.
-pub(in crate::resources) fn mismatched_issuer() -> Diagnostic {
-    let found = crate::actions::kubernetes::IssuerMismatch {
+pub(crate) fn mismatched_issuer() -> Diagnostic {
+    let found = crate::actions::control_plane::IssuerMismatch {
         index: 0,
         configured: "https://login.example.test".to_owned(),
         document: "https://login.example.test/.well-known/openid-configuration".to_owned(),
@@ -86,7 +86,7 @@ pub(in crate::resources) fn mismatched_issuer() -> Diagnostic {
     authentication::mismatch(&found)
 }
 
-/// A control plane of three, with these attributes instead.
+/// Returns the configuration of a three-node control plane, with the overrides in `edit`.
 fn control_plane(edit: &Json) -> Json {
     let it = json!({
         "name": "prod", "version": "1.34.4", "endpoint": "api.example.test:6443",
@@ -95,9 +95,9 @@ fn control_plane(edit: &Json) -> Json {
     edited(it, edit)
 }
 
-/// What was planned for such a configuration, and its state once that was applied.
-pub(in crate::resources) fn applied(edit: &Json) -> (ControlPlaneModel, Datum) {
-    planned::applied(&control_plane(edit), |model: &mut ControlPlaneModel| {
+/// Returns the model and the state after an apply of the configuration with these overrides.
+pub(crate) fn applied(edit: &Json) -> (ControlPlaneModel, Datum) {
+    plans::applied(&control_plane(edit), |model: &mut ControlPlaneModel| {
         (model.id, model.ca_certificate) = ("1".into(), PEM.into());
         let has_any = model.recovery_recipients.known().is_some_and(|it| !it.is_empty());
         model.recovery_bundle = if has_any { BUNDLE.into() } else { Value::Null };
@@ -105,12 +105,12 @@ pub(in crate::resources) fn applied(edit: &Json) -> (ControlPlaneModel, Datum) {
     })
 }
 
-/// What was planned for such a configuration.
+/// Returns the planned model of the configuration with these overrides.
 pub(super) fn planned_model(edit: &Json) -> ControlPlaneModel {
-    planned::applied(&control_plane(edit), |_| ()).0
+    plans::applied(&control_plane(edit), |_| ()).0
 }
 
-/// What a plan reports.
+/// The results of a plan.
 #[derive(Debug, Default)]
 struct Reported {
     diags: Diagnostics,
@@ -119,8 +119,8 @@ struct Reported {
     planned: ControlPlaneModel,
 }
 
-/// As an engine validates and plans it.
-pub(in crate::resources) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
+/// Validates and plans a configuration as Terraform does, and returns the diagnostics.
+pub(crate) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
     reported(prior, edit).await.diags
 }
 
@@ -136,13 +136,13 @@ async fn reported_with(prior: Option<&Json>, edit: &Json, private: PrivateState)
     Reported { diags, steps: change.steps, approved, planned: change.planned }
 }
 
-/// A refusal as a plan shows it.
-pub(in crate::resources) fn refused(refusal: &Refusal) -> Diagnostic {
+/// Returns the diagnostic that a plan shows for a refusal.
+pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain_early(refusal, false)
 }
 
-/// Why this identity opens no recovery bundle.
-pub(in crate::resources) fn unrecoverable(identity: &str) -> Diagnostic {
+/// Returns the error for an identity that cannot decrypt the recovery bundle.
+pub(crate) fn unrecoverable(identity: &str) -> Diagnostic {
     let model = applied(&json!({"recover_from": BUNDLE})).0;
     let desired = spec::desired(&model).unwrap().unwrap();
     let client = client(json!({"recovery_identity": identity}), USUAL);
@@ -150,8 +150,8 @@ pub(in crate::resources) fn unrecoverable(identity: &str) -> Diagnostic {
 }
 
 /// Returns samples of the diagnostics for a bundle that is older or newer than the configuration.
-pub(in crate::resources) fn bundles_of_other_times() -> [Diagnostic; 4] {
-    use crate::actions::kubernetes::RecoveryError;
+pub(crate) fn bundles_of_other_times() -> [Diagnostic; 4] {
+    use crate::actions::control_plane::RecoveryError;
     [
         recovery::explain(&RecoveryError::Newer("encryption_key".to_owned(), 2), true),
         recovery::explain(&RecoveryError::OutdatedCa("ca".to_owned(), 2), false),

@@ -1,6 +1,6 @@
-//! What a plan knows and announces.
+//! Tests of the computed values and steps that a plan predicts.
 
-use planner::kubernetes::Step;
+use planner::control_plane::Step;
 use serde_json::json;
 
 use super::*;
@@ -14,15 +14,13 @@ async fn steps(prior: Option<Json>, edit: Json) -> Vec<String> {
 #[tokio::test]
 async fn predicts_create() {
     let expected = [
-        "take ownership of a, b, c",
-        "make or renew the keys and certificates of a, b, c",
+        "issue or renew the keys and certificates on a, b, c",
         "install Kubernetes 1.34.4 on a, b, c",
-        "prepare a, b, c for Kubernetes 1.34.4",
+        "write the units and files for Kubernetes 1.34.4 on a, b, c",
         "start the first API servers on a, b, c",
-        "bind the group of the administrators, through a",
+        "bind ha:cluster-admins to cluster-admin through the API server on a",
         "start kube-controller-manager, kube-scheduler on a, b, c",
-        "seal the keys in a recovery bundle, and keep it on a, b, c",
-        "record on a, b, c what was applied",
+        "seal the keys in a recovery bundle and store it on a, b, c",
     ];
     assert_eq!(steps(None, json!({})).await, expected);
 }
@@ -72,37 +70,39 @@ async fn restarts_only_readers_of_change() {
         let steps = steps(Some(one), with).await;
         assert_eq!(steps, expected, "{edit}");
     };
-    let restart = |what: &str| format!("restart {what} on a with 1.34.4 and new settings");
-    let confirm = "note on a that Kubernetes 1.34.4 serves";
-    let server = restart("kube-apiserver");
-    let both = restart("kube-controller-manager, kube-scheduler");
+    let server = |reason: &str| format!("restart kube-apiserver on a: {reason}");
+    let both =
+        |reason: &str| format!("restart kube-controller-manager, kube-scheduler on a: {reason}");
     check(json!({}), &[]).await;
     let args = |flag: &str| json!({"extra_args": [flag]});
-    check(json!({"api_server": args("--v=2")}), &[&server, confirm]).await;
-    let scheduler = restart("kube-scheduler");
-    check(json!({"scheduler": args("--v=2")}), &[&scheduler, confirm]).await;
-    check(json!({"audit_log": false}), &[&server, confirm]).await;
-    check(json!({"shutdown_delay": "6s"}), &[&server, confirm]).await;
-    check(json!({"anonymous_paths": ["/readyz"]}), &[&server, confirm]).await;
-    check(json!({"feature_gates": {"AllBeta": true}}), &[&server, &both, confirm]).await;
+    check(json!({"api_server": args("--v=2")}), &[&server("`api_server` changed")]).await;
+    let scheduler = "restart kube-scheduler on a: `scheduler` changed";
+    check(json!({"scheduler": args("--v=2")}), &[scheduler]).await;
+    check(json!({"audit_log": false}), &[&server("`audit_log` changed")]).await;
+    check(json!({"shutdown_delay": "6s"}), &[&server("`shutdown_delay` changed")]).await;
+    check(json!({"anonymous_paths": ["/readyz"]}), &[&server("`anonymous_paths` changed")]).await;
+    let gates = "`feature_gates` changed";
+    check(json!({"feature_gates": {"AllBeta": true}}), &[&server(gates), &both(gates)]).await;
     let fewer = etcd(json!({"endpoints": ["https://198.51.100.1:2379"]}));
-    check(json!({"etcd": fewer}), &[&server, confirm]).await;
-    // Everybody forgets what was read before a restore.
-    check(json!({"etcd": etcd(json!({"generation": 1}))}), &[&server, &both, confirm]).await;
-    let issue_certificates = "make or renew the keys and certificates of a";
+    check(json!({"etcd": fewer}), &[&server("etcd endpoints changed")]).await;
+    // After a restore, all components restart to drop their caches.
+    let (restored, replaced) = (etcd(json!({"generation": 1})), "etcd data was replaced");
+    check(json!({"etcd": restored}), &[&server(replaced), &both(replaced)]).await;
+    let issue_certificates = "issue or renew the keys and certificates on a";
     check(json!({"endpoint": "other.example.test:6443"}), &[issue_certificates]).await;
     check(json!({"certificates": {"extra_sans": ["vip.example.test"]}}), &[issue_certificates])
         .await;
-    check(authorizer(json!({})), &[&server, confirm]).await;
+    check(authorizer(json!({})), &[&server("`authorization` changed")]).await;
     let webhook = json!({"kubeconfig_wo": "kind: Config", "kubeconfig_wo_version": 1});
-    check(json!({"audit": {"webhook": webhook}}), &[&server, confirm]).await;
+    check(json!({"audit": {"webhook": webhook}}), &[&server("`audit` changed")]).await;
     let limits = "apiVersion: eventratelimit.admission.k8s.io/v1alpha1\nkind: Configuration\nlimits: [{type: Server, qps: 1, burst: 1}]";
     let limits = json!({"plugins": {"EventRateLimit": limits}});
-    check(json!({"admission": limits}), &[&server, confirm]).await;
-    check(json!({"admission": {"pod_security": {"warn": "baseline"}}}), &[&server, confirm]).await;
+    let admission = server("`admission` changed");
+    check(json!({"admission": limits}), &[&admission]).await;
+    check(json!({"admission": {"pod_security": {"warn": "baseline"}}}), &[&admission]).await;
     check(json!({"admission": {}, "authorization": {"webhooks": []}}), &[]).await;
-    // API servers read that again on their own.
-    check(login(json!({})), &["rewrite the files of the control plane on a"]).await;
+    // API servers reload the authentication configuration without a restart.
+    check(login(json!({})), &["update the control plane's files on a"]).await;
     for edit in [
         json!({"deletion_protection": false}),
         json!({"on_destroy": "purge"}),
@@ -124,7 +124,7 @@ async fn keeps_only_server_running_when_etcd_grows() {
     let steps = steps(Some(members("a")), members("a b c")).await;
     assert!(steps.contains(&"start the API server of the new node b".to_owned()), "{steps:?}");
     assert!(!steps.iter().any(|it| it.starts_with("restart")), "{steps:?}");
-    let files = "rewrite the files of the control plane on a";
+    let files = "update the control plane's files on a";
     assert!(steps.contains(&files.to_owned()), "{steps:?}");
 }
 
@@ -133,7 +133,7 @@ async fn upgrades_leader_last() {
     let steps = steps(Some(json!({})), json!({"version": "1.35.1"})).await;
     assert_eq!(steps[0], "install Kubernetes 1.35.1 on a, b, c");
     let at = |what: &str, host: &str| {
-        let text = format!("restart {what} on {host} with 1.35.1 and new settings");
+        let text = format!("restart {what} on {host}: upgrade to 1.35.1");
         steps.iter().position(|it| *it == text).unwrap_or_else(|| panic!("{text}: {steps:?}"))
     };
     let both = "kube-controller-manager, kube-scheduler";
@@ -146,13 +146,15 @@ async fn upgrades_leader_last() {
 async fn adds_before_removing() {
     let reported = reported(Some(&json!({})), &json!({"nodes": nodes("a b d")})).await;
     let at = |text: &str| reported.steps.iter().position(|it| it == text).unwrap();
-    let leaves = at("stop the control plane on c permanently and wipe its keys there");
+    let leaves = at(
+        "stop the control plane on c permanently and wipe its keys there: the node was removed from `nodes` or moved to another host",
+    );
     assert!(at("start the API server of the new node d") < leaves, "{:?}", reported.steps);
     let leave = |host: &str| Step::Decommission { host: host.parse().unwrap(), was_whole: true };
     assert!(reported.approved.allows(&leave("c")) && !reported.approved.allows(&leave("a")));
 }
 
-/// Whether it is another one shows when it answers.
+/// A plan cannot tell whether a new address leads to the same machine, so it approves the removal.
 #[tokio::test]
 async fn treats_edited_host_as_other_machine() {
     let leave = |host: &str| Step::Decommission { host: host.parse().unwrap(), was_whole: true };
@@ -169,7 +171,7 @@ fn reads_old_private_state() {
     assert!(private.last["a"].is_current && private.bare.is_empty());
 }
 
-/// It is random: only what makes another one may change it.
+/// Each sealing gives a different ciphertext, so the value must stay unless the keys or recipients change.
 #[tokio::test]
 async fn keeps_bundle_until_changed() {
     let bundle = async |prior: Option<Json>, edit: Json| {
@@ -187,18 +189,18 @@ async fn keeps_bundle_until_changed() {
     assert_eq!(bundle(Some(with(&[])), json!({})).await, Value::Unknown);
     let two = [RECIPIENT, OTHER_RECIPIENT];
     assert_eq!(bundle(Some(json!({})), with(&two)).await, Value::Unknown);
-    // In another order, it is for the same people.
+    // The order of the recipients does not matter.
     let turned = [OTHER_RECIPIENT, RECIPIENT];
     assert_eq!(bundle(Some(with(&two)), with(&turned)).await, BUNDLE.into());
-    let seal = "seal the keys in a recovery bundle, and keep it on a, b, c";
+    let seal = "seal the keys in a recovery bundle and store it on a, b, c";
     assert_eq!(steps(Some(json!({})), with(&two)).await, [seal]);
-    let remove = "remove the recovery bundle from a, b, c";
+    let remove = "remove the recovery bundle from a, b, c: `recovery_recipients` is empty";
     assert_eq!(steps(Some(json!({})), with(&[])).await, [remove]);
     let joins = steps(Some(json!({"nodes": nodes("a b")})), json!({})).await;
-    assert!(joins.contains(&"keep the recovery bundle of a on c too".to_owned()), "{joins:?}");
+    assert!(joins.contains(&"copy the recovery bundle from a to c".to_owned()), "{joins:?}");
 }
 
-/// No host that has answered the last read has the keys.
+/// The last refresh found no host that has the keys.
 #[tokio::test]
 async fn predicts_recovery() {
     let bare = |names: &[&str]| PrivateState {
@@ -210,34 +212,33 @@ async fn predicts_recovery() {
     // No identity is set in this test.
     expect(&reported.diags, &from, "recover_from", "Neither `recovery_identity`");
     let begin = [
-        "stop what is left of the control plane on a, b, c and rename its files to `*.aside-*`",
-        "take ownership of a, b, c",
-        "restore the keys of the recovery bundle on a, b, c",
-        "make or renew the keys and certificates of a, b, c",
+        "stop the control plane on a, b, c and rename its files to `*.aside-*`: its keys are lost",
+        "restore the keys from the recovery bundle on a, b, c",
+        "issue or renew the keys and certificates on a, b, c",
     ];
-    assert_eq!(reported.steps[..4], begin, "{:?}", reported.steps);
+    assert_eq!(reported.steps[..3], begin, "{:?}", reported.steps);
     assert!(reported.planned.recovery_bundle.is_unknown());
     let hosts = || ["a", "b", "c"].map(|it| it.parse().unwrap()).to_vec();
     assert!(reported.approved.allows(&Step::Reset { hosts: hosts() }));
     assert!(reported.approved.allows(&Step::Recover { hosts: hosts() }));
-    // While one may have them it is ignored, and the identity is not asked for.
+    // While a node may still have the keys, the bundle is ignored and no identity is needed.
     let reported = reported_with(Some(&json!({})), &from, bare(&["a", "b"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
     assert_eq!(reported.planned.recovery_bundle, BUNDLE.into());
     assert!(!reported.approved.allows(&Step::Reset { hosts: hosts() }));
-    // Those that were built again do not answer, until the user has agreed to their keys.
+    // Rebuilt machines are unreachable until the user configures their new host keys.
     let unreachable = |names: &[&str]| PrivateState {
         unreachable: names.iter().map(|it| (*it).to_owned()).collect(),
         ..bare(&["a"])
     };
     let reported = reported_with(Some(&json!({})), &from, unreachable(&["b", "c"])).await;
-    assert_eq!(reported.steps[..4], begin, "{:?}", reported.steps);
+    assert_eq!(reported.steps[..3], begin, "{:?}", reported.steps);
     assert!(reported.approved.allows(&Step::Reset { hosts: hosts() }));
-    // Once one answers that has them, whatever is reported of it.
+    // A node that answers and has the keys prevents the recovery, even if it is in `lost_hosts`.
     let lost = json!({"recover_from": BUNDLE, "lost_hosts": ["c"]});
     let reported = reported_with(Some(&lost), &lost, bare(&["a", "b"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
-    // Without a bundle there is nothing to be done but a destroy, which no error may stop.
+    // Without a bundle only a destroy is possible, so the plan must not fail.
     let reported = reported_with(Some(&json!({})), &json!({}), bare(&["a", "b", "c"])).await;
     assert!(!reported.diags.has_errors() && reported.steps.is_empty(), "{reported:?}");
     let hint = "set recover_from to its recovery bundle";
@@ -245,9 +246,9 @@ async fn predicts_recovery() {
     assert!(printed.iter().any(|it| it.contains(hint)), "{printed:?}");
     let reported = reported_with(Some(&json!({})), &json!({}), unreachable(&["b", "c"])).await;
     assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{reported:?}");
-    // At create, on whatever is in etcd.
+    // A create restores the keys regardless of the content of etcd.
     let reported = reported_with(None, &from, PrivateState::default()).await;
-    assert_eq!(reported.steps[..3], begin[1..], "{:?}", reported.steps);
+    assert_eq!(reported.steps[..2], begin[1..], "{:?}", reported.steps);
 }
 
 #[tokio::test]
@@ -261,7 +262,7 @@ async fn refuses_plan_with_added_encryption_key() {
     let (none, open) = (json!({}), json!({"deletion_protection": false}));
     let reported = reported_with(Some(&none), &none, unmanaged()).await;
     expect(&reported.diags, &none, "nodes[\"b\"]", "has aescbc key \"old\"");
-    // Before an engine destroys, it plans.
+    // Terraform makes a normal plan before a destroy, so an unprotected control plane gets only a warning.
     let reported = reported_with(Some(&none), &open, unmanaged()).await;
     assert!(!reported.diags.has_errors() && !reported.diags.is_empty(), "{reported:?}");
 }

@@ -1,22 +1,22 @@
-//! Every refusal of a plan: the attribute at fault, and the way out. No host is asked.
+//! Tests of every plan-time refusal: the attribute that it names and the advice that it gives. No host is contacted.
 //!
-//! | what is written | test |
+//! | subject | test |
 //! |---|---|
-//! | one attribute alone | `names_attribute_of_each_refusal` |
-//! | ranges of addresses | `refuses_overlapping_ranges` |
+//! | a single attribute | `names_attribute_of_each_refusal` |
+//! | address ranges | `refuses_overlapping_ranges` |
 //! | arguments and variables of components | `refuses_provider_arguments` |
-//! | what no component would start with | `refuses_unknown_options`, `refuses_invalid_audit_policy` |
-//! | what is fixed at create | `refuses_change_of_fixed_attributes` |
-//! | `version` of a control plane that runs | `limits_version_step` |
+//! | options with which a component would not start | `refuses_unknown_options`, `refuses_invalid_audit_policy` |
+//! | immutable attributes | `refuses_change_of_fixed_attributes` |
+//! | `version` of a running control plane | `limits_version_step` |
 //! | `nodes` | `requires_distinct_machines` |
 //! | `etcd` | `refuses_other_etcd_unless_restored` |
-//! | what is allowed with a warning | `warns_of_reduced_fault_tolerance` |
+//! | changes that cause a warning | `warns_of_reduced_fault_tolerance` |
 //! | values that are not known yet | `checks_known_values_early` |
 //!
-//! What only hosts can determine (objects of another party in etcd, lost keys, an unreachable host, two keys of one machine, a version
-//! of which there is no binary, a value that a binary does not take) is refused by the planner or by the step that finds it:
-//! the cases are in `crates/planner/cases/kubernetes`. Two hosts alike, roots and connections: `hosts`. Logins, webhooks and admission plugins:
-//! `access`.
+//! Some problems can be detected only on the hosts: foreign objects in etcd, lost keys, an unreachable host, two nodes on one machine, a
+//! version without binaries, or a value that a binary rejects. The planner or the affected step refuses those; see the cases in
+//! `crates/planner/cases/control_plane`. Duplicate hosts, roots and connections are tested in `hosts`. Authentication, webhooks and
+//! admission plugins are tested in `access`.
 
 use serde_json::{Value as Json, json};
 
@@ -38,11 +38,11 @@ pub(super) async fn passes(prior: Option<Json>, edit: Json) {
 #[tokio::test]
 async fn names_attribute_of_each_refusal() {
     passes(None, json!({})).await;
-    let name = "1 to 40 lower-case letters, digits and `-`, none at the ends";
+    let name = "1 to 40 lower-case letters, digits and `-`, with no `-` at either end";
     check(json!({"name": "Prod"}), "name", name).await;
     check(json!({"name": "a".repeat(41)}), "name", name).await;
     check(json!({"version": "v1.34.4"}), "version", "a version such as `1.34.4`").await;
-    let known = "this provider knows 1.34 to ";
+    let known = "this provider supports 1.34 to ";
     check(json!({"version": "1.33.9"}), "version", known).await;
     check(json!({"version": "1.99.0"}), "version", known).await;
     for endpoint in ["api.example.test", "https://a:1", "a:0", "*.a:1", "2001:db8::1"] {
@@ -51,7 +51,7 @@ async fn names_attribute_of_each_refusal() {
     for prefix in ["registry", "/", "/a/../b", "/a b"] {
         check(json!({"etcd_prefix": prefix}), "etcd_prefix", "a path of letters").await;
     }
-    check(json!({"port": 0}), "port", "a port is not 0").await;
+    check(json!({"port": 0}), "port", "set it to a value from 1 to 65535").await;
     check(json!({"port": 65_536}), "port", "65535").await;
     let domain = "labels of lower-case letters";
     check(json!({"cluster_domain": "Cluster.local"}), "cluster_domain", domain).await;
@@ -83,17 +83,24 @@ async fn names_attribute_of_each_refusal() {
         check(edit, path, words).await;
     };
     let at = "tls_cipher_suites";
-    suites(json!(["AES"]), "1.2", "tls_cipher_suites[0]", "named as in Go").await;
-    suites(json!(["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"]), "1.2", at, "HTTP/2 needs").await;
-    suites(json!(["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]), "1.3", at, "leave them out").await;
-    check(json!({"shutdown_delay": "601s"}), "shutdown_delay", "above 10 minutes").await;
-    check(json!({"shutdown_delay": "1500us"}), "shutdown_delay", "in whole milliseconds").await;
+    suites(json!(["AES"]), "1.2", "tls_cipher_suites[0]", "given by its Go name").await;
+    suites(json!(["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"]), "1.2", at, "HTTP/2 requires").await;
+    suites(
+        json!(["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]),
+        "1.3",
+        at,
+        "remove `tls_cipher_suites`",
+    )
+    .await;
+    check(json!({"shutdown_delay": "601s"}), "shutdown_delay", "at most 10 minutes").await;
+    check(json!({"shutdown_delay": "1500us"}), "shutdown_delay", "a whole number of milliseconds")
+        .await;
     let certificates = async |edit: Json, path: &str, words: &str| {
         check(json!({"certificates": edit}), &format!("certificates.{path}"), words).await;
     };
     certificates(json!({"validity": "5m"}), "validity", "between 10 minutes and 100 years").await;
-    certificates(json!({"ca_validity": "8759h"}), "ca_validity", "not below `validity`").await;
-    certificates(json!({"extra_sans": ["a", "b_c"]}), "extra_sans[1]", "Leave it out").await;
+    certificates(json!({"ca_validity": "8759h"}), "ca_validity", "no less than `validity`").await;
+    certificates(json!({"extra_sans": ["a", "b_c"]}), "extra_sans[1]", "Remove the entry").await;
     check(json!({"on_destroy": "delete"}), "on_destroy", "one of `keep`, `purge`").await;
     let recipients = async |text: &str, words: &str| {
         let edit = json!({"recovery_recipients": [RECIPIENT, text]});
@@ -113,20 +120,20 @@ async fn refuses_overlapping_ranges() {
     let (services, pods) = (&["10.96.0.0/12"][..], &["10.244.0.0/16"][..]);
     passes(None, json!({"service_cidrs": ["10.96.0.0/12", "fd00::/108"]})).await;
     ranges(services, &["10.96.0.0/16"], "pod_cidrs", "overlaps 10.96.0.0/12").await;
-    ranges(services, &["192.0.0.0/16"], "pod_cidrs", "overlaps 192.0.2.1 of a").await;
-    let etcd = "overlaps 198.51.100.1 of etcd";
+    ranges(services, &["192.0.0.0/16"], "pod_cidrs", "overlaps 192.0.2.1, the address of a").await;
+    let etcd = "overlaps 198.51.100.1, the address of etcd";
     ranges(&["198.51.100.0/24"], pods, "service_cidrs", etcd).await;
     let edit = json!({"endpoint": "203.0.113.1:443", "service_cidrs": ["203.0.113.0/24"]});
-    check(edit, "service_cidrs", "overlaps 203.0.113.1 of the endpoint").await;
+    check(edit, "service_cidrs", "overlaps 203.0.113.1, the address of the endpoint").await;
     let inside = "write 10.96.0.0/12";
     ranges(&["10.96.0.1/12"], pods, "service_cidrs[0]", inside).await;
     ranges(services, &["x"], "pod_cidrs[0]", "is not an address range").await;
-    let families = "one range, or one of each family";
+    let families = "exactly one range, or one IPv4 range and one IPv6 range";
     ranges(&[], pods, "service_cidrs", families).await;
     ranges(services, &["10.244.0.0/16", "10.245.0.0/16"], "pod_cidrs", families).await;
-    ranges(&["10.96.0.0/29"], pods, "service_cidrs", "is not between /1 and /28").await;
-    ranges(services, &["10.244.0.0/25"], "pod_cidrs", "is not between /8 and /24").await;
-    let other = "is of another family than fd00::/112, the first of service_cidrs";
+    ranges(&["10.96.0.0/29"], pods, "service_cidrs", "must be between /1 and /28").await;
+    ranges(services, &["10.244.0.0/25"], "pod_cidrs", "must be between /8 and /24").await;
+    let other = "must be of the same IP family as fd00::/112, the first range in `service_cidrs`";
     ranges(&["fd00::/112"], &["fd01::/56"], "nodes[\"a\"].address", other).await;
 }
 
@@ -141,10 +148,15 @@ async fn refuses_unknown_options() {
     let gates = json!({"feature_gates": {"SidecarContainers": true}});
     passes(None, gates.clone()).await;
     let later = edited(gates.clone(), &json!({"version": "1.37.0"}));
-    check(later, gate, "1.36 is the last that has it").await;
+    check(later, gate, "it was removed after 1.36").await;
     let locked = json!({"feature_gates": {"KubeletTracing": false}});
-    check(locked, "feature_gates[\"KubeletTracing\"]", "is always true: leave it out").await;
-    // As long as the version is not known, any may have it.
+    check(
+        locked,
+        "feature_gates[\"KubeletTracing\"]",
+        "is always true: remove it from `feature_gates`",
+    )
+    .await;
+    // While the version is unknown, a gate that any supported version has is accepted.
     passes(None, edited(gates, &json!({"version": "?"}))).await;
     for attribute in ["enable_admission_plugins", "disable_admission_plugins"] {
         let plugins = json!({attribute: ["PodNodeSelektor"], "version": "?"});
@@ -174,41 +186,47 @@ async fn refuses_provider_arguments() {
     let all = ["api_server", "controller_manager", "scheduler"];
     for component in all {
         passes(None, json!({component: {"extra_args": ["--profiling=true"]}})).await;
-        argument(component, "--profiling", "is not written as --flag=value").await;
+        argument(component, "--profiling", "must have the form --flag=value").await;
         argument(component, "--v=3", "--v is given twice").await;
         argument(component, "--feature-gates=A=true", "use feature_gates").await;
         argument(component, "--tls_min_version=x", "use tls_min_version").await;
         let edit = json!({component: {"environment": {"HA_X": "1"}}});
         let path = format!("{component}.environment[\"HA_X\"]");
-        check(edit, &path, "belong to the provider").await;
+        check(edit, &path, "are reserved for the provider").await;
     }
     argument("api_server", "--etcd-servers=x", "use etcd").await;
     argument("api_server", "--anonymous-auth=true", "use anonymous_paths").await;
     argument("api_server", "--oidc-client-id=kube", "audiences = [\"kube\"]").await;
-    argument("api_server", "--token-auth-file=/x", "is never passed on").await;
+    argument("api_server", "--token-auth-file=/x", "--token-auth-file is not allowed").await;
     argument("controller_manager", "--cluster-cidr=x", "use pod_cidrs").await;
-    argument("scheduler", "--leader-elect=false", "it stays on").await;
+    argument("scheduler", "--leader-elect=false", "it is always enabled").await;
 }
 
 #[tokio::test]
 async fn refuses_change_of_fixed_attributes() {
-    let alternative = "Set it back, or create a second resource next to this one and move over.";
+    let alternative =
+        "Revert the change, or create a second resource next to this one and migrate to it.";
     let fixed = async |edit: Json, path: &str| {
         check_change(json!({}), edit, path, alternative).await;
+    };
+    let migrate = async |edit: Json, path: &str| {
+        let advice =
+            "Restore the previous value, or create a second control plane and migrate to it.";
+        check_change(json!({}), edit, path, advice).await;
     };
     fixed(json!({"name": "other"}), "name").await;
     fixed(json!({"etcd_prefix": "/other"}), "etcd_prefix").await;
     fixed(json!({"port": 443}), "port").await;
-    fixed(json!({"service_cidrs": ["10.97.0.0/16"]}), "service_cidrs").await;
-    fixed(json!({"pod_cidrs": ["10.245.0.0/16"]}), "pod_cidrs").await;
+    migrate(json!({"service_cidrs": ["10.97.0.0/16"]}), "service_cidrs").await;
+    migrate(json!({"pod_cidrs": ["10.245.0.0/16"]}), "pod_cidrs").await;
     fixed(json!({"cluster_domain": "example.test"}), "cluster_domain").await;
     let both = json!({"service_cidrs": ["10.96.0.0/12", "fd00::/108"]});
     let words = "is 10.96.0.0/12, fd00::/108 and cannot become 10.96.0.0/12";
     check_change(both, json!({"service_cidrs": ["10.96.0.0/12"]}), "service_cidrs", words).await;
     fixed(json!({"service_account_issuer": "https://a.test"}), "service_account_issuer").await;
-    fixed(json!({"encryption_at_rest": "none"}), "encryption_at_rest").await;
+    migrate(json!({"encryption_at_rest": "none"}), "encryption_at_rest").await;
     fixed(json!({"certificates": {"ca_validity": "99999h"}}), "certificates.ca_validity").await;
-    // The same time in other words.
+    // The same duration in another unit is not a change.
     passes(Some(json!({})), json!({"certificates": {"ca_validity": "5256000m"}})).await;
 }
 
@@ -218,9 +236,9 @@ async fn limits_version_step() {
         let version = |it: &str| json!({"version": it});
         check_change(version(from), version(to), "version", words).await;
     };
-    from_to("1.34.4", "1.34.3", "going back to 1.34.3 is not supported").await;
-    from_to("1.35.0", "1.34.4", "going back to 1.34.4 is not supported").await;
-    from_to("1.34.4", "1.36.1", "go to 1.35 before 1.36.1").await;
+    from_to("1.34.4", "1.34.3", "a downgrade to 1.34.3 is not supported").await;
+    from_to("1.35.0", "1.34.4", "a downgrade to 1.34.4 is not supported").await;
+    from_to("1.34.4", "1.36.1", "upgrade to 1.35 before 1.36.1").await;
     for to in ["1.34.5", "1.35.0"] {
         let found = plan_of(Some(&json!({})), &json!({"version": to})).await;
         assert!(!found.has_errors(), "{to}: {found:?}");
@@ -238,10 +256,11 @@ async fn requires_distinct_machines() {
         json!({"nodes": all})
     };
     let path = "nodes[\"c\"].address";
-    check(at("c", "192.0.2.1"), path, "Give each its own").await;
-    check(at("c", "127.0.0.1"), path, "allowed only where every host is local").await;
-    check(at("c", "0.0.0.0"), path, "that the others reach it at").await;
-    check(at("c", "node-c"), path, "must be an IP address").await;
+    check(at("c", "192.0.2.1"), path, "Use a different value for each host").await;
+    check(at("c", "127.0.0.1"), path, "allowed only if every host has `transport = \"local\"`")
+        .await;
+    check(at("c", "0.0.0.0"), path, "at which the other hosts reach this host").await;
+    check(at("c", "node-c"), path, "is not an IP address").await;
     let mut twice = nodes("a b");
     twice["b"] = json!({"host": {"address": "192.0.2.1"}, "address": "192.0.2.2"});
     let path = "nodes[\"b\"].host.address";
@@ -249,7 +268,7 @@ async fn requires_distinct_machines() {
     let change = async |to: &str, words: &str| {
         check_change(json!({}), json!({"nodes": nodes(to)}), "nodes", words).await;
     };
-    change("d e f", "keep one, apply, and remove it then").await;
+    change("d e f", "keep one of them for this apply, and remove it in a second apply").await;
 }
 
 #[tokio::test]
@@ -270,8 +289,8 @@ async fn refuses_other_etcd_unless_restored() {
     let endpoints = async |edit: Json, path: &str, words: &str| {
         check(json!({"etcd": etcd(json!({"endpoints": edit}))}), path, words).await;
     };
-    endpoints(json!([]), "etcd", "has no endpoint").await;
-    let text = "written https://192.0.2.1:2379";
+    endpoints(json!([]), "etcd", "has no endpoints").await;
+    let text = "an IP address and a port, such as https://192.0.2.1:2379";
     endpoints(json!(["http://192.0.2.1:2379"]), "etcd.endpoints[0]", text).await;
     let ca = json!({"etcd": etcd(json!({"ca_certificate": "x"}))});
     check(ca, "etcd.ca_certificate", "PEM that begins with").await;
@@ -290,7 +309,7 @@ async fn warns_of_reduced_fault_tolerance() {
         edit["nodes"] = nodes("a");
         edit
     };
-    let pauses = "a is the only node, so the API is away while it restarts.";
+    let pauses = "a is the only node, so the API is unavailable while it restarts.";
     check(one(json!({})), one(json!({"audit_log": false})), &[pauses]).await;
     check(json!({}), json!({"audit_log": false}), &[]).await;
     let closed = json!({"anonymous_paths": []});
@@ -358,8 +377,8 @@ async fn checks_known_values_early() {
     check(with(json!({"pod_cidrs": ["10.96.0.0/16"]})), "pod_cidrs", "overlaps").await;
     let owned = json!({"api_server": {"extra_args": ["--secure-port=1"]}});
     check(with(owned), "api_server.extra_args[0]", "use port").await;
-    check(with(json!({"version": "1.33.1"})), "version", "this provider knows").await;
+    check(with(json!({"version": "1.33.1"})), "version", "this provider supports").await;
     check(json!({"nodes": "?", "shutdown_delay": "1h"}), "shutdown_delay", "10 minutes").await;
-    check_change(json!({}), with(json!({"version": "1.36.1"})), "version", "go to 1.35").await;
-    check_change(json!({}), with(json!({"version": "1.34.1"})), "version", "going back").await;
+    check_change(json!({}), with(json!({"version": "1.36.1"})), "version", "upgrade to 1.35").await;
+    check_change(json!({}), with(json!({"version": "1.34.1"})), "version", "a downgrade").await;
 }

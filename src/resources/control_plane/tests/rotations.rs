@@ -1,13 +1,13 @@
-//! What a plan shows of new keys.
+//! Tests of the plans for key rotations.
 
 use super::refusals::{check, check_change, passes};
 use super::*;
 
-/// The first word of each step that concerns keys or restarts something.
+/// Returns the first word of each planned step, without steps that only write a record, and without consecutive duplicates.
 async fn phases(prior: Json, edit: Json) -> String {
     let steps = reported(Some(&prior), &edit).await.steps;
     let mut verbs: Vec<_> = steps.iter().filter_map(|it| it.split(' ').next()).collect();
-    verbs.retain(|it| *it != "note");
+    verbs.retain(|it| *it != "record");
     verbs.dedup();
     verbs.join(" ")
 }

@@ -21,7 +21,7 @@ fn running(api: &str, of_etcd: &str) -> ControlPlaneModel {
 }
 
 /// Returns the refusal and the warning.
-pub(in crate::resources) fn messages() -> impl Iterator<Item = Diagnostic> {
+pub(crate) fn messages() -> impl Iterator<Item = Diagnostic> {
     let ca = new_ca();
     let shared = running(&ca, &ca);
     [check(None, &shared, false), check(Some(&shared), &shared, false)].into_iter().flatten()

@@ -1,4 +1,4 @@
-//! Members whose binaries came from another archive than the one that is pinned.
+//! Tests of members whose binaries do not come from the pinned archive.
 
 use serde_json::json;
 
@@ -13,9 +13,9 @@ async fn replaces_binaries_that_contradict_pinned_checksum() {
     engine.apply(&machines, Some(&spec)).await.unwrap();
     let before = host.processes();
     engine.pin(file, "b");
-    assert!(!engine.is_content(&machines, Some(&spec)).await);
+    assert!(!engine.has_empty_plan(&machines, Some(&spec)).await);
     engine.apply(&machines, Some(&spec)).await.unwrap();
-    assert!(engine.is_content(&machines, Some(&spec)).await);
+    assert!(engine.has_empty_plan(&machines, Some(&spec)).await);
     assert_eq!(host.processes(), before, "nothing restarts");
 
     // A member that is down gets the right binaries before it is started.

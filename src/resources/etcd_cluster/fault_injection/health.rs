@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use time::OffsetDateTime;
 
 use super::{HOSTS, Machines, Scenario, Terraform, new_engine, scenario, spec};
-use crate::resources::fake_engine::scenarios;
+use crate::tests::fake_engine::scenarios;
 
 const UNIT: &str = "etcd-prod.service";
 const DATA: &str = "/var/lib/etcd/prod/member/id";
@@ -111,9 +111,7 @@ async fn fails_refresh_only_on_request() {
     let mut client = terraform.client(&machines);
     client.requires_health = true;
     let found = terraform.findings(&client).await.join("\n");
-    for title in
-        ["c cannot be checked", "an apply has to repair it: a: etcd-prod.service is disabled"]
-    {
+    for title in ["c cannot be checked", "drift detected: a: etcd-prod.service is disabled"] {
         assert!(found.contains(&format!("Error: etcd cluster \"prod\": {title}")), "{found}");
     }
 }

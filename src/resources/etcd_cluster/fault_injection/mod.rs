@@ -1,7 +1,7 @@
-//! The operations of a cluster, [swept](Scenario).
+//! Fault injection tests of `ha_etcd_cluster` on fake hosts. Each operation is a [`Scenario`].
 
 mod binaries;
-mod cas;
+mod ca_rotation;
 mod health;
 mod restores;
 mod scenarios;
@@ -13,14 +13,14 @@ use tfplugin::api::erase_resource;
 
 use crate::actions::etcd::fake::Machines;
 use crate::resources::etcd_cluster::EtcdCluster;
-use crate::resources::fake_engine::{self, Fixture, Terraform};
-use crate::resources::host_resource::OnHosts;
+use crate::shared::host_resource::OnHosts;
+use crate::tests::fake_engine::{self, Fixture, Terraform};
 
-/// How the provider reaches each host.
+/// The addresses at which the provider connects to the hosts.
 const HOSTS: [&str; 6] =
     ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4", "192.0.2.5", "192.0.2.6"];
 
-/// Versions of etcd that can be had.
+/// The etcd versions that the fake hosts can download.
 const VERSIONS: [&str; 4] = ["3.5.33", "3.6.14", "3.6.16", "3.7.1"];
 
 type Scenario = fake_engine::Scenario<crate::actions::etcd::fake::Programs>;
@@ -32,8 +32,8 @@ static FIXTURE: Fixture<crate::actions::etcd::fake::Programs> = Fixture {
     id: "prod@192.0.2.1",
     plain,
     outside_hosts: clusters,
-    // At the end of a cluster there is no quorum to keep.
-    may_end_so: |it| it.ends_with("stops"),
+    // A destroy stops all members, so it is allowed to end the quorum.
+    is_allowed_at_destroy: |it| it.ends_with("stops"),
 };
 
 fn new_engine() -> Terraform {
@@ -47,26 +47,27 @@ fn new_engine() -> Terraform {
     Terraform::new(erase_resource(OnHosts(EtcdCluster)), provider)
 }
 
-/// How many snapshots there are, and who was asked, depends on how often it was begun.
+/// Normalises lines about snapshots, because their number and their host depend on how often the operation was interrupted.
 fn plain(line: &str) -> String {
     if line.contains("/snapshots/") { "there is a snapshot".to_owned() } else { line.to_owned() }
 }
 
 fn clusters(machines: &Machines) -> Vec<String> {
     let clusters: BTreeMap<_, _> = machines.clusters();
-    let in_words = |members: Vec<(u64, String, String)>| {
+    let describe_members = |members: Vec<(u64, String, String)>| {
         let mut members: Vec<_> = members.into_iter().map(|it| it.2).collect();
         members.sort();
         members.join(", ")
     };
-    clusters.into_values().map(in_words).collect()
+    clusters.into_values().map(describe_members).collect()
 }
 
 fn scenario(before: &[Json], last: Json) -> Scenario {
     Scenario::new(&FIXTURE, before, last)
 }
 
-/// A spec for members as in "a1 b2 c3@9": the key, its host, and the last number of its address where that is another.
+/// Builds a configuration from a list such as "a1 b2 c3@9": the key, the host's number and, after `@`, the last octet of the member's
+/// address if it differs from that number.
 fn spec(members: &str, more: Json) -> Json {
     let member = |it: &str| {
         let (key, rest) = it.split_at(1);

@@ -1,4 +1,4 @@
-//! Restores, one at a time.
+//! Scenarios and tests of restores on fake hosts.
 
 use formats::backup::{Compression, Manifest};
 use host::messages::Address;
@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use super::{HOSTS, Machines, Scenario, scenario, spec};
 use crate::engine::record::{FORMAT, Record};
-use crate::resources::fake_engine::scenarios;
+use crate::tests::fake_engine::scenarios;
 
 const UNIT: &str = "etcd-prod.service";
 const SERVER: &str = "kube-apiserver-k.service";
@@ -19,7 +19,7 @@ fn restore(more: Json) -> Json {
     json!({ "restore": usual })
 }
 
-/// On the second host is a snapshot of the cluster, as its record calls it, and an older one.
+/// Puts two snapshots of the cluster on the second host. Their manifests have the id from the cluster's record.
 fn keep_snapshots(machines: &Machines) {
     keep_snapshots_in(machines, &[1], "/srv/etcd");
 }
@@ -50,7 +50,7 @@ fn keep_snapshots_in(machines: &Machines, hosts: &[usize], dir: &str) {
 
 scenarios! {
     restores_members {
-        // One host has a disk for the data alone, which no other directory can replace.
+        // On one host the data directory is a mount point, so it cannot be replaced by renaming another directory.
         restores_newest_snapshot = {
             let event = |it: &Machines| {
                 keep_snapshots(it);
@@ -60,7 +60,7 @@ scenarios! {
             let before = spec("a1 b2 c3", json!({}));
             Scenario { event, ..scenario(&[before], last) }
         };
-        // All of them look into the same store.
+        // The same files on all hosts simulate a shared object store.
         restores_from_store = {
             let event = |it: &Machines| {
                 keep_snapshots_in(it, &[0, 1, 2], "/store");
@@ -77,7 +77,7 @@ scenarios! {
             let last = spec("a1 b2 c3", restore(json!({"snapshot": "prod.n.1"})));
             Scenario { event: keep_snapshots, ..scenario(&[], last) }
         };
-        // Other machines altogether; those of before are left, with the snapshot.
+        // All members move to new machines. The snapshot is on one of the former machines.
         moves_with_snapshot = {
             let last = spec("d4 e5 f6", restore(json!({"discard_current_data": true})));
             let before = spec("a1 b2 c3", json!({}));
@@ -124,7 +124,7 @@ scenarios! {
     }
 }
 
-/// A control plane uses the cluster, as the second host remembers, and has an API server on the fourth.
+/// Records a control plane as a consumer on the second host, and starts its API server on the fourth host.
 fn add_control_plane(machines: &Machines) {
     let (member, server) = (machines.host(HOSTS[1]), machines.host(HOSTS[3]));
     server.edit(&format!("/etc/systemd/system/{SERVER}"), b"");
@@ -139,8 +139,8 @@ fn add_control_plane(machines: &Machines) {
     member.remember("etcd_cluster-prod.consumers", 1, &known.to_string());
 }
 
-/// What members without a leader do not report is waited for at the beginning and before anything stops, not at each step. API
-/// servers have nothing to finish then.
+/// Requests to members without a leader time out. The restore waits for them only at its start and before it stops anything, not at
+/// every step. It stops the API servers without a grace period, because they cannot complete any request.
 #[tokio::test(start_paused = true)]
 async fn restores_from_survivor_without_needless_waits() {
     let (machines, mut terraform) = (Machines::new(&HOSTS), super::new_engine());
@@ -162,7 +162,7 @@ async fn restores_from_survivor_without_needless_waits() {
     assert_eq!(changes, ["end", "start"].map(|it| format!("{}: {it} {SERVER}", HOSTS[3])));
 }
 
-/// All hosts are in another network.
+/// Moves all hosts to new addresses.
 fn move_hosts(machines: &Machines) {
     for (number, at) in (7..).zip(&HOSTS[..3]) {
         let host = machines.host(at);
@@ -186,7 +186,7 @@ async fn names_remedy_for_new_addresses() {
     }
 }
 
-/// Makes a manifest on the second host that of another cluster.
+/// Edits a manifest on the second host so that it belongs to another cluster.
 fn another(machines: &Machines, path: &str) {
     let host = machines.host(HOSTS[1]);
     let mut manifest: Json = serde_json::from_slice(&host.file(path).unwrap()).unwrap();
@@ -217,7 +217,7 @@ async fn refuses_without_any_change() {
         spec("a1 b2 c3", restore(all))
     };
     let nothing = |_: &Machines| ();
-    refused(nothing, given_up(json!({})), "no host that answers has a verified snapshot").await;
+    refused(nothing, given_up(json!({})), "no reachable host has a verified snapshot").await;
     let quorum = spec("a1 b2 c3", restore(json!({})));
     refused(keep_snapshots, quorum, "the cluster has a quorum").await;
     let other = |it: &Machines| {
@@ -225,11 +225,11 @@ async fn refuses_without_any_change() {
         another(it, "/srv/etcd/prod.n.2.json");
     };
     let named = given_up(json!({"snapshot": "prod.n.2"}));
-    refused(other, named, "prod.n.2 is of another cluster (prod, another)").await;
+    refused(other, named, "prod.n.2 belongs to another cluster (name prod, id another)").await;
     let stored = || given_up(json!({"directory": null, "store": "s"}));
-    let why = "the store s: it has no verified snapshot of the cluster prod";
+    let why = "the store s: the store has no verified snapshot of the cluster prod";
     refused(nothing, stored(), why).await;
-    // Where the cluster has only a name yet, another of the same name could be meant.
+    // A cluster that is being created has no id yet, so two clusters with the same name are ambiguous.
     let two = |it: &Machines| {
         keep_snapshots(it);
         another(it, "/srv/etcd/prod.n.1.json");
@@ -238,7 +238,7 @@ async fn refuses_without_any_change() {
     two(&machines);
     let new = spec("a1 b2 c3", restore(json!({})));
     let why = super::new_engine().apply(&machines, Some(&new)).await.unwrap_err();
-    assert!(why.contains("are of two clusters that are both called prod"), "{why}");
+    assert!(why.contains("come from two different clusters named prod"), "{why}");
     assert!(machines.clusters().is_empty());
     let minor = |it: &Machines| {
         keep_snapshots(it);
@@ -246,16 +246,20 @@ async fn refuses_without_any_change() {
         let text = String::from_utf8(it.host(HOSTS[1]).file(path).unwrap()).unwrap();
         it.host(HOSTS[1]).edit(path, text.replace("3.6.14", "3.5.33").as_bytes());
     };
-    refused(minor, given_up(json!({})), "prod.n.2 is of etcd 3.5.33").await;
+    refused(minor, given_up(json!({})), "prod.n.2 was taken with etcd 3.5.33").await;
     let unreachable = |it: &Machines| {
         keep_snapshots(it);
         it.host(HOSTS[2]).set_unreachable(true);
     };
-    refused(unreachable, given_up(json!({})), "c cannot be reached, and every member is restored")
-        .await;
+    refused(
+        unreachable,
+        given_up(json!({})),
+        "c cannot be reached, and every member must receive the restored data",
+    )
+    .await;
 }
 
-/// Half of the hosts have switched: nothing but the same restore continues.
+/// Once some hosts have switched to the restored data, an apply is refused unless it continues the same restore.
 #[tokio::test(start_paused = true)]
 async fn finishes_interrupted_restore() {
     let machines = Machines::new(&HOSTS);
@@ -275,13 +279,42 @@ async fn finishes_interrupted_restore() {
         .apply(&machines, Some(&spec("a1 b2 c3", json!({"election_timeout": "2s"}))))
         .await;
     let why = why.unwrap_err();
-    assert!(why.contains("a restore of generation 1 was begun and is not at its end"), "{why}");
+    assert!(
+        why.contains("the restore of generation 1 was interrupted and must be finished"),
+        "{why}"
+    );
     terraform.apply(&machines, Some(&last)).await.unwrap();
-    assert!(terraform.is_content(&machines, Some(&last)).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&last)).await);
     assert_eq!(machines.violations(), [""; 0]);
 }
 
-/// The number is kept on the hosts.
+/// A host is lost after one of the others has switched to the restored data.
+#[tokio::test(start_paused = true)]
+async fn replaces_host_during_restore() {
+    let machines = Machines::new(&HOSTS);
+    let mut terraform = super::new_engine();
+    terraform.apply(&machines, Some(&spec("a1 b2 c3", json!({})))).await.unwrap();
+    keep_snapshots(&machines);
+    machines.keep_checkpoints();
+    let first = spec("a1 b2 c3", restore(json!({"discard_current_data": true})));
+    terraform.clone().apply(&machines, Some(&first)).await.unwrap();
+    let checkpoints = machines.checkpoints();
+    let mut switches = checkpoints.iter().filter(|it| it.next.contains("put what was prepared"));
+    let machines = switches.nth(2).unwrap().resume();
+    machines.host(HOSTS[2]).set_unreachable(true);
+    let replaced = |generation: u64| {
+        let mut spec = spec("a1 b2 d4", restore(json!({ "generation": generation })));
+        spec["lost_hosts"] = json!(["c"]);
+        spec
+    };
+    let why = terraform.apply(&machines, Some(&replaced(1))).await.unwrap_err();
+    assert!(why.contains("raise `restore.generation` to 2"), "{why}");
+    terraform.apply(&machines, Some(&replaced(2))).await.unwrap();
+    assert!(terraform.has_empty_plan(&machines, Some(&replaced(2))).await);
+    assert_eq!(machines.violations(), [""; 0]);
+}
+
+/// The hosts store the generation, so it survives the loss of the state.
 #[tokio::test(start_paused = true)]
 async fn repeats_no_restore_after_lost_state() {
     let machines = Machines::new(&HOSTS);
@@ -295,12 +328,12 @@ async fn repeats_no_restore_after_lost_state() {
     let mut without = terraform.restarted();
     without.resume(&machines, Some(&last), ("ha_etcd_cluster", "prod@192.0.2.1")).await.unwrap();
     assert_eq!(machines.clusters(), restored);
-    // Nor does one that is older than the restore.
+    // A state from before the restore does not repeat the restore either.
     let mut old = old;
     old.apply(&machines, Some(&last)).await.unwrap();
     assert_eq!(machines.clusters(), restored);
-    assert!(old.is_content(&machines, Some(&last)).await);
-    // Once more, on purpose.
+    assert!(old.has_empty_plan(&machines, Some(&last)).await);
+    // A higher generation restores again.
     let again = restore(json!({"generation": 2, "discard_current_data": true}));
     old.apply(&machines, Some(&spec("a1 b2 c3", again))).await.unwrap();
     assert_ne!(machines.clusters(), restored);
@@ -321,7 +354,7 @@ fn keep_snapshots_of_ancestor(machines: &Machines) {
 
 fn restore_again(more: &Json) -> Json {
     let again = json!({"generation": 2, "discard_current_data": true});
-    spec("b2", restore(crate::resources::planned::edited(again, more)))
+    spec("b2", restore(crate::tests::plans::edited(again, more)))
 }
 
 /// The creation is also killed before the host has recorded the id of the cluster.
@@ -342,7 +375,7 @@ async fn restores_snapshots_of_cluster_it_was_created_from() {
     imported.import(&machines, "prod@192.0.2.2").await.unwrap();
     let earlier = restore_again(&json!({"snapshot": "prod.n.1"}));
     imported.apply(&machines, Some(&earlier)).await.unwrap();
-    assert!(imported.is_content(&machines, Some(&earlier)).await);
+    assert!(imported.has_empty_plan(&machines, Some(&earlier)).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -355,5 +388,5 @@ async fn restores_snapshot_of_unrelated_cluster_on_request() {
     assert!(why.contains(&format!("set `restore.cluster_resource` to {ANCESTOR:?}")), "{why}");
     let allowed = restore_again(&json!({"snapshot": "prod.n.1", "cluster_resource": ANCESTOR}));
     terraform.apply(&machines, Some(&allowed)).await.unwrap();
-    assert!(terraform.is_content(&machines, Some(&allowed)).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&allowed)).await);
 }

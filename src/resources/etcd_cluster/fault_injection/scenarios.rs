@@ -1,4 +1,4 @@
-//! One operation after the other.
+//! Scenarios that create, change, repair and destroy a cluster, and tests of failures during an apply.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use testkit::hosts::{Failure, FakeHost};
 
 use super::{HOSTS, Scenario, scenario, spec};
-use crate::resources::fake_engine::{scenarios, some};
+use crate::tests::fake_engine::{scenarios, some};
 
 const UNIT: &str = "etcd-prod.service";
 
@@ -24,7 +24,7 @@ fn changes(before: &str, last: &str) -> Scenario {
     scenario(&[plain(before)], plain(last))
 }
 
-/// Of three members.
+/// Changes the timing settings of a three-member cluster.
 fn changes_arguments() -> Scenario {
     let last = spec("a1 b2 c3", json!({"heartbeat_interval": "200ms", "election_timeout": "2s"}));
     scenario(&[plain("a1 b2 c3")], last)
@@ -50,7 +50,7 @@ scenarios! {
     installs_versions {
         installs_patch = scenario(&[of("3.6.14")], of("3.6.16"));
         installs_minor = scenario(&[of("3.5.33")], of("3.6.16"));
-        // What 3.5 has left in the logs is written down first.
+        // Forces a Raft snapshot first, because 3.7 cannot read the log entries of 3.5.
         installs_minor_without_old_log = scenario(&[of("3.5.33"), of("3.6.16")], of("3.7.1"));
     }
     changes_settings {
@@ -60,7 +60,7 @@ scenarios! {
             let last = spec("a1 b2 c3", json!({"certificates": {"extra_sans": ["etcd.example"]}}));
             scenario(&[plain("a1 b2 c3")], last)
         };
-        // No client trusts any member any more.
+        // All certificates have expired, so no client can connect to any member.
         renews_expired_certificates = {
             let event = |it: &super::Machines| {
                 for (number, host) in HOSTS.iter().enumerate().take(3) {
@@ -121,7 +121,7 @@ scenarios! {
     }
 }
 
-/// Units of an earlier provider get what they lack, and no member notices.
+/// Units that an earlier provider version wrote are updated without restarting any member.
 #[tokio::test(start_paused = true)]
 async fn rewrites_released_units_without_restart() {
     let (machines, config) = (super::Machines::new(&HOSTS), plain("a1 b2 c3"));
@@ -135,9 +135,9 @@ async fn rewrites_released_units_without_restart() {
         machines.host(host).edit(&path, service::render_released(&definition).as_bytes());
     }
     let before = machines.changes().len();
-    assert!(!terraform.is_content(&machines, Some(&config)).await);
+    assert!(!terraform.has_empty_plan(&machines, Some(&config)).await);
     terraform.apply(&machines, Some(&config)).await.unwrap();
-    assert!(terraform.is_content(&machines, Some(&config)).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
     for host in &HOSTS[..3] {
         assert!(unit(host).contains("RestartForceExitStatus="), "{host}");
     }
@@ -160,29 +160,29 @@ async fn sends_write_only_environment_by_version() {
     terraform.apply(&machines, Some(&config("hunter1", 1))).await.unwrap();
     assert_eq!(on_host("env"), "A=\"b\"\n# environment_wo\nTOKEN=\"hunter1\"\n");
     assert!(!on_host("service").contains("hunter") && !on_host("service").contains("A=b"));
-    assert!(terraform.is_content(&machines, Some(&config("hunter2", 1))).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&config("hunter2", 1))).await);
     terraform.apply(&machines, Some(&config("hunter2", 2))).await.unwrap();
     assert!(on_host("env").ends_with("TOKEN=\"hunter2\"\n"));
-    assert!(!terraform.in_words().concat().contains("hunter"));
+    assert!(!terraform.describe_state().concat().contains("hunter"));
 }
 
-/// Nothing else on the host has its variables.
+/// The file is the only copy of these variables on the host.
 #[tokio::test(start_paused = true)]
 async fn writes_deleted_file_of_write_only_environment_again() {
     let (machines, mut terraform) = (super::Machines::new(&HOSTS), super::new_engine());
     let more = json!({"environment_wo": {"TOKEN": "hunter1"}, "environment_wo_version": 1});
     let (config, path) = (spec("a1", more), "/etc/systemd/system/etcd-prod.env");
     terraform.apply(&machines, Some(&config)).await.unwrap();
-    assert!(terraform.is_content(&machines, Some(&config)).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
     let written = machines.host(HOSTS[0]).file(path);
     machines.host(HOSTS[0]).wipe(path);
-    assert!(!terraform.is_content(&machines, Some(&config)).await);
+    assert!(!terraform.has_empty_plan(&machines, Some(&config)).await);
     terraform.apply(&machines, Some(&config)).await.unwrap();
     assert!(written.is_some() && machines.host(HOSTS[0]).file(path) == written);
-    assert!(terraform.is_content(&machines, Some(&config)).await);
+    assert!(terraform.has_empty_plan(&machines, Some(&config)).await);
 }
 
-/// After a boot its disk was not mounted: the data directory is empty, and nothing may be made there.
+/// The data disk is not mounted after a reboot. The data directory looks empty, but nothing may be written to it.
 #[tokio::test(start_paused = true)]
 async fn leaves_host_without_its_disk() {
     let machines = super::Machines::new(&HOSTS);
@@ -219,7 +219,7 @@ async fn refuses_changes_without_space() {
     assert_eq!(machines.violations(), [""; 0]);
 }
 
-/// Stops three members over one at each change, takes the edit back, and changes something else.
+/// Interrupts the growth from one member to three at each change, then reverts `members`, with and without another edit.
 #[tokio::test(start_paused = true)]
 async fn cleans_up_after_stopped_growth() {
     let (start, last) = (super::Machines::new(&HOSTS), plain("a1 b2 c3"));
@@ -240,7 +240,7 @@ async fn cleans_up_after_stopped_growth() {
             }
             let done = terraform.apply(&machines, Some(&other)).await;
             done.unwrap_or_else(|why| panic!("stopped at {change:?}: {why}"));
-            assert!(terraform.is_content(&machines, Some(&other)).await, "{change:?}");
+            assert!(terraform.has_empty_plan(&machines, Some(&other)).await, "{change:?}");
             let found: Vec<_> =
                 machines.clusters().into_values().flatten().map(|it| it.2).collect();
             assert_eq!(found, ["a https://10.0.0.1:2380"], "{change:?}");
@@ -273,12 +273,12 @@ async fn refuses_hosts_that_cannot_talk() {
     assert!(why.contains("\n  a     b   10.0.0.2:2380  timed out\n"), "{why}");
     assert_eq!(machines.changes(), [""; 0]);
     first.unblock_all();
-    // API servers need that port, and the cluster does not.
+    // Only API servers need the client port of other hosts. The members do not.
     first.wall_off("10.0.0.2:2379");
     terraform.apply(&machines, Some(&plain("a1 b2 c3"))).await.unwrap();
 }
 
-/// No firewall is to blame for that.
+/// The error must report the host as down, and not blame a firewall.
 #[tokio::test(start_paused = true)]
 async fn names_host_that_is_down() {
     let machines = super::Machines::new(&HOSTS);
@@ -290,17 +290,17 @@ async fn names_host_that_is_down() {
     assert!(why.contains("c cannot be checked") && !why.contains("10.0.0.3:2380"), "{why}");
 }
 
-/// Open ports are no proof.
+/// An open port does not prove that the expected member answers on it.
 #[tokio::test(start_paused = true)]
 async fn reports_foreign_listener_before_join() {
     let machines = super::Machines::new(&HOSTS);
     let mut terraform = super::new_engine();
     terraform.apply(&machines, Some(&plain("a1"))).await.unwrap();
     let new_member = machines.host(HOSTS[1]);
-    new_member.put_between("10.0.0.1:2379", "no TLS session can be established");
+    new_member.put_between("10.0.0.1:2379", "the TLS handshake timed out");
     let why = terraform.apply(&machines, Some(&plain("a1 b2"))).await.unwrap_err();
     let reported =
-        "b reaches 10.0.0.1:2379, where a should answer: no TLS session can be established";
+        "b cannot open a TLS connection to a at 10.0.0.1:2379: the TLS handshake timed out";
     assert!(why.contains(reported), "{why}");
     assert_eq!(machines.clusters().values().map(Vec::len).collect::<Vec<_>>(), [1]);
     new_member.unblock_all();
@@ -308,7 +308,7 @@ async fn reports_foreign_listener_before_join() {
     assert_eq!(machines.clusters().values().map(Vec::len).collect::<Vec<_>>(), [2]);
 }
 
-/// The settings of backups lie among the certificates of a cluster that is called `backup`.
+/// The backup settings files share a directory with the certificates of a cluster that is named `backup`.
 #[tokio::test(start_paused = true)]
 async fn removes_only_own_certificates() {
     let machines = super::Machines::new(&HOSTS);

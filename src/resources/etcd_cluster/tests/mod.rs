@@ -1,4 +1,4 @@
-//! Plans as an engine makes them, from a configuration and a state, in tables. No host is asked.
+//! Table tests that plan `ha_etcd_cluster` from a configuration and a state, without contacting any host.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
 mod predicted;
@@ -11,10 +11,10 @@ use tfplugin::value::Datum;
 
 use super::model::complete;
 use super::*;
-use crate::resources::host_resource::{OnHosts, protects};
-use crate::resources::planned::{self, edited, expect, planned};
+use crate::shared::host_resource::{OnHosts, protects};
+use crate::tests::plans::{self, edited, expect, planned};
 
-/// Members by letters, each on a machine of its own.
+/// Builds `members` from single-letter names, each on its own machine.
 fn members(names: &str) -> Json {
     let member = |name: &str| {
         let number = name.as_bytes()[0] - b'a' + 1;
@@ -23,22 +23,22 @@ fn members(names: &str) -> Json {
     Json::Object(names.split_whitespace().map(member).collect())
 }
 
-/// A cluster of three, with these attributes instead.
+/// Returns the configuration of a three-member cluster, with the attributes in `edit` overridden.
 fn cluster(edit: &Json) -> Json {
     let cluster = json!({"name": "prod", "version": "3.6.16", "members": members("a b c")});
     edited(cluster, edit)
 }
 
-/// What was planned for such a configuration, and its state once that was applied.
-pub(in crate::resources) fn applied(edit: &Json) -> (EtcdClusterModel, Datum) {
-    planned::applied(&cluster(edit), |model: &mut EtcdClusterModel| {
+/// Returns the model and the stored state of this configuration after an apply.
+pub(crate) fn applied(edit: &Json) -> (EtcdClusterModel, Datum) {
+    plans::applied(&cluster(edit), |model: &mut EtcdClusterModel| {
         (model.id, model.cluster_id) = ("1".into(), "c1".into());
         model.ca_certificate = "PEM".into();
         complete(model);
     })
 }
 
-/// What a plan reports.
+/// The diagnostics, steps and approved changes of a plan.
 #[derive(Debug, Default)]
 struct Reported {
     diags: Diagnostics,
@@ -46,12 +46,12 @@ struct Reported {
     approved: ApprovedChanges,
 }
 
-/// As an engine validates and plans it.
-pub(in crate::resources) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
+/// Validates and plans the configuration as Terraform would, and returns the diagnostics.
+pub(crate) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
     reported(prior, edit, PrivateState::default()).await.diags
 }
 
-/// The same, with this next to the state.
+/// Validates and plans the configuration with this private state.
 async fn reported(prior: Option<&Json>, edit: &Json, private: PrivateState) -> Reported {
     let (config, prior) = (cluster(edit), prior.map(applied));
     let (diags, change) = planned(&OnHosts(EtcdCluster), &config, prior, private).await;
@@ -59,14 +59,12 @@ async fn reported(prior: Option<&Json>, edit: &Json, private: PrivateState) -> R
     Reported { diags, steps: change.steps, approved: change.private.approved }
 }
 
-/// A refusal as a plan shows it.
-pub(in crate::resources) fn refused(refusal: &planner::etcd::Refusal) -> Diagnostic {
+/// Returns the error that a plan shows for a refusal.
+pub(crate) fn refused(refusal: &planner::etcd::Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// The same of a restore.
-pub(in crate::resources) fn refused_restore(
-    refusal: &planner::etcd::restore::Refusal,
-) -> Diagnostic {
+/// Returns the error that a plan shows for a refused restore.
+pub(crate) fn refused_restore(refusal: &planner::etcd::restore::Refusal) -> Diagnostic {
     restore::explain(refusal)
 }

@@ -1,4 +1,4 @@
-//! What a plan reports a restore, and what it refuses. No host is asked.
+//! Tests of the steps and refusals in the plan of a restore. No host is contacted.
 
 use planner::etcd::restore::Step;
 use serde_json::json;
@@ -10,7 +10,7 @@ fn restore(more: Json) -> Json {
     json!({"restore": edited(usual, &more)})
 }
 
-/// Of a cluster that had a quorum when it was last asked.
+/// Plans `edit` for a cluster that had a quorum at the last refresh.
 async fn of_healthy(prior: Json, edit: Json) -> Reported {
     reported(Some(&prior), &edit, PrivateState { has_quorum: true, ..PrivateState::default() })
         .await
@@ -27,15 +27,15 @@ async fn requires_one_source() {
     let both = json!({"store": "s"});
     check(both, "restore.directory", "More than one of").await;
     check(json!({"file": "/x.db", "from": "?"}), "restore.directory", "More than one of").await;
-    // Either may turn out to be left out.
+    // Either unknown value may turn out to be null.
     let open = restore(json!({"directory": "?", "file": "?"}));
     let found = plan_of(Some(&json!({})), &open).await;
     assert!(!found.has_errors(), "{found:?}");
     let store = json!({"directory": null, "store": "s"});
     check(store, "restore.store", "no `object_stores[\"s\"]`").await;
     let file = json!({"directory": null, "file": "/x.db", "snapshot": "x"});
-    check(file, "restore.snapshot", "`file` names the snapshot already").await;
-    check(json!({"from": "survivor"}), "restore.directory", "from a member that is left").await;
+    check(file, "restore.snapshot", "`file` already names the snapshot").await;
+    check(json!({"from": "survivor"}), "restore.directory", "from a surviving member").await;
     check(json!({"from": "backup"}), "restore.from", "survivor").await;
     check(json!({"generation": 0}), "restore.generation", "1").await;
     check(json!({"directory": "srv"}), "restore.directory", "an absolute path").await;
@@ -47,8 +47,8 @@ async fn refuses_lower_generation() {
     let prior = restore(json!({"generation": 3}));
     let edit = restore(json!({"generation": 2}));
     let found = plan_of(Some(&prior), &edit).await;
-    expect(&found, &edit, "restore.generation", "Generation 3 was restored already");
-    // Left out and written again, it is the same.
+    expect(&found, &edit, "restore.generation", "generation 3 was already restored");
+    // Removing `restore`, or editing it without raising the generation, restores nothing.
     for more in [json!({}), restore(json!({"generation": 3, "snapshot": "y"}))] {
         let reported = reported(Some(&prior), &more, PrivateState::default()).await;
         assert!(reported.diags.is_empty() && reported.steps.is_empty(), "{:?}", reported.steps);
@@ -62,7 +62,7 @@ async fn protects_cluster_with_quorum() {
     expect(&reported.diags, &edit, "restore.discard_current_data", "the cluster has a quorum");
     let reported = of_healthy(json!({}), restore(json!({"discard_current_data": true}))).await;
     assert!(!reported.diags.has_errors(), "{:?}", reported.diags);
-    // Without one nothing has to be given up.
+    // Without a quorum, `discard_current_data` is not required.
     let reported =
         super::reported(Some(&json!({})), &restore(json!({})), PrivateState::default()).await;
     assert!(!reported.diags.has_errors(), "{:?}", reported.diags);
@@ -71,31 +71,31 @@ async fn protects_cluster_with_quorum() {
 #[tokio::test]
 async fn plans_every_step() {
     let reported = of_healthy(json!({}), restore(json!({"discard_current_data": true}))).await;
-    assert_eq!(reported.steps[0], "prove the newest verified snapshot in /srv/etcd");
+    assert_eq!(reported.steps[0], "verify the newest verified snapshot in /srv/etcd");
     let steps: Vec<_> = reported.steps.iter().map(String::as_str).collect();
     assert!(steps.contains(&"stop etcd on a, b, c"), "{steps:?}");
-    assert_eq!(steps.last(), Some(&"note on a, b, c that generation 1 is restored"));
+    assert_eq!(steps.last(), Some(&"start etcd on a, b, c with the restored data"));
     let hosts = ["a", "b", "c"].map(|it| it.parse().unwrap()).to_vec();
     assert!(reported.approved.allows(&Step::Switch { hosts }));
     let named = restore(json!({"snapshot": "prod.n.1", "discard_current_data": true}));
     let reported = of_healthy(json!({}), named).await;
-    assert_eq!(reported.steps[0], "prove the snapshot prod.n.1 in /srv/etcd");
+    assert_eq!(reported.steps[0], "verify the snapshot prod.n.1 in /srv/etcd");
     let file = restore(json!({"directory": null, "file": "x.db"}));
     let reported = super::reported(None, &file, PrivateState::default()).await;
-    assert_eq!(reported.steps[0], "prove the snapshot in the file x.db");
+    assert_eq!(reported.steps[0], "verify the snapshot in the file x.db");
     assert!(
-        reported.steps.contains(&"take ownership of a, b, c".to_owned()),
+        reported.steps.contains(&"issue certificates for a, b, c".to_owned()),
         "{:?}",
         reported.steps
     );
 }
 
-/// All machines are others.
+/// All members move to new machines.
 #[tokio::test]
 async fn restores_to_new_machines() {
     let edit = json!({"members": members("d e f")});
     let found = plan_of(Some(&json!({})), &edit).await;
-    expect(&found, &edit, "members", "no member of the present cluster is in `members`");
+    expect(&found, &edit, "members", "`members` contains none of the cluster's current members");
     let edit = edited(restore(json!({})), &edit);
     let reported = super::reported(Some(&json!({})), &edit, PrivateState::default()).await;
     assert!(!reported.diags.has_errors(), "{:?}", reported.diags);
@@ -104,7 +104,7 @@ async fn restores_to_new_machines() {
     assert!(reported.approved.allows(&retired));
 }
 
-/// The same machines may be there, which only an apply sees.
+/// The new addresses may belong to the same machines, which only an apply can determine.
 #[tokio::test]
 async fn moves_data_to_new_addresses() {
     let mut all = members("a b c");

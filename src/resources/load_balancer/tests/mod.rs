@@ -1,22 +1,22 @@
-//! Plans as an engine makes them, from a configuration and a state, in tables. No host is asked.
+//! Table tests of plans, made from a configuration and a state as Terraform would, without contacting any host.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
 mod refusals;
 
 use std::collections::BTreeSet;
 
-use planner::balancer::{Node, Observed, Refusal};
+use planner::load_balancer::{Node, Observed, Refusal};
 use serde_json::{Value as Json, json};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Datum;
 
 use super::model::{LoadBalancerModel, complete};
 use super::*;
-use crate::actions::balancer::network_needs;
-use crate::resources::host_resource::OnHosts;
-use crate::resources::planned::{self, edited, expect, planned};
+use crate::actions::load_balancer::network_needs;
+use crate::shared::host_resource::OnHosts;
+use crate::tests::plans::{self, edited, expect, planned};
 
-/// Nodes by name, each on a machine of its own.
+/// Builds the named nodes, each on its own host.
 fn nodes_of(names: &str) -> Json {
     let node = |(at, name): (usize, &str)| {
         (name.to_owned(), json!({"host": {"address": format!("192.0.2.{}", 11 + at)}}))
@@ -24,7 +24,7 @@ fn nodes_of(names: &str) -> Json {
     Json::Object(names.split_whitespace().enumerate().map(node).collect())
 }
 
-/// A load balancer of two with a virtual IP, with these attributes instead.
+/// Returns the configuration of a two-node load balancer with a virtual IP, overridden by the attributes in `edit`.
 fn balancer(edit: &Json) -> Json {
     let balancer = json!({
         "name": "api", "port": 6443, "nodes": nodes_of("lb1 lb2"),
@@ -35,27 +35,27 @@ fn balancer(edit: &Json) -> Json {
     edited(balancer, edit)
 }
 
-/// The state once such a configuration was applied.
-pub(in crate::resources) fn applied(edit: &Json) -> (LoadBalancerModel, Datum) {
-    planned::applied(&balancer(edit), |model: &mut LoadBalancerModel| {
+/// Returns the state after applying `balancer(edit)`.
+pub(crate) fn applied(edit: &Json) -> (LoadBalancerModel, Datum) {
+    plans::applied(&balancer(edit), |model: &mut LoadBalancerModel| {
         model.id = "1".into();
         complete(model);
     })
 }
 
-/// As an engine validates and plans it.
-pub(in crate::resources) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
+/// Validates and plans `balancer(edit)` as Terraform would, and returns the diagnostics.
+pub(crate) async fn plan_of(prior: Option<&Json>, edit: &Json) -> Diagnostics {
     let prior = prior.map(applied);
     planned(&OnHosts(LoadBalancer), &balancer(edit), prior, PrivateState::default()).await.0
 }
 
-/// A refusal as a plan shows it.
-pub(in crate::resources) fn refused(refusal: &Refusal) -> Diagnostic {
+/// Converts a refusal into the error that a plan shows.
+pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
     spec::explain(refusal)
 }
 
-/// What an apply reports nodes that serve less than they should.
-pub(in crate::resources) fn notices() -> Vec<Diagnostic> {
+/// Returns one sample of each warning that an apply gives about degraded nodes.
+pub(crate) fn notices() -> Vec<Diagnostic> {
     let (one, other) = ("lb-1".to_owned(), "lb-2".to_owned());
     let unreachable = Observed {
         nodes: BTreeMap::from([(one.parse().unwrap(), Node::Unreachable { is_current: true })]),
@@ -63,12 +63,15 @@ pub(in crate::resources) fn notices() -> Vec<Diagnostic> {
         is_known: true,
         tried: BTreeSet::new(),
         failed: BTreeMap::new(),
-        is_early: false,
+        in_grace_period: false,
         before: None,
         after: None,
         faults: BTreeMap::new(),
     };
-    let mut found = vec![lifecycle::no_backend(&one), lifecycle::shared_by(&[&one, &other])];
+    let mut found = vec![
+        lifecycle::no_healthy_backend_warning(&one),
+        lifecycle::multiple_holders_warning(&[&one, &other]),
+    ];
     found.extend(lifecycle::unreachable(&unreachable));
     found
 }

@@ -1,31 +1,31 @@
-//! Every refusal of a plan: the attribute at fault, and the way out. No host is asked.
+//! Tests of every plan-time refusal: the attribute that it points at, and its advice. No host is contacted.
 //!
-//! | what is written | test |
+//! | configuration | test |
 //! |---|---|
-//! | one attribute alone | `names_attribute_of_each_refusal` |
-//! | what means something in a file of a binary | `refuses_special_characters` |
+//! | a single attribute | `names_attribute_of_each_refusal` |
+//! | characters with a special meaning in configuration files | `refuses_special_characters` |
 //! | nodes and their addresses | `requires_distinct_nodes` |
-//! | `virtual_ip` with the rest | `validates_virtual_ip` |
+//! | `virtual_ip` in combination with other attributes | `validates_virtual_ip` |
 //! | `backends` | `refuses_itself_as_backend` |
-//! | what is fixed at create | `refuses_change_of_fixed_attributes` |
-//! | values that are not known yet | `checks_known_values_early` |
+//! | attributes that cannot change after creation | `refuses_change_of_fixed_attributes` |
+//! | unknown values | `checks_known_values_early` |
 //!
-//! What only hosts can determine is refused by the planner, which is tabled in `domain/balancer/tables`, and found in
-//! `actions/balancer`:
+//! Problems that only the hosts can reveal are detected in `actions::load_balancer` and refused by the planner, whose table tests are in
+//! `planner::load_balancer::tables`:
 //!
-//! | on the hosts | refused as | seen on real hosts |
+//! | problem on the hosts | refusal | test on real hosts |
 //! |---|---|---|
-//! | files of others | `ForeignFile` | `lab balancer::crud` |
-//! | a load balancer of another id, a later format | `Foreign`, `Newer` | `tests/balancer`, here only planned |
-//! | a port that is taken | `engine/preflight`, `PreflightError::Port` | `lab balancer::refusals` |
-//! | fewer open files than `max_connections` needs | `TooFewFiles` | here only planned |
-//! | the virtual IP on another party, before and after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
-//! | the router id of another party | `RouterIdTaken` | `lab balancer::refusals` |
+//! | files that the provider did not write | `ForeignFile` | `lab balancer::crud` |
+//! | a load balancer with another ID, or a newer record format | `Foreign`, `Newer` | `tests/load_balancer`, or planner only |
+//! | a port that is in use | `engine/preflight`, `PreflightError::Port` | `lab balancer::refusals` |
+//! | an open-file limit too low for `max_connections` | `OpenFileLimitTooLow` | planner only |
+//! | another machine holds the virtual IP, before or after | `AddressTaken`, `AddressShared` | `lab balancer::refusals` |
+//! | another machine uses the router ID | `RouterIdTaken` | `lab balancer::refusals` |
 //! | no interface in the network of the virtual IP | `NoNetwork` | `lab balancer::refusals` |
 //! | no binaries, and `install = "never"` | `NoPrograms` | `lab balancer::refusals` |
-//! | one machine twice | `SameMachine` | here only planned |
-//! | what does not become ready | `DidNotComeUp` | `lab balancer::crud`, `tests/balancer` |
-//! | the only node that serves is to end | `WouldStopLast` | here only planned |
+//! | two nodes on the same machine | `SameMachine` | planner only |
+//! | a proxy that does not become ready | `DidNotComeUp` | `lab balancer::crud`, `tests/load_balancer` |
+//! | the only serving node would be stopped | `WouldStopLast` | planner only |
 
 use serde_json::{Value as Json, json};
 
@@ -40,7 +40,7 @@ async fn passes(prior: Option<Json>, edit: Json) {
     assert!(found.is_empty(), "{edit}: {found:?}");
 }
 
-/// The health check, with this instead.
+/// Returns a `health_check` attribute, overridden by the attributes in `edit`.
 fn health(edit: Json) -> Json {
     let mut check = json!({"protocol": "tcp"});
     for (key, value) in edit.as_object().unwrap() {
@@ -49,7 +49,7 @@ fn health(edit: Json) -> Json {
     json!({"health_check": check})
 }
 
-/// The virtual IP, with this instead.
+/// Returns a `virtual_ip` attribute, overridden by the attributes in `edit`.
 fn virtual_ip(edit: Json) -> Json {
     let mut virtual_ip = json!({"address": "192.0.2.100/24", "router_id": 71});
     for (key, value) in edit.as_object().unwrap() {
@@ -61,15 +61,15 @@ fn virtual_ip(edit: Json) -> Json {
 #[tokio::test]
 async fn names_attribute_of_each_refusal() {
     passes(None, json!({})).await;
-    let name = "1 to 40 lower-case letters, digits and `-`, none at the ends";
+    let name = "1 to 40 lower-case letters, digits and `-`, with no `-` at either end";
     check(json!({"name": "Api"}), "name", name).await;
     check(json!({"name": "a".repeat(41)}), "name", name).await;
     check(json!({"engine": "traefik"}), "engine", "one of `haproxy`, `nginx`").await;
     let metrics = json!({"engine": "nginx", "metrics_port": 8404});
-    check(metrics, "metrics_port", "Nginx has no metrics").await;
-    check(json!({"port": 0}), "port", "port 0 is not allowed").await;
+    check(metrics, "metrics_port", "Nginx provides no metrics").await;
+    check(json!({"port": 0}), "port", "`port` must be between 1 and 65535").await;
     check(json!({"port": 65_536}), "port", "65535").await;
-    let ports = "port and metrics_port differ, and none is 0";
+    let ports = "`metrics_port` must not be 0 or equal to `port`";
     check(json!({"metrics_port": 6443}), "metrics_port", ports).await;
     check(json!({"metrics_port": 0}), "metrics_port", ports).await;
     for cidrs in [json!([]), json!(["192.0.2.5/24"])] {
@@ -78,14 +78,14 @@ async fn names_attribute_of_each_refusal() {
     }
     let access = json!({"metrics_access": {"token_sha256": "the token"}});
     check(access, "metrics_access.token_sha256", "`sha256(token)`").await;
-    check(json!({"bind_address": "0.0.0.0"}), "bind_address", "of no single host").await;
+    check(json!({"bind_address": "0.0.0.0"}), "bind_address", "must not be an unspecified").await;
     check(json!({"bind_address": "here"}), "bind_address", "is not an IP address").await;
     check(json!({"balance": "random"}), "balance", "one of `leastconn`").await;
     check(json!({"install": "always"}), "install", "one of `package`").await;
     check(json!({"max_connections": 0}), "max_connections", "from 1 to 1000000").await;
     check(json!({"max_connections": 1_000_001}), "max_connections", "from 1 to").await;
 
-    let times = "whole milliseconds, from 1ms to 24 days";
+    let times = "a whole number of milliseconds between 1ms and 24 days";
     for name in ["connect", "idle", "tunnel", "drain"] {
         let path = format!("proxy_timeouts.{name}");
         check(json!({"proxy_timeouts": {name: "1500us"}}), &path, times).await;
@@ -103,12 +103,12 @@ async fn names_attribute_of_each_refusal() {
     let ca = "health_check.ca_certificate";
     check(health(json!({"protocol": "https"})), ca, "has no `ca_certificate`").await;
     let broken = health(json!({"protocol": "https", "ca_certificate": "PEM"}));
-    check(broken, ca, "there is no certificate in it").await;
+    check(broken, ca, "no PEM certificate was found").await;
 
     let id = "from 1 to 255";
     check(virtual_ip(json!({"router_id": 0})), "virtual_ip.router_id", id).await;
     check(virtual_ip(json!({"router_id": 256})), "virtual_ip.router_id", id).await;
-    let interval = "every 10ms to 40s, in steps of 10ms";
+    let interval = "a multiple of 10ms between 10ms and 40s";
     for wrong in ["5ms", "305ms", "41s"] {
         let path = "virtual_ip.advertise_interval";
         check(virtual_ip(json!({"advertise_interval": wrong})), path, interval).await;
@@ -129,7 +129,7 @@ async fn refuses_special_characters() {
         let interface = virtual_ip(json!({"interface": hostile}));
         check(interface, "virtual_ip.interface", "1 to 15 letters").await;
         let address = virtual_ip(json!({"address": format!("192.0.2.100/24{hostile}")}));
-        check(address, "virtual_ip.address", "with the length of its prefix").await;
+        check(address, "virtual_ip.address", "with a prefix length").await;
         let mut nodes = nodes_of("lb1 lb2");
         nodes["lb1"]["interface"] = hostile.into();
         check(json!({"nodes": nodes}), "nodes[\"lb1\"].interface", "1 to 15 letters").await;
@@ -141,8 +141,13 @@ async fn refuses_special_characters() {
         let endpoint = json!({"backends": {"cp1": format!("192.0.2.21:6443{hostile}")}});
         check(endpoint, "backends[\"cp1\"]", "an IP address and a port").await;
     }
-    // What HAProxy would verify as an address is not a valid name.
-    check(health(json!({"server_name": "192.0.2.1"})), "health_check.server_name", "no IP").await;
+    // An IP address is not a valid server name, because HAProxy would verify it as an address.
+    check(
+        health(json!({"server_name": "192.0.2.1"})),
+        "health_check.server_name",
+        "not an IP address",
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -150,12 +155,13 @@ async fn requires_distinct_nodes() {
     let one = json!({"nodes": nodes_of("lb1"), "virtual_ip": null});
     passes(None, one).await;
     check(json!({"nodes": {}, "virtual_ip": null}), "nodes", "at least 1 node").await;
-    check(json!({"nodes": nodes_of("lb1")}), "nodes", "at least 2 nodes with a virtual IP").await;
+    check(json!({"nodes": nodes_of("lb1")}), "nodes", "at least 2 nodes when `virtual_ip` is set")
+        .await;
     let many: Vec<_> = (0..201).map(|it| format!("lb{it}")).collect();
     let other_address = json!({"cp1": "198.51.100.1:6443"});
     let nodes = nodes_of(&many.join(" "));
     let many = json!({"nodes": nodes, "backends": other_address, "virtual_ip": null});
-    check(many, "nodes", "more than there are priorities").await;
+    check(many, "nodes", "only 200 VRRP priorities are available").await;
 
     let with = |key: &str, value: Json| {
         let mut nodes = nodes_of("lb1 lb2");
@@ -163,11 +169,21 @@ async fn requires_distinct_nodes() {
         json!({ "nodes": nodes })
     };
     let at = |what: &str| format!("nodes[\"lb2\"].{what}");
-    check(with("address", "192.0.2.11".into()), &at("address"), "Give each its own").await;
-    check(with("address", "0.0.0.0".into()), &at("address"), "of no single host").await;
-    check(with("address", "127.0.0.1".into()), &at("address"), "only where every host is").await;
-    check(with("address", "node".into()), &at("address"), "must be an IP address").await;
-    check(with("host", json!({"address": "node"})), &at("address"), "is a name").await;
+    check(
+        with("address", "192.0.2.11".into()),
+        &at("address"),
+        "Use a different value for each host",
+    )
+    .await;
+    check(with("address", "0.0.0.0".into()), &at("address"), "does not identify one host").await;
+    check(
+        with("address", "127.0.0.1".into()),
+        &at("address"),
+        "only if every host has `transport = \"local\"`",
+    )
+    .await;
+    check(with("address", "node".into()), &at("address"), "is not an IP address").await;
+    check(with("host", json!({"address": "node"})), &at("address"), "is a DNS name").await;
     check(with("priority", 0.into()), &at("priority"), "from 1 to 254").await;
     check(with("priority", 255.into()), &at("priority"), "from 1 to 254").await;
     let mut same = with("priority", 7.into());
@@ -187,12 +203,12 @@ async fn validates_virtual_ip() {
     let address = async |text: &str, words: &str| {
         check(virtual_ip(json!({"address": text})), "virtual_ip.address", words).await;
     };
-    address("192.0.2.100", "with the length of its prefix").await;
-    address("192.0.2.0/24", "is the address of no single host in its network").await;
-    address("192.0.2.255/24", "is the address of no single host in its network").await;
-    address("127.0.0.9/8", "is the address of no single host in its network").await;
-    address("224.0.0.18/24", "is the address of no single host in its network").await;
-    address("192.0.2.11/24", "lb1 has this address for itself").await;
+    address("192.0.2.100", "with a prefix length").await;
+    address("192.0.2.0/24", "is not a usable host address").await;
+    address("192.0.2.255/24", "is not a usable host address").await;
+    address("127.0.0.9/8", "is not a usable host address").await;
+    address("224.0.0.18/24", "is not a usable host address").await;
+    address("192.0.2.11/24", "already the address of node lb1").await;
     let command = |it: Json| virtual_ip(json!({"on_change": {"command": it}}));
     passes(None, command(json!(["/bin/x", "{address}", "$(id); {host}"]))).await;
     passes(None, command(json!(["/bin/x", "?"]))).await;
@@ -203,13 +219,13 @@ async fn validates_virtual_ip() {
     passes(None, additional("2001:db8::100/64")).await;
     passes(None, additional("?")).await;
     let at = "additional_virtual_ips[\"x\"].address";
-    check(additional("192.0.2.100/24"), at, "or has another place here").await;
-    check(additional("192.0.2.101"), at, "with the length of its prefix").await;
+    check(additional("192.0.2.100/24"), at, "already used by a node or another virtual IP").await;
+    check(additional("192.0.2.101"), at, "with a prefix length").await;
     let alone = edited(additional("192.0.2.101/24"), &json!({"virtual_ip": null}));
     check(alone, "additional_virtual_ips", "needs `virtual_ip`").await;
     let mut nodes = nodes_of("lb1 lb2");
     nodes["lb2"]["address"] = "2001:db8::2".into();
-    let family = "of another family than the virtual IP";
+    let family = "must be all IPv4 or all IPv6";
     check(json!({"nodes": nodes}), "nodes[\"lb2\"].address", family).await;
     let local = |at: u8| {
         let host = json!({"address": format!("127.0.0.{at}"), "transport": "local", "root": format!("/r{at}")});
@@ -234,13 +250,13 @@ async fn refuses_itself_as_backend() {
     let with = |it: &str| json!({"a": "192.0.2.21:6443", "b": it});
     backends(with("192.0.2.21:6443"), at, "a and b have the same address").await;
     backends(with("192.0.2.100:6443"), at, "the load balancer on lb1 listens on").await;
-    backends(with("0.0.0.0:6443"), at, "no client can connect to").await;
-    backends(with("192.0.2.22:0"), at, "no client can connect to").await;
+    backends(with("0.0.0.0:6443"), at, "needs a unicast address and a port other than 0").await;
+    backends(with("192.0.2.22:0"), at, "needs a unicast address and a port other than 0").await;
     backends(with("api.example.test:6443"), at, "an IP address and a port").await;
     backends(with("192.0.2.22"), at, "an IP address and a port").await;
     let metrics = json!({"backends": with("192.0.2.12:9000"), "metrics_port": 9000});
     check(metrics, at, "the load balancer on lb2 listens on").await;
-    // An API server next to the load balancer, on the address of the node.
+    // An API server may run on a node, because the load balancer listens on the virtual IP.
     passes(None, json!({"backends": {"a": "192.0.2.11:6443"}})).await;
     let both = json!({"backends": {"a": "192.0.2.11:6443"}, "virtual_ip": null});
     check(both, "backends[\"a\"]", "the load balancer on lb1 listens on").await;
@@ -250,7 +266,8 @@ async fn refuses_itself_as_backend() {
 async fn refuses_change_of_fixed_attributes() {
     let prior = json!({});
     let edit = json!({"name": "other"});
-    let alternative = "Set it back, or create a second resource next to this one and move over.";
+    let alternative =
+        "Revert the change, or create a second resource next to this one and migrate to it.";
     expect(&plan_of(Some(&prior), &edit).await, &edit, "name", alternative);
     let all = json!({
         "port": 7443, "nodes": nodes_of("lb1 lb2 lb3"), "backends": {"x": "192.0.2.30:6443"},
@@ -276,7 +293,7 @@ async fn checks_known_values_early() {
     }
     let https = || json!({"protocol": "https", "ca_certificate": "?"});
     passes(None, health(https())).await;
-    // The port of an API server next to a node is not known to be that of the load balancer.
+    // While these values are unknown, an API server on a node cannot be said to collide with the load balancer.
     let next_to = |edit: Json| edited(json!({"backends": {"a": "192.0.2.11:6443"}}), &edit);
     for unknown in ["port", "bind_address", "virtual_ip"] {
         passes(None, next_to(json!({unknown: "?"}))).await;

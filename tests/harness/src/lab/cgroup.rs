@@ -1,4 +1,4 @@
-//! The processes of a host are those in a cgroup of its own: none can hide from there, and a name is never mistaken.
+//! The cgroup of a lab host. It identifies all processes of the host, without relying on their names.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,12 @@ use crate::lab::program::within;
 
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Whether this machine has only cgroup v2. Else systemd uses a hierarchy of its own, next to those of the controllers.
+/// Returns true if this machine has only cgroup v2. Otherwise systemd has its own hierarchy, next to those of the controllers.
 pub fn unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
-/// The directories of the cgroup of that name, the one by which processes are found first.
+/// Returns the directories of a cgroup in all hierarchies. The first one is used to list processes.
 fn directories(name: &str) -> Vec<PathBuf> {
     if unified() {
         return vec![Path::new(ROOT).join(name)];
@@ -31,7 +31,7 @@ fn directories(name: &str) -> Vec<PathBuf> {
     .collect()
 }
 
-/// Makes the cgroup; a process enters it by writing its number to each of these files.
+/// Creates the cgroup. A process enters it by writing its id to each of the returned files.
 pub fn create(name: &str) -> Vec<PathBuf> {
     let all = directories(name);
     for directory in &all {
@@ -47,7 +47,7 @@ pub fn create(name: &str) -> Vec<PathBuf> {
     all.iter().map(|it| it.join("cgroup.procs")).collect()
 }
 
-/// The names of cgroups that begin so.
+/// Returns the names of the cgroups that begin with `prefix`.
 pub fn names(prefix: &str) -> Vec<String> {
     let Some(parent) = directories(prefix).first().and_then(|it| it.parent().map(PathBuf::from))
     else {
@@ -58,7 +58,7 @@ pub fn names(prefix: &str) -> Vec<String> {
     names.filter(|it| it.starts_with(prefix)).collect()
 }
 
-/// The processes in the cgroup and below it.
+/// Returns the processes in the cgroup and its descendants.
 pub fn processes(name: &str) -> Vec<Pid> {
     let mut found = Vec::new();
     if let Some(directory) = directories(name).first() {
@@ -80,7 +80,7 @@ fn children(directory: &Path) -> Vec<PathBuf> {
     entries.map(|it| it.path()).filter(|it| it.is_dir()).collect()
 }
 
-/// Kills until nothing is left; processes that are being born meanwhile are caught by the next observation.
+/// Kills the processes of the cgroup, and repeats until none is left, which also catches newly forked ones.
 pub fn kill(name: &str) -> Result<(), String> {
     let gone = within(Duration::from_secs(20), || {
         let left = processes(name);
@@ -92,13 +92,13 @@ pub fn kill(name: &str) -> Result<(), String> {
     if gone { Ok(()) } else { Err(format!("{name}: processes survive being killed")) }
 }
 
-/// Stops or continues each process until none is left that is not so.
+/// Stops or resumes all processes of the cgroup. Returns false if some have not changed their state before the timeout.
 pub fn stop(name: &str, stopped: bool) -> bool {
     let signal = if stopped { Signal::STOP } else { Signal::CONT };
     within(Duration::from_secs(20), || {
         let wrong: Vec<_> = processes(name)
             .into_iter()
-            .filter(|it| is_stopped(*it).is_some_and(|it| it != stopped))
+            .filter(|pid| is_stopped(*pid).is_some_and(|it| it != stopped))
             .collect();
         for pid in &wrong {
             let _ = kill_process(*pid, signal);
@@ -107,15 +107,15 @@ pub fn stop(name: &str, stopped: bool) -> bool {
     })
 }
 
-/// `None` for a process that has ended.
+/// Returns true if the process is stopped, or `None` if it has exited.
 fn is_stopped(pid: Pid) -> Option<bool> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name before it may hold anything, even a parenthesis.
+    // The process name before the state may contain anything, even a parenthesis.
     let (_, rest) = stat.rsplit_once(") ")?;
     (!rest.starts_with(['Z', 'X'])).then(|| rest.starts_with('T'))
 }
 
-/// Removes the cgroup with all below it. It must be without processes.
+/// Removes the cgroup and its descendants, which must have no processes.
 pub fn remove(name: &str) -> Result<(), String> {
     for directory in directories(name) {
         // The kernel may need a moment after the last process.

@@ -1,8 +1,8 @@
-//! What a lab has on this machine outside its own process, and how all of it goes again.
+//! The resources that a lab holds on this machine, and their cleanup.
 //!
-//! Everything carries the name of the lab: a bridge, an nftables table, cgroups with the processes, and a directory with
-//! the mounts. So nothing needs to be written down before it is made, and nothing is missed after a kill. A lab holds
-//! a lock on its directory as long as its process lives; the process that gets that lock may clean.
+//! Each resource carries the name of the lab: a bridge, an nftables table, cgroups with the processes, and a directory with the mounts.
+//! So they can all be found after a kill, without a record of them. A lab locks its directory for as long as its process lives; a
+//! process that acquires that lock may clean up the lab.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,10 +11,10 @@ use std::time::Duration;
 use crate::lab::cgroup;
 use crate::lab::program::{run, within};
 
-/// More labs at once than any machine can take.
-const MOST_LABS: u8 = 100;
+/// Maximum number of concurrent labs, more than any machine can run.
+const MAX_LABS: u8 = 100;
 
-/// Of one lab: a name, a directory and a /24.
+/// The name, the directory and the /24 network of one lab.
 pub struct Claim {
     number: u8,
     directory: PathBuf,
@@ -22,12 +22,12 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Cleans what dead predecessors left under `home`, then takes the first free name.
+    /// Cleans up dead labs under `home`, then claims the first free name.
     pub fn new(home: &Path) -> Result<Self, String> {
         fs::create_dir_all(home).map_err(|err| format!("{}: {err}", home.display()))?;
         let _all = lock_all(home)?;
         clean_the_dead(home)?;
-        for number in 0..MOST_LABS {
+        for number in 0..MAX_LABS {
             let directory = home.join(name_of(number));
             // Another user of this machine may have the name or the network without a directory here.
             if directory.exists() || !is_free(number)? {
@@ -38,28 +38,28 @@ impl Claim {
             lock.try_lock().map_err(|err| format!("cannot lock a new directory: {err}"))?;
             return Ok(Self { number, directory, _lock: lock });
         }
-        Err(format!("{MOST_LABS} labs are there already"))
+        Err(format!("{MAX_LABS} labs are there already"))
     }
 
-    /// The name of the bridge, and the beginning of every other name.
+    /// Returns the name of the lab. It is the name of the bridge, and the prefix of all other names.
     pub fn name(&self) -> String {
         name_of(self.number)
     }
 
-    /// Where the lab has its files.
+    /// Returns the directory with the lab's files.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// The address with this last number.
+    /// Returns the address with this last octet in the lab's network.
     pub fn address(&self, last: usize) -> String {
         format!("10.77.{}.{last}", self.number)
     }
 
-    /// Ends and removes everything.
+    /// Kills the lab's processes and removes all its resources.
     pub fn clean(&self) -> Result<(), String> {
         clean(&self.directory, &self.name())?;
-        // Its lock goes with the directory: a lab that starts meanwhile would take this one for dead.
+        // The lock file is removed with the directory, so a lab that starts meanwhile would consider this one dead.
         let _all = lock_all(self.directory.parent().unwrap())?;
         remove(&self.directory)
     }
@@ -84,7 +84,7 @@ fn lock_file(path: &Path) -> Result<File, String> {
     file.map_err(|err| format!("{}: {err}", path.display()))
 }
 
-/// Waits until no other process makes or removes the directory of a lab.
+/// Acquires the lock that guards the creation and removal of lab directories.
 fn lock_all(home: &Path) -> Result<File, String> {
     let all = lock_file(&home.join("lock"))?;
     all.lock().map_err(|err| format!("cannot lock {}: {err}", home.display()))?;
@@ -104,7 +104,7 @@ fn clean_the_dead(home: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// All but the directory, in the order of dependence: processes use mounts and links. Each part may be gone already.
+/// Removes everything except the directory. Processes go first, because they use mounts and links. Each part may be gone already.
 fn clean(directory: &Path, name: &str) -> Result<(), String> {
     let hosts = cgroup::names(&format!("{name}-"));
     for host in &hosts {
@@ -121,13 +121,13 @@ fn clean(directory: &Path, name: &str) -> Result<(), String> {
         }
     }
     for host in &hosts {
-        // Where systemd-nspawn lets mounts through. It stays when that is killed.
+        // systemd-nspawn propagates mounts through this directory, and leaves it behind when it is killed.
         let _ = fs::remove_dir(Path::new("/run/systemd/nspawn/propagate").join(host));
         cgroup::remove(host)?;
     }
-    // A connection that waits for its last answer holds a network namespace, and so the link into it, for minutes.
+    // A closing TCP connection can keep a network namespace, and so the link into it, alive for minutes.
     for link in links_with(&format!("vb-{name}-")) {
-        // It may go on its own meanwhile.
+        // The link may disappear on its own meanwhile.
         run("ip", &["link", "delete", &link]).or_else(|err| {
             if links_with(&link).is_empty() { Ok(String::new()) } else { Err(err) }
         })?;
@@ -146,14 +146,14 @@ fn remove(directory: &Path) -> Result<(), String> {
     fs::remove_dir_all(directory).map_err(|err| format!("{}: {err}", directory.display()))
 }
 
-/// The network interfaces of this machine whose names begin so.
+/// Returns the network interfaces of this machine whose names begin with `prefix`.
 pub fn links_with(prefix: &str) -> Vec<String> {
     let entries = fs::read_dir("/sys/class/net").into_iter().flatten().flatten();
     let names = entries.filter_map(|it| it.file_name().into_string().ok());
     names.filter(|it| it.starts_with(prefix)).collect()
 }
 
-/// Mount points below a directory, the deepest first.
+/// Returns the mount points below a directory, the deepest first.
 pub fn mounts_below(directory: &Path) -> Vec<String> {
     let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let points = text.lines().filter_map(|it| it.split(' ').nth(4));

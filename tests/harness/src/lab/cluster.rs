@@ -1,4 +1,4 @@
-//! A cluster on the hosts of a lab: its configuration, and how it is checked from outside.
+//! An etcd cluster on the hosts of a lab: its configuration, and checks from outside.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,25 +14,25 @@ use crate::lab::Lab;
 use crate::paths;
 use crate::workspace::Workspace;
 
-/// The versions that the lab has, each the last of its minor.
+/// The etcd versions that the lab has, each the latest of its minor.
 pub const VERSIONS: [&str; 3] = ["3.5.35", "3.6.16", "3.7.3"];
-/// The one that most tests run.
+/// The version that most tests run.
 pub const VERSION: &str = VERSIONS[1];
-/// First members, on the first hosts.
+/// The usual three members, on the first three hosts.
 pub const ABC: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
-/// Of a destroy without further words.
+/// The argument that allows a destroy.
 pub const UNPROTECTED: &str = "deletion_protection = false";
 
 /// An `ha_etcd_cluster` and its hosts.
 pub struct Cluster {
-    /// Where the engine runs.
+    /// The engine's working directory.
     pub at: Workspace,
     /// The hosts.
     pub lab: Lab,
     programs: PathBuf,
 }
 
-/// A member as it is written: its key, its host, and further arguments of both.
+/// The configuration of a member: its key, its host, and further arguments of both.
 #[derive(Clone, Copy)]
 pub struct Written<'a> {
     /// Its key in `members`.
@@ -46,14 +46,14 @@ pub struct Written<'a> {
 }
 
 impl Cluster {
-    /// Nothing is configured yet. None: a lab is impossible here, which was recorded.
+    /// Starts a lab, without a configuration. If this machine cannot run one, records why and returns `None`.
     pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
         let lab = Lab::with_plain_hosts(hosts)?;
         let key = format!("private_key_file = \"{}\"", lab.key().display());
         Some(Self::on(lab, engine, "root", &key))
     }
 
-    /// `key` is how the block specifies which key logs in.
+    /// Creates the workspace for a lab. `key` is the argument of the provider's `ssh` object that selects the SSH key.
     pub fn on(lab: Lab, engine: Engine, user: &str, key: &str) -> Self {
         let artifacts = lab.directory().join("artifacts");
         let programs = programs();
@@ -68,7 +68,7 @@ impl Cluster {
         let mut at = Workspace::serving(engine, "ha", &block);
         let agents = std::env::var_os("HA_AGENT_DIRECTORY").expect("`make lab` builds the agents");
         at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents.into()));
-        // For who looks why a test fails, or what takes so long.
+        // `LAB_LOG` keeps the provider's log, to find out why a test fails or is slow.
         if let Some(directory) = std::env::var_os("LAB_LOG") {
             let test = std::thread::current().name().unwrap_or("test").replace(':', "_");
             at.environment.push(("TF_LOG_PROVIDER".to_owned(), "INFO".into()));
@@ -78,12 +78,12 @@ impl Cluster {
         Self { at, lab, programs }
     }
 
-    /// The directory from which binaries are uploaded.
+    /// Returns the directory from which binaries are uploaded.
     pub fn artifacts(&self) -> PathBuf {
         self.lab.directory().join("artifacts")
     }
 
-    /// A cluster of these members, by key and host; `more` are arguments.
+    /// Configures a cluster of these members, given by key and host. `more` has further arguments of the resource.
     pub fn spec(&self, version: &str, members: &[(&str, usize)], more: &str) {
         let members: Vec<_> = members.iter().map(|it| written(it.0, it.1)).collect();
         self.spec_of(version, &members, more);
@@ -105,13 +105,13 @@ impl Cluster {
         ));
     }
 
-    /// The host key of a machine, as an argument of `host`.
+    /// Returns the host key of a machine, as an argument of `host`.
     pub fn host_key(&self, host: usize) -> String {
         let file = self.lab.hosts[host].root().join("etc/ssh/ssh_host_ed25519_key.pub");
         format!("host_key = \"{}\"", fs::read_to_string(file).unwrap().trim())
     }
 
-    /// What etcdctl prints of a member, with the credentials of that member.
+    /// Runs `etcdctl` against a member with that member's credentials, and returns its output. It must succeed.
     #[track_caller]
     pub fn etcdctl(&self, host: usize, arguments: &[&str]) -> String {
         let printed = self.try_etcdctl(host, arguments);
@@ -123,7 +123,7 @@ impl Cluster {
         self.etcdctl_of("prod", host, arguments)
     }
 
-    /// The same with a member of the cluster of this name.
+    /// Like [`Self::try_etcdctl`], for the cluster named `cluster`.
     pub fn etcdctl_of(
         &self,
         cluster: &str,
@@ -146,7 +146,7 @@ impl Cluster {
         Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
-    /// The members by their names, as the member on this host lists them: whether each is a learner.
+    /// Returns the member list that the member on this host reports: each name, with true for a learner.
     pub fn members(&self, host: usize) -> BTreeMap<String, bool> {
         let printed = self.etcdctl(host, &["member", "list", "-w=json"]);
         let printed: Value = serde_json::from_str(&printed).unwrap();
@@ -158,19 +158,19 @@ impl Cluster {
         all.map(member).collect()
     }
 
-    /// The number of the process of a member; "0": there is none.
+    /// Returns the process id of a member, or "0" if it does not run.
     pub fn pid(&self, host: usize) -> String {
         self.lab.ssh(host, "systemctl show -p MainPID --value etcd-prod").trim().to_owned()
     }
 
-    /// What the members on these hosts wrote since then.
+    /// Returns the log of the members on these hosts from `since` on.
     pub fn journal(&self, hosts: &[usize], since: SystemTime) -> String {
         let since = since.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
         let command = format!("journalctl -q -u etcd-prod -o cat --since @{since:.3} || true");
         hosts.iter().map(|it| self.lab.ssh(*it, &command)).collect()
     }
 
-    /// No lead was won since then but by being handed over.
+    /// Asserts that leadership has changed only by transfer from `since` on.
     #[track_caller]
     pub fn assert_no_election(&self, hosts: &[usize], since: SystemTime) {
         let journal = self.journal(hosts, since);
@@ -182,19 +182,19 @@ impl Cluster {
     }
 }
 
-/// A member without further arguments.
+/// Returns a member without further arguments.
 pub fn written(key: &str, host: usize) -> Written<'_> {
     Written { key, host, of_host: "", of_member: "" }
 }
 
-/// Where the binaries of each version are. `scripts/stage lab` has made them.
+/// Returns the directory with the binaries of each version. `scripts/stage lab` has built them.
 fn programs() -> BTreeMap<&'static str, PathBuf> {
     let script = &paths::script("lab-binaries");
     let found = crate::lab::program::run(script, &[&["etcd"], &VERSIONS[..]].concat()).unwrap();
     VERSIONS.into_iter().zip(found.lines().map(PathBuf::from)).collect()
 }
 
-/// All versions in one directory, with one file of checksums.
+/// Links the files of all versions into one directory, with a combined checksum file.
 fn offer(directory: &std::path::Path, programs: &BTreeMap<&str, PathBuf>) {
     fs::create_dir(directory).unwrap();
     let mut sums = Vec::new();

@@ -1,4 +1,4 @@
-//! A control plane on the hosts of a lab: its configuration, and how it is checked from outside.
+//! A control plane on the hosts of a lab: its configuration, and checks from outside.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,34 +15,34 @@ use crate::processes::until_within;
 /// The version of Kubernetes that most tests run.
 pub const VERSION: &str = "1.34.4";
 
-/// Three hosts become ready at once on two cores.
+/// Timeout for readiness. Three hosts start at once on two cores.
 pub const LIMIT: Duration = Duration::from_mins(2);
 
 /// An `ha_control_plane` with its etcd and its hosts.
 pub struct ControlPlaneEnv {
-    /// Its etcd, with the workspace and the lab.
+    /// The etcd cluster, with the workspace and the lab.
     pub on: Cluster,
 }
 
 impl ControlPlaneEnv {
-    /// Nothing is configured yet. None: a lab is impossible here, which was recorded.
+    /// Starts a lab, without a configuration. If this machine cannot run one, records why and returns `None`.
     pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
         Some(Self::on(Cluster::new(engine, hosts)?))
     }
 
-    /// With the binaries of Kubernetes next to those of etcd.
+    /// Adds the binaries of Kubernetes to the artifacts of an etcd cluster.
     pub fn on(on: Cluster) -> Self {
         let control_plane = Self { on };
         control_plane.offer(VERSION);
         control_plane
     }
 
-    /// Binaries of this version of Kubernetes from now on: their names do not have it.
+    /// Replaces the Kubernetes binaries in the artifacts by this version. Their file names have no version, so only one fits.
     pub fn offer(&self, version: &str) {
         self.offer_of("kubernetes", version);
     }
 
-    /// The same for what `scripts/lab-binaries` has by this name.
+    /// Like [`Self::offer`], for any name that `scripts/lab-binaries` knows.
     pub fn offer_of(&self, name: &str, version: &str) {
         let script = &paths::script("lab-binaries");
         let home = crate::lab::program::run(script, &[name, version]).unwrap();
@@ -54,7 +54,7 @@ impl ControlPlaneEnv {
         }
     }
 
-    /// One member of etcd on the first host, and nodes by key and host; `more` are arguments of the control plane.
+    /// Configures one etcd member on the first host, and nodes by key and host. `more` has further arguments of the control plane.
     pub fn spec(&self, nodes: &[(&str, usize)], more: &str) {
         let address = |host| self.on.lab.address(host);
         let element = |it: &(&str, usize)| {
@@ -71,18 +71,18 @@ impl ControlPlaneEnv {
         ));
     }
 
-    /// A property of the unit of a component, as systemd shows it.
+    /// Returns a property of a component's unit, as `systemctl show` prints it.
     pub fn shown(&self, host: usize, component: &str, property: &str) -> String {
         let command = format!("systemctl show -p {property} --value {component}-prod");
         self.on.lab.ssh(host, &command).trim().to_owned()
     }
 
-    /// The process ids of [`COMPONENTS`] on a host.
+    /// Returns the process ids of the [`COMPONENTS`] on a host.
     pub fn pids(&self, host: usize) -> [String; 3] {
         COMPONENTS.map(|it| self.shown(host, it, "MainPID"))
     }
 
-    /// The status of what an API server answers to no matter who it is.
+    /// Returns the HTTP status of an anonymous request to an API server.
     pub fn status(&self, host: usize, path: &str) -> String {
         let output = Command::new("curl")
             .args(["-s", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])

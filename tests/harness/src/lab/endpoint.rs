@@ -17,39 +17,39 @@ use crate::lab::cluster::{Cluster, VERSION as ETCD};
 use crate::lab::control_plane::{ControlPlaneEnv, VERSION};
 use crate::processes::{until, until_within};
 
-/// API servers, each with a member of etcd.
+/// The keys and hosts of the API servers. Each host also has an etcd member.
 pub const SERVERS: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 const BALANCERS: [(&str, usize); 2] = [("lb1", 3), ("lb2", 4)];
 /// The hosts of the two load balancers.
 pub const BOTH: [usize; 2] = [3, 4];
 
-/// An API server that starts, next to two that work, on two processors.
-const UP: Duration = Duration::from_mins(2);
+/// Timeout for an API server to start next to two running ones, on two cores.
+const UP_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A control plane with its load balancer.
 pub struct EndpointEnv {
-    /// What is behind the load balancer.
+    /// The control plane behind the load balancer.
     pub control_plane: ControlPlaneEnv,
 }
 
 impl EndpointEnv {
-    /// None: a lab is impossible here, which was recorded.
+    /// Starts a lab of five hosts. If this machine cannot run one, records why and returns `None`.
     pub fn new(engine: Engine) -> Option<Self> {
         Some(Self::on(Lab::with_hosts(5)?, engine))
     }
 
-    /// In a lab of five hosts.
+    /// Creates the environment in a lab of at least five hosts.
     pub fn on(lab: Lab, engine: Engine) -> Self {
         let key = format!("private_key_file = \"{}\"", lab.key().display());
         Self { control_plane: ControlPlaneEnv::on(Cluster::on(lab, engine, "root", &key)) }
     }
 
-    /// The hosts.
+    /// Returns the lab.
     pub fn lab(&self) -> &Lab {
         &self.control_plane.on.lab
     }
 
-    /// `more` are arguments of the control plane.
+    /// Configures etcd, the control plane, the load balancer and a kubeconfig. `more` has further arguments of the control plane.
     pub fn spec(&self, more: &str) {
         let element = |it: &(&str, usize)| {
             let address = self.lab().address(it.1);
@@ -75,12 +75,12 @@ impl EndpointEnv {
         ));
     }
 
-    /// Where clients connect.
+    /// Returns the address to which clients connect.
     pub fn to(&self) -> SocketAddr {
         format!("{}:6443", self.lab().virtual_ip()).parse().unwrap()
     }
 
-    /// The client that has the kubeconfig.
+    /// Returns client settings with the credentials of the kubeconfig.
     pub fn caller(&self) -> Caller {
         let text = fs::read_to_string(self.control_plane.on.at.path("kubeconfig")).unwrap();
         let data = |name: &str| {
@@ -93,12 +93,12 @@ impl EndpointEnv {
         Caller::user(&ca, &certificate, &key, "/api/v1/namespaces/default")
     }
 
-    /// Which of these hosts has the virtual IP, as soon as one of them alone has it.
+    /// Waits until exactly one of these hosts has the virtual IP, and returns that host.
     pub fn holder(&self, hosts: &[usize]) -> usize {
         self.holder_of(&self.lab().virtual_ip(), hosts)
     }
 
-    /// Which of these hosts has an address, as soon as one of them alone has it.
+    /// Waits until exactly one of these hosts has `address`, and returns that host.
     pub fn holder_of(&self, address: &str, hosts: &[usize]) -> usize {
         until("one holder", || match self.lab().holders(address, hosts)[..] {
             [one] => Some(one),
@@ -106,7 +106,7 @@ impl EndpointEnv {
         })
     }
 
-    /// How many API servers the load balancer on a host gives connections to.
+    /// Returns the number of API servers that the load balancer on a host considers up.
     pub fn up(&self, host: usize) -> usize {
         let output = Command::new("curl")
             .args(["-s", "-m", "5"])
@@ -122,23 +122,23 @@ impl EndpointEnv {
         text.lines().filter(is_up).count()
     }
 
-    /// Until all of them are given connections by both load balancers.
+    /// Waits until both load balancers consider all API servers up.
     #[track_caller]
     pub fn until_all_are_up(&self) {
         self.until_all_are_up_for(&BOTH);
     }
 
-    /// The same of these load balancers.
+    /// Waits until these load balancers consider all API servers up.
     #[track_caller]
     pub fn until_all_are_up_for(&self, balancers: &[usize]) {
         for (_, host) in SERVERS {
             self.control_plane.until_ready(host);
         }
-        let is_so = || balancers.iter().all(|it| self.up(*it) == SERVERS.len()).then_some(());
-        until_within(UP, "every API server is given connections", is_so);
+        let all_are_up = || balancers.iter().all(|it| self.up(*it) == SERVERS.len()).then_some(());
+        until_within(UP_TIMEOUT, "every API server is given connections", all_are_up);
     }
 
-    /// Sends a signal to the API server of a host, at once: a way by SSH takes a while of its own.
+    /// Sends a signal to the API server of a host directly, without the delay of an SSH login.
     pub fn signal(&self, host: usize, signal: Signal) {
         let processes = cgroup::processes(&self.lab().hosts[host].machine);
         let name = |it: &Pid| fs::read_to_string(format!("/proc/{it}/comm")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What can happen to a host, on demand. Each fault lasts until it is undone; what undoes it stands next to it.
+//! Faults that a test can inject into a lab host. Each fault lasts until the test undoes it.
 
 use std::time::Duration;
 
@@ -7,35 +7,35 @@ use crate::lab::cgroup;
 use crate::lab::network::{self, End};
 use crate::lab::program::within;
 
-/// A shutdown or a reboot that systemd is content with.
-const ORDERLY: Duration = Duration::from_mins(1);
+/// Timeout for an orderly shutdown or reboot.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Lab {
-    /// Power loss: processes end at once, connections stay open at the other end.
+    /// Simulates a power loss: processes end at once, and their connections stay open at the other end.
     pub fn cut_power(&self, host: usize) {
-        // The kernel closes the connections of a process that is killed; no packet of that may get out.
+        // The kernel closes the connections of a killed process. Remove the link first, so that no peer sees that.
         network::remove(&self.hosts[host].machine);
         self.hosts[host].kill();
     }
 
-    /// An orderly shutdown, by the host itself.
+    /// Shuts the host down in an orderly way.
     pub fn shut_down(&self, host: usize) {
-        // It may go before SSH has an answer.
+        // The host may go down before SSH gets an answer.
         self.ssh_as("root", host, "systemctl poweroff");
-        assert!(self.hosts[host].ends_within(ORDERLY), "h{host} does not shut down");
+        assert!(self.hosts[host].ends_within(SHUTDOWN_TIMEOUT), "h{host} does not shut down");
     }
 
-    /// Switches on a host that is off, and waits for SSH. Rules of the network hold on; a pulled cable is plugged in.
+    /// Starts a host that is off, and waits for SSH. Packet filter rules remain; a pulled cable is plugged in.
     pub fn start(&self, host: usize) {
         self.hosts[host].start(&self.layout);
         self.answers(host).unwrap();
     }
 
-    /// An orderly reboot, by the host itself; waits for SSH.
+    /// Reboots the host in an orderly way, and waits for SSH.
     pub fn reboot(&self, host: usize) {
         let before = self.boot_id(host);
         self.ssh_as("root", host, "systemctl reboot");
-        let again = within(ORDERLY, || {
+        let again = within(SHUTDOWN_TIMEOUT, || {
             let now = self.ssh_as("root", host, BOOT_ID);
             now.status.success() && String::from_utf8_lossy(&now.stdout) != before
         });
@@ -43,13 +43,13 @@ impl Lab {
         self.answers(host).unwrap();
     }
 
-    /// Another value after each boot.
+    /// Returns an id that changes with each boot.
     pub fn boot_id(&self, host: usize) -> String {
         self.ssh(host, BOOT_ID)
     }
 
-    /// Another machine with the same name and address: empty disk, new machine-id and host keys. Waits for SSH.
-    /// The host must be off.
+    /// Replaces the host by a machine with the same name and address, an empty disk, a new machine-id and new host keys. The host must
+    /// be off. Waits for SSH.
     pub fn rebuild(&self, host: usize) {
         self.hosts[host].wipe();
         self.hosts[host].build(&self.layout).unwrap();
@@ -57,7 +57,7 @@ impl Lab {
         self.start(host);
     }
 
-    /// Stops every process of the host where it is. The kernel still accepts connections for it.
+    /// Stops every process of the host with SIGSTOP. The kernel still accepts connections for them.
     pub fn freeze(&self, host: usize) {
         let all = self.payload(host);
         assert!(cgroup::stop(&all, true), "h{host} does not freeze");
@@ -69,7 +69,7 @@ impl Lab {
         assert!(cgroup::stop(&all, false), "h{host} does not thaw");
     }
 
-    /// The cgroup into which systemd-nspawn puts what runs on the host, next to itself.
+    /// Returns the cgroup with the host's processes, which excludes systemd-nspawn itself.
     fn payload(&self, host: usize) -> String {
         format!("{}/payload", self.hosts[host].machine)
     }
@@ -80,7 +80,7 @@ impl Lab {
         self.block(End::Anyone, End::Host(host));
     }
 
-    /// Cuts between two groups of hosts; all are still reached from here.
+    /// Cuts the network between two groups of hosts. The test can still reach all of them.
     pub fn partition(&self, one: &[usize], other: &[usize]) {
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.block(End::Host(a), End::Host(b));
@@ -88,17 +88,17 @@ impl Lab {
         }
     }
 
-    /// Drops everything on this way, in this direction only.
+    /// Drops all packets from `from` to `to`, in this direction only.
     pub fn block(&self, from: End, to: End) {
         self.lose(100, from, to);
     }
 
-    /// Drops that share of the packets on this way, in this direction only.
+    /// Drops `percent` of the packets from `from` to `to`, in this direction only.
     pub fn lose(&self, percent: u8, from: End, to: End) {
         network::drop_some(self.name(), percent, from, to);
     }
 
-    /// Drops what goes to a TCP port on this way, in this direction only, as a firewall does.
+    /// Drops the packets from `from` to a TCP port of `to`, as a firewall does.
     pub fn block_port(&self, port: u16, from: End, to: End) {
         network::drop_port(self.name(), port, from, to);
     }
@@ -108,7 +108,7 @@ impl Lab {
         network::heal(self.name());
     }
 
-    /// Pulls the network cable: the host sees it.
+    /// Pulls the network cable. The host sees that its link is down.
     pub fn unplug(&self, host: usize) {
         network::cable(&self.hosts[host].machine, false);
     }
@@ -118,7 +118,7 @@ impl Lab {
         network::cable(&self.hosts[host].machine, true);
     }
 
-    /// Puts an empty file system of that size at a directory of the host; it is gone after a boot.
+    /// Mounts an empty tmpfs of this size at a directory of the host. It lasts until the next boot.
     pub fn small_disk(&self, host: usize, directory: &str, mebibytes: u32) {
         let options = format!("size={mebibytes}m,mode=0755");
         self.ssh(
@@ -129,7 +129,7 @@ impl Lab {
 
     /// Fills the file system at the directory to the last byte.
     pub fn fill(&self, host: usize, directory: &str) {
-        // Only a file system made for it: the layers of a host lie on the disk of this machine.
+        // Fill only a dedicated mount: the rest of the host's file system is on the disk of this machine.
         let fill = format!("mountpoint -q {directory} && ! cat /dev/zero >{directory}/{FILLER}");
         self.ssh(host, &fill);
     }

@@ -1,4 +1,4 @@
-//! One host: its layers, its identity, and its life in systemd-nspawn.
+//! A lab host: its overlay file system, its identity, and its systemd-nspawn container.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -13,23 +13,23 @@ use crate::lab::network::port;
 use crate::lab::program::{run, within};
 use crate::processes::gogc;
 
-/// Enters the cgroups, then runs the host until it ends by anything but a reboot, for which systemd-nspawn exits with 133.
-/// The port of an earlier life may still be there: a connection that never got its last answer holds a network namespace.
-const LIFE: &str = "
+/// A script that enters the cgroups and runs the host. It starts the host again after a reboot, for which systemd-nspawn exits with 133.
+/// It first deletes the bridge port of the previous boot, whose network namespace a closing connection may keep alive.
+const RUN_SCRIPT: &str = "
 for procs in $LAB_CGROUPS; do echo $$ >\"$procs\" || exit; done
 while ip link delete \"$LAB_PORT\" 2>/dev/null; systemd-nspawn \"$@\"; [ $? -eq 133 ]; do :; done";
 
-/// The users of the image that may log in, with their numbers.
+/// The home directories and ids of the image's users that may log in.
 const USERS: [(&str, u32); 3] = [("root", 0), ("home/ops", 1001), ("home/opspw", 1002)];
 
 /// The suite of Debian that hosts run unless a test names another one.
 pub const SUITE: &str = "bookworm";
 
-/// What a host is given about the lab it is in.
+/// The settings that all hosts of a lab share.
 pub struct LabContext {
     /// The release of Debian.
     pub suite: &'static str,
-    /// The lower layers of the image, as overlay names them.
+    /// The lower layers of the image, as the value of overlay's `lowerdir`.
     pub layers: String,
     /// The public key that may log in.
     pub public_key: String,
@@ -43,30 +43,30 @@ pub struct LabContext {
 
 /// A machine of a lab.
 pub struct Host {
-    /// Its host name.
+    /// The host name.
     pub name: String,
-    /// Its IP address.
+    /// The IP address.
     pub address: String,
-    /// The name of its cgroup, which systemd-nspawn takes for the machine as well.
+    /// The name of the cgroup, which is also the machine name for systemd-nspawn.
     pub machine: String,
     directory: PathBuf,
     life: Mutex<Option<Child>>,
 }
 
 impl Host {
-    /// A host that is not started.
+    /// Creates a host without building or starting it.
     pub fn new(number: usize, lab: &str, address: String, directory: &Path) -> Self {
         let name = format!("h{number}");
         let machine = format!("{lab}-{name}");
         Self { address, machine, directory: directory.join(&name), name, life: Mutex::new(None) }
     }
 
-    /// Where its file system is seen from this machine.
+    /// Returns the path of the host's file system on this machine.
     pub fn root(&self) -> PathBuf {
         self.directory.join("root")
     }
 
-    /// Files and links on its disk that are not those of the image.
+    /// Returns the files and links on the host's disk that do not come from the image.
     pub fn own_files(&self) -> BTreeSet<String> {
         let upper = self.directory.join("upper").display().to_string();
         let found =
@@ -74,12 +74,12 @@ impl Host {
         found.unwrap().lines().map(str::to_owned).collect()
     }
 
-    /// What it wrote to its console.
+    /// Returns the file with the host's console output.
     pub fn console(&self) -> PathBuf {
         self.directory.join("console")
     }
 
-    /// A fresh disk with an identity of its own. Refused where this machine cannot stack file systems.
+    /// Creates a fresh disk with a new identity. Fails if this machine cannot mount an overlay.
     pub fn build(&self, layout: &LabContext) -> Result<(), String> {
         for layer in ["upper", "work", "root"] {
             let path = self.directory.join(layer);
@@ -95,9 +95,9 @@ impl Host {
         Ok(())
     }
 
-    /// Leaves the processors to what is tested.
+    /// Reduces the host's CPU usage, to leave more to the services under test.
     fn tune(&self) -> std::io::Result<()> {
-        // They make units for disks, consoles and the command line of a kernel, and run again with each reload of the units.
+        // Generators create units for disks, consoles and the kernel command line, and run again at each `daemon-reload`.
         let masks = self.root().join("etc/systemd/system-generators");
         fs::create_dir_all(&masks)?;
         for generator in fs::read_dir(self.root().join("lib/systemd/system-generators"))? {
@@ -144,28 +144,28 @@ impl Host {
         Ok(())
     }
 
-    /// The line by which SSH knows the host.
+    /// Returns the host's line for `known_hosts`.
     pub fn known_hosts_line(&self) -> String {
         let file = self.root().join("etc/ssh/ssh_host_ed25519_key.pub");
         format!("{} {}", self.address, fs::read_to_string(file).unwrap())
     }
 
-    /// Takes the disk away for good.
+    /// Deletes the disk. The host must be off.
     pub fn wipe(&self) {
         assert!(!self.is_running(), "{} must be off", self.name);
         run("umount", &[&self.root().display().to_string()]).unwrap();
         fs::remove_dir_all(&self.directory).unwrap();
     }
 
-    /// Switches it on; does not wait for anything.
+    /// Starts the host, without waiting for it to boot.
     pub fn start(&self, layout: &LabContext) {
         assert!(!self.is_running(), "{} is on already", self.name);
         let cgroups = cgroup::create(&self.machine);
         let cgroups: Vec<_> = cgroups.iter().map(|it| it.display().to_string()).collect();
         let console = File::options().create(true).append(true).open(self.console()).unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", LIFE, "sh", "--quiet", "--boot", "--register=no", "--keep-unit"]);
-        // Nothing of this machine is to be seen on a host.
+        command.args(["-c", RUN_SCRIPT, "sh", "--quiet", "--boot", "--register=no", "--keep-unit"]);
+        // Keep the settings of this machine out of the host.
         command.args(["--resolv-conf=off", "--timezone=off", "--link-journal=no"]);
         command.args(["--network-veth", "--capability=CAP_NET_ADMIN"]);
         command.arg(format!("--network-bridge={}", layout.lab));
@@ -176,7 +176,7 @@ impl Host {
             self.allow_containers(&mut command);
         }
         command.env("LAB_CGROUPS", cgroups.join(" ")).env("LAB_PORT", port(&self.machine));
-        // Its lock files stay behind when it is killed; a name is claimed in another way here.
+        // systemd-nspawn leaves its lock files behind when it is killed. `Claim` already makes the names unique.
         command.env("SYSTEMD_NSPAWN_LOCK", "0");
         if !cgroup::unified() {
             // systemd 258 and newer boot with the second version of control groups only.
@@ -189,7 +189,7 @@ impl Host {
 
     fn allow_containers(&self, nspawn: &mut Command) {
         nspawn.args(["--capability=all", "--system-call-filter=@keyring bpf"]);
-        // An overlay cannot be on an overlay.
+        // An overlay cannot be the upper layer of another overlay, so containers get plain directories.
         for name in ["containerd", "kubelet"] {
             let disk = self.directory.join(name);
             fs::create_dir_all(&disk).unwrap();
@@ -208,7 +208,7 @@ impl Host {
         fs::write(etc.join("resolv.conf"), format!("nameserver {}\n", self.address)).unwrap();
     }
 
-    /// Whether it is on, be it frozen, booting or in the middle of a reboot.
+    /// Returns true if the host is on, even if it is frozen, booting or rebooting.
     pub fn is_running(&self) -> bool {
         let mut life = self.life.lock().unwrap();
         let running = life.as_mut().is_some_and(|it| it.try_wait().unwrap().is_none());
@@ -218,13 +218,13 @@ impl Host {
         running
     }
 
-    /// Every process ends at once. What was written to files stays, also what was not synced.
+    /// Kills all processes at once. Data that was written to files stays, even if it was not synced.
     pub fn kill(&self) {
         cgroup::kill(&self.machine).unwrap();
         assert!(self.ends_within(Duration::from_secs(10)), "{} is still on", self.name);
     }
 
-    /// Waits for its end; false if it still runs then.
+    /// Waits until the host is off. Returns false if it still runs after `bound`.
     pub fn ends_within(&self, bound: Duration) -> bool {
         within(bound, || !self.is_running())
     }

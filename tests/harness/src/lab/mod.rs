@@ -1,4 +1,4 @@
-//! A lab: hosts on a network of their own, and the ways to check them.
+//! A lab: containers that act as hosts on a private network, and helpers that inspect them.
 
 pub mod cgroup;
 pub mod claim;
@@ -25,56 +25,57 @@ use crate::paths;
 
 /// The password of `opspw`, which its sudo asks for.
 pub const PASSWORD: &str = "lab-password";
-/// Prints it in a shell. Tests in other labs search all command lines of this machine for the word itself.
+/// A shell command that prints the password without containing it. Tests in other labs search all command lines of this machine for it.
 pub const ECHO_PASSWORD: &str = "echo lab-pass''word";
 
-/// Five hosts need three to five seconds on two idle cores.
-const BOOT: Duration = Duration::from_secs(90);
+/// Timeout for booting. Five hosts need three to five seconds on two idle cores.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The last number of the address of the first host.
-const FIRST: usize = 10;
+/// The last octet of the first host's address.
+const FIRST_OCTET: usize = 10;
 
-/// Hosts `h0`, `h1`, … that answer SSH. All of it is gone when this is dropped.
+/// Hosts `h0`, `h1`, … that answer SSH. Dropping the lab removes them.
 pub struct Lab {
-    /// Its machines.
+    /// The machines.
     pub hosts: Vec<Host>,
-    /// What they have in common.
+    /// The settings that the machines share.
     pub layout: LabContext,
     claim: Claim,
 }
 
 impl Lab {
-    /// Hosts with HAProxy and keepalived installed, ready for SSH. `None`: impossible here, which was recorded.
+    /// Starts hosts with HAProxy and keepalived installed, and waits for SSH. If this machine cannot run a lab, records why and returns
+    /// `None`, as all constructors do.
     pub fn with_hosts(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["balancers", "base"]))
     }
 
-    /// Hosts without HAProxy and keepalived that can install them.
+    /// Starts hosts that do not have HAProxy and keepalived, but can install them.
     pub fn with_packages(count: usize) -> Option<Self> {
         Self::with_packages_of(SUITE, count)
     }
 
-    /// The same with another suite of Debian.
+    /// Like [`Self::with_packages`], with another suite of Debian.
     pub fn with_packages_of(suite: &'static str, count: usize) -> Option<Self> {
         or_skip(Self::new(suite, count, &["packages", "base"]))
     }
 
-    /// Hosts with the package managers of other distributions, and what makes packages for these.
+    /// Starts hosts with the package managers of RPM distributions, and the tools that build packages for them.
     pub fn with_rpm(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["rpm", "base"]))
     }
 
-    /// Hosts with HAProxy and keepalived that can install containerd, and run containers.
+    /// Starts hosts that have HAProxy and keepalived, and can install containerd and run containers.
     pub fn with_nodes(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["nodes", "base"]))
     }
 
-    /// Hosts without HAProxy and keepalived.
+    /// Starts hosts without HAProxy and keepalived.
     pub fn with_plain_hosts(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["base"]))
     }
 
-    /// A host of Debian 13 with sudo-rs next to sudo.
+    /// Starts one host with Debian 13 that has both sudo-rs and sudo.
     pub fn with_sudo_rs() -> Option<Self> {
         or_skip(Self::new("trixie", 1, &["sudo_rs", "base"]))
     }
@@ -83,7 +84,7 @@ impl Lab {
         if !rustix::process::geteuid().is_root() {
             return Err("the lab needs root".into());
         }
-        // Fast when the image is there; reports where it is.
+        // The script prints the path of the image, and builds it only if it is missing.
         let image = &paths::script("lab-image");
         let image = run(image, &[&[suite], layers].concat())?;
         let image = Path::new(image.trim());
@@ -91,7 +92,7 @@ impl Lab {
 
         let claim = Claim::new(&image.with_file_name("lab-runs"))?;
         let lab = claim.name();
-        let address = |number| claim.address(FIRST + number);
+        let address = |number| claim.address(FIRST_OCTET + number);
         let host = |number| Host::new(number, &lab, address(number), claim.directory());
         let hosts: Vec<_> = (0..count).map(host).collect();
         let names: Vec<_> =
@@ -99,14 +100,14 @@ impl Lab {
         let names = format!("127.0.0.1 localhost\n{}", names.concat());
         let gateway = claim.address(1);
         let (layers, public_key) = (layers.join(":"), String::new());
-        let run_config = LabContext { suite, layers, public_key, names, lab, gateway };
-        // From here on a failure is cleaned up.
-        let mut lab = Self { hosts, layout: run_config, claim };
+        let layout = LabContext { suite, layers, public_key, names, lab, gateway };
+        // From here on, dropping the lab cleans up after a failure.
+        let mut lab = Self { hosts, layout, claim };
         lab.prepare()?;
         for host in &lab.hosts {
             host.start(&lab.layout);
         }
-        // From here on it is possible, so whatever fails is a fault.
+        // This machine can run a lab, so a failure from here on fails the test instead of skipping it.
         (0..count).for_each(|it| lab.answers(it).unwrap());
         Ok(lab)
     }
@@ -129,27 +130,27 @@ impl Lab {
         Ok(())
     }
 
-    /// The address of this machine in the network of the lab.
+    /// Returns the address of this machine in the network of the lab.
     pub fn gateway(&self) -> &str {
         &self.layout.gateway
     }
 
-    /// The name of the lab, of its bridge, and the beginning of every name it uses on this machine.
+    /// Returns the name of the lab. It is the name of its bridge, and the prefix of all other names that it uses on this machine.
     pub fn name(&self) -> &str {
         &self.layout.lab
     }
 
-    /// Where it has its files.
+    /// Returns the directory with the lab's files.
     pub fn directory(&self) -> &Path {
         self.claim.directory()
     }
 
-    /// The private key that every user of every host accepts.
+    /// Returns the path of the private key that every user of every host accepts.
     pub fn key(&self) -> PathBuf {
         self.directory().join("key")
     }
 
-    /// The host keys as they are now.
+    /// Returns the path of the `known_hosts` file with the current host keys.
     pub fn known_hosts(&self) -> PathBuf {
         self.directory().join("known_hosts")
     }
@@ -160,18 +161,18 @@ impl Lab {
         fs::write(self.known_hosts(), lines).unwrap();
     }
 
-    /// The IP address of a host.
+    /// Returns the IP address of a host.
     pub fn address(&self, host: usize) -> &str {
         &self.hosts[host].address
     }
 
-    /// An address that may move: outside what hosts have themselves.
+    /// Returns an address in the lab's network that no host has, for use as a virtual IP.
     pub fn virtual_ip(&self) -> String {
         let (network, _) = self.address(0).rsplit_once('.').unwrap();
         format!("{network}.200")
     }
 
-    /// Which of these hosts have an address. A host that is off has none.
+    /// Returns those of `hosts` that have `address`. A host that is off has no address.
     pub fn holders(&self, address: &str, hosts: &[usize]) -> Vec<usize> {
         let command = format!("ip -brief address show | grep -c -F ' {address}/' || true");
         let has = |host: &&usize| {
@@ -186,7 +187,7 @@ impl Lab {
         self.ssh_command(user, host, command).output().unwrap()
     }
 
-    /// The same, not started.
+    /// Returns the command that [`Self::ssh_as`] runs.
     pub fn ssh_command(&self, user: &str, host: usize, command: &str) -> Command {
         let mut ssh = Command::new("timeout");
         ssh.args(["120", "ssh", "-F", "none", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR"]);
@@ -201,14 +202,14 @@ impl Lab {
         ssh
     }
 
-    /// Runs a command as root, which must succeed; its output.
+    /// Runs a command as root, and returns its output. It must succeed.
     pub fn ssh(&self, host: usize, command: &str) -> String {
         let output = self.ssh_as("root", host, command);
         assert!(output.status.success(), "h{host}: `{command}`: {}", text(&output));
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// What the processes of a host have for themselves, in KiB; pages of shared files are not counted.
+    /// Returns the private dirty memory of a host's processes, in KiB. Pages of shared files are not counted.
     pub fn memory(&self, host: usize) -> u64 {
         let all = cgroup::processes(&self.hosts[host].machine);
         let text = all.iter().map(|it| fs::read_to_string(format!("/proc/{it}/smaps_rollup")));
@@ -217,7 +218,7 @@ impl Lab {
         own.filter_map(|it| it.trim().strip_suffix(" kB")?.parse::<u64>().ok()).sum()
     }
 
-    /// Each of these units runs, and systemd rates its exposure with 4 of 10 at most.
+    /// Asserts that each unit runs, and that systemd rates its exposure at most 4 of 10.
     #[track_caller]
     pub fn assert_confined(&self, host: usize, units: &[&str]) {
         for unit in units {
@@ -230,7 +231,7 @@ impl Lab {
         }
     }
 
-    /// Whether root can log in now.
+    /// Returns true if root can log in now.
     pub fn is_reachable(&self, host: usize) -> bool {
         self.ssh_as("root", host, "true").status.success()
     }
@@ -238,13 +239,13 @@ impl Lab {
     /// Waits until every user can log in.
     pub fn answers(&self, host: usize) -> Result<(), String> {
         let mut printed = String::new();
-        let run_result = within(BOOT, || {
+        let is_settled = within(BOOT_TIMEOUT, || {
             // While this file is there, only root may log in.
             let output = self.ssh_as("root", host, "test ! -e /run/nologin");
             printed = text(&output);
             output.status.success() || !self.hosts[host].is_running()
         });
-        if run_result && self.hosts[host].is_running() {
+        if is_settled && self.hosts[host].is_running() {
             return Ok(());
         }
         let console = fs::read(self.hosts[host].console()).unwrap_or_default();
@@ -258,7 +259,7 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         let cleaned = self.claim.clean();
-        // So that they are no zombies.
+        // Reap the child processes.
         for host in &self.hosts {
             host.is_running();
         }
@@ -269,7 +270,7 @@ impl Drop for Lab {
     }
 }
 
-/// On a developer's machine a lab that cannot be is left out; `scripts/stage lab` distinguishes it from one that was run.
+/// Skips the test on a machine that cannot run a lab, except in CI. Records the reason, so that `scripts/stage lab` can report it.
 fn or_skip(lab: Result<Lab, String>) -> Option<Lab> {
     let reason = match lab {
         Ok(lab) => return Some(lab),

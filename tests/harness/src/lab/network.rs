@@ -1,23 +1,23 @@
-//! The bridge of a lab, and what gets lost on it.
+//! The bridge of a lab, and packet loss on it.
 //!
-//! Packets are dropped by nftables between the ports of the bridge, so no peer is notified: no FIN, no ICMP. The rules name
-//! ports, not addresses, so they hold for virtual addresses and ARP too, and outlive a restart of a host.
+//! Packets are dropped by nftables between the ports of the bridge, so no peer is notified: no FIN, no ICMP. The rules name ports, not
+//! addresses, so they also apply to virtual addresses and ARP, and survive the restart of a host.
 
 use crate::lab::claim::Claim;
 use crate::lab::program::run;
 
-/// One end of a way through the network.
+/// The source or the destination of packets.
 #[derive(Clone, Copy)]
 pub enum End {
-    /// The machine of the test.
+    /// The machine that runs the test.
     Here,
     /// The host with this number.
     Host(usize),
-    /// All of them, and the machine of the test.
+    /// All hosts, and the machine that runs the test.
     Anyone,
 }
 
-/// Makes the bridge with its address and the table without rules.
+/// Creates the bridge with its address, and an nftables table without rules.
 pub fn create(of: &Claim) -> Result<(), String> {
     let name = of.name();
     run("ip", &["link", "add", &name, "type", "bridge"])?;
@@ -34,12 +34,12 @@ fn table(name: &str) -> String {
     format!("table bridge {name} {{\n{chains}\n}}")
 }
 
-/// The port of a machine on the bridge, as systemd-nspawn calls it.
+/// Returns the name that systemd-nspawn gives to a machine's port on the bridge.
 pub fn port(machine: &str) -> String {
     format!("vb-{machine}")
 }
 
-/// Drops that share of the packets on the one way.
+/// Drops `percent` of the packets from `from` to `to`.
 pub fn drop_some(lab: &str, percent: u8, from: End, to: End) {
     let share =
         if percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
@@ -48,7 +48,7 @@ pub fn drop_some(lab: &str, percent: u8, from: End, to: End) {
     }
 }
 
-/// Drops what goes to a TCP port on the one way.
+/// Drops the packets from `from` to a TCP port of `to`.
 pub fn drop_port(lab: &str, port: u16, from: End, to: End) {
     for (chain, ports) in rules(lab, from, to) {
         let rule = format!("{chain} {ports} ether type ip tcp dport {port} drop");
@@ -56,7 +56,7 @@ pub fn drop_port(lab: &str, port: u16, from: End, to: End) {
     }
 }
 
-/// Where such packets pass, and how they are distinguished from others.
+/// Returns the chains that packets from `from` to `to` pass, each with the match for these packets.
 fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     let port = |host| port(&format!("{lab}-h{host}"));
     let enters = |host| format!("iifname {}", port(host));
@@ -73,7 +73,7 @@ fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Forgets every rule.
+/// Removes all rules.
 pub fn heal(lab: &str) {
     run("nft", &[&format!("flush table bridge {lab}")]).unwrap();
 }
@@ -84,7 +84,7 @@ pub fn cable(machine: &str, plugged: bool) {
     run("ip", &["link", "set", &port(machine), state]).unwrap();
 }
 
-/// Takes the port away, and with it the network card of the machine.
+/// Deletes a machine's port on the bridge, and with it the machine's network interface.
 pub fn remove(machine: &str) {
     run("ip", &["link", "delete", &port(machine)]).unwrap();
 }

@@ -1,10 +1,10 @@
-//! Binaries of this machine, and waiting for a state.
+//! Helpers that run programs on this machine and wait for conditions.
 
 use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Runs a binary to its end; its output if it succeeded, else what it printed.
+/// Runs a program to completion. Returns its stdout, or an error with its status and output.
 pub fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(arguments)
@@ -17,17 +17,17 @@ pub fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     Err(format!("`{program} {}`: {}", arguments.join(" "), text(&output)))
 }
 
-/// What a binary that failed reports.
+/// Formats the exit status and the output of a program.
 pub fn text(output: &Output) -> String {
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     format!("{}: {}{}", output.status, out, err.trim_end())
 }
 
-/// Looks until the state is there; `false` if that does not come about within the bound.
-pub fn within(bound: Duration, mut run_result: impl FnMut() -> bool) -> bool {
+/// Polls until the condition holds. Returns false if it does not hold within `bound`.
+pub fn within(bound: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
-    while !run_result() {
+    while !condition() {
         if bound < began.elapsed() {
             return false;
         }

@@ -1,4 +1,4 @@
-//! The update of the provider under a cluster with a node pool that a released provider has built.
+//! A test that updates the provider for a cluster with a node pool that a released provider has built.
 //!
 //! With `UPDATE=released` the test also captures that cluster as fixtures: see `tests/fixtures/released/README.md`.
 
@@ -47,111 +47,111 @@ fn updates_provider_without_drain_or_restart() {
     at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), agents));
     // The state records this path, and fixtures must not name the cache of a developer.
     symlink(images(VERSION), &archive).unwrap();
-    let mut it = NodesEnv { on: &on, example: example(&on, DIRECTORY, &HOSTS), pool: Value::Null };
-    it.example.variables.insert("image_archive", archive.display().to_string());
-    it.example.variables.insert("dns_server", bind.server.to_string());
-    it.example.secret = Some(bind.secret.clone());
+    let mut env = NodesEnv { on: &on, example: example(&on, DIRECTORY, &HOSTS), pool: Value::Null };
+    env.example.variables.insert("image_archive", archive.display().to_string());
+    env.example.variables.insert("dns_server", bind.server.to_string());
+    env.example.secret = Some(bind.secret.clone());
 
-    use_provider(&it, released, &released.join("agents"));
-    build_cluster(&mut it);
+    use_provider(&env, released, &released.join("agents"));
+    build_cluster(&mut env);
 
-    let (processes_before, pods_before) = (processes(&it), pods(&it));
-    let version = node_list_version(&it);
+    let (processes_before, pods_before) = (processes(&env), pods(&env));
+    let version = node_list_version(&env);
     let agents = std::env::var_os("HA_AGENT_DIRECTORY").unwrap();
-    use_provider(&it, &paths::built(), Path::new(&agents));
-    let update = it.example.apply_until_clean().text;
+    use_provider(&env, &paths::built(), Path::new(&agents));
+    let update = env.example.apply_until_clean().text;
     eprintln!("{update}");
-    assert!(!was_cordoned_since(&it, &version), "a node was cordoned");
-    assert_eq!(processes(&it), processes_before);
-    assert_eq!(pods(&it), pods_before);
+    assert!(!was_cordoned_since(&env, &version), "a node was cordoned");
+    assert_eq!(processes(&env), processes_before);
+    assert_eq!(pods(&env), pods_before);
 
     // The watch must notice a cordon that has already ended.
-    it.kubectl("cordon w1");
-    it.kubectl("uncordon w1");
-    assert!(was_cordoned_since(&it, &version));
+    env.kubectl("cordon w1");
+    env.kubectl("uncordon w1");
+    assert!(was_cordoned_since(&env, &version));
 
-    finish_rotation_and_maintenance(&mut it);
-    assert!(processes(&it).iter().all(|(service, id)| processes_before[service] != *id));
-    assert_ne!(pods(&it), pods_before);
+    finish_rotation_and_maintenance(&mut env);
+    assert!(processes(&env).iter().all(|(service, id)| processes_before[service] != *id));
+    assert_ne!(pods(&env), pods_before);
 }
 
 /// Selects the provider and the agents for all later runs of the engine.
-fn use_provider(it: &NodesEnv<'_>, provider: &Path, agents: &Path) {
-    let at = &it.on.control_plane.on.at;
+fn use_provider(env: &NodesEnv<'_>, provider: &Path, agents: &Path) {
+    let at = &env.on.control_plane.on.at;
     at.overrides(provider);
     let _ = fs::remove_file(at.path("agents"));
     symlink(agents, at.path("agents")).unwrap();
 }
 
 /// Creates the cluster, rotates its keys, begins a rotation of its CAs, maintains its hosts and starts a sample application.
-fn build_cluster(it: &mut NodesEnv<'_>) {
+fn build_cluster(env: &mut NodesEnv<'_>) {
     let flannel = paths::repository().join("examples/cluster/flannel.yaml");
-    it.example.run_on_state("apply", &["-auto-approve"]).succeeds();
-    it.kubectl(&format!("apply -f {}", flannel.display()));
-    it.kubectl("wait nodes --all --for=condition=Ready --timeout=5m");
-    it.kubectl("create secret generic early --from-literal=text=kept");
+    env.example.run_on_state("apply", &["-auto-approve"]).succeeds();
+    env.kubectl(&format!("apply -f {}", flannel.display()));
+    env.kubectl("wait nodes --all --for=condition=Ready --timeout=5m");
+    env.kubectl("create secret generic early --from-literal=text=kept");
 
-    it.example.variables.insert("generation", "2".to_owned());
-    let capture = Capture::if_requested(it);
+    env.example.variables.insert("generation", "2".to_owned());
+    let capture = Capture::if_requested(env);
     match &capture {
         Some(capture) => capture.apply(),
-        None => drop(it.example.apply_until_clean()),
+        None => drop(env.example.apply_until_clean()),
     }
     // A drain does not restart these pods, so they would trust only the previous CA.
-    it.kubectl("-n kube-system delete pods -l app=flannel");
-    it.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
+    env.kubectl("-n kube-system delete pods -l app=flannel");
+    env.kubectl("-n kube-system rollout status daemonset/kube-proxy --timeout=3m");
     if let Some(capture) = capture {
         capture.save();
     }
 
-    it.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));
-    it.kubectl("rollout status deployment/sample --timeout=5m");
+    env.kubectl(&format!("create deployment sample --image={IMAGE} --replicas=2"));
+    env.kubectl("rollout status deployment/sample --timeout=5m");
 }
 
 /// Continues from the keyring, the CA files and the maintenance notes that the released provider has left on the hosts.
-fn finish_rotation_and_maintenance(it: &mut NodesEnv<'_>) {
+fn finish_rotation_and_maintenance(env: &mut NodesEnv<'_>) {
     // The state is set back as if the apply had been killed after the last host was maintained.
-    let at = &it.on.control_plane.on.at;
+    let at = &env.on.control_plane.on.at;
     let mut state = at.state();
     let resources = state["resources"].as_array_mut().unwrap();
     let maintenance = resources.iter_mut().find(|it| it["type"] == "ha_maintenance").unwrap();
     maintenance["instances"][0]["attributes"]["triggers"]["round"] = "1".into();
     fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
 
-    it.example.variables.insert("trust_previous_ca", "false".to_owned());
-    it.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
+    env.example.variables.insert("trust_previous_ca", "false".to_owned());
+    env.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
     for (name, host) in HOSTS {
-        assert_eq!(it.on.lab().ssh(host, "cat /root/maintenance"), "maintained\n", "{name}");
+        assert_eq!(env.on.lab().ssh(host, "cat /root/maintenance"), "maintained\n", "{name}");
     }
-    assert_eq!(it.kubectl("get secret early -o go-template={{.data.text|base64decode}}"), "kept");
+    assert_eq!(env.kubectl("get secret early -o go-template={{.data.text|base64decode}}"), "kept");
 }
 
 /// Returns the process id and the start time of each of [`SERVICES`], which must be running.
-fn processes(it: &NodesEnv<'_>) -> BTreeMap<(usize, &'static str), String> {
+fn processes(env: &NodesEnv<'_>) -> BTreeMap<(usize, &'static str), String> {
     let show = |(host, unit)| {
         let properties = "MainPID,ExecMainStartTimestampMonotonic";
         let command =
             format!("systemctl is-active {unit} && systemctl show -p {properties} {unit}");
-        ((host, unit), it.on.lab().ssh(host, &command))
+        ((host, unit), env.on.lab().ssh(host, &command))
     };
     SERVICES.map(show).into()
 }
 
 /// Returns the uid and the container id of each pod of the sample application.
-fn pods(it: &NodesEnv<'_>) -> String {
+fn pods(env: &NodesEnv<'_>) -> String {
     let columns = "UID:.metadata.uid,CONTAINER:.status.containerStatuses[0].containerID";
-    it.kubectl(&format!("get pods -l app=sample -o custom-columns={columns}"))
+    env.kubectl(&format!("get pods -l app=sample -o custom-columns={columns}"))
 }
 
-fn node_list_version(it: &NodesEnv<'_>) -> String {
-    let nodes: Value = it.kubectl("get --raw /api/v1/nodes").parse().unwrap();
+fn node_list_version(env: &NodesEnv<'_>) -> String {
+    let nodes: Value = env.kubectl("get --raw /api/v1/nodes").parse().unwrap();
     nodes["metadata"]["resourceVersion"].as_str().unwrap().to_owned()
 }
 
 /// Replays every change of a Node object since a resource version, and looks for a cordon.
-fn was_cordoned_since(it: &NodesEnv<'_>, version: &str) -> bool {
+fn was_cordoned_since(env: &NodesEnv<'_>, version: &str) -> bool {
     let path = format!("/api/v1/nodes?watch=true&resourceVersion={version}&timeoutSeconds=5");
-    it.kubectl(&format!("get --raw {path}")).lines().any(|line| {
+    env.kubectl(&format!("get --raw {path}")).lines().any(|line| {
         let event: Value = line.parse().unwrap();
         assert_eq!(event["type"], "MODIFIED", "{event}");
         event["object"]["spec"]["unschedulable"] == true

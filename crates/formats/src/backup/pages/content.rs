@@ -55,7 +55,7 @@ impl Reading {
         leaf: &Leaf<'_, S>,
     ) -> Result<(), Damage> {
         if leaf.is_bucket() {
-            return Err(Damage::Page(leaf.page(), "has a bucket in a bucket"));
+            return Err(Damage::Page(leaf.page(), "has an unexpected nested bucket"));
         }
         let revision = |bytes: &[u8]| revision(bytes).ok_or(Damage::Revision(leaf.page()));
         match (std::str::from_utf8(bucket), leaf.key) {

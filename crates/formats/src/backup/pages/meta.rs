@@ -32,10 +32,10 @@ impl Meta {
         let second = one(source, 1, first.page)?;
         let expected = Self { transaction: first.transaction.wrapping_sub(1), ..first };
         if second != expected {
-            return Err(Damage::Meta(1, "is of another transaction than the one before it"));
+            return Err(Damage::Meta(1, "does not match the first meta page"));
         }
         if first.root < 2 || first.root >= first.high {
-            return Err(Damage::Meta(0, "names a root that is not a page"));
+            return Err(Damage::Meta(0, "refers to an invalid root page"));
         }
         match first.high.checked_mul(first.page) {
             Some(pages) if pages <= size => Ok(first),
@@ -75,17 +75,17 @@ fn one(source: &impl Source, number: Number, offset: u64) -> Result<Meta, Damage
     // A meta page has no elements and no overflow pages.
     let is_alone = u16_at(head, 10) == 0 && u32_at(head, 12) == 0;
     if u64_at(head, 0) != number || u16_at(head, 8) != FLAG || !is_alone {
-        return damage("is none that names the address of the others");
+        return damage("is not a meta page");
     }
     if u32_at(meta, 0) != MAGIC || u32_at(meta, 4) != VERSION {
-        return damage("has not the sign of bbolt");
+        return damage("lacks the magic number or version of bbolt");
     }
     if u64_at(meta, 56) != fnv(&meta[..56]) {
-        return damage("has another checksum");
+        return damage("has a wrong checksum");
     }
     let page = u32_at(meta, 8);
     if !SIZES.contains(&page) || !page.is_power_of_two() {
-        return damage("has a page size that no machine has");
+        return damage("specifies an invalid page size");
     }
     Ok(Meta {
         page: page.into(),

@@ -34,13 +34,13 @@ pub trait Source {
 #[derive(Debug, thiserror::Error)]
 pub enum Damage {
     /// The file cannot be read.
-    #[error("it cannot be read: {0}")]
+    #[error("the database cannot be read: {0}")]
     Unread(#[from] io::Error),
     /// One of the two meta pages is invalid.
-    #[error("its page {0} {1}")]
+    #[error("database page {0} {1}")]
     Meta(Number, &'static str),
     /// The file is truncated.
-    #[error("its pages are {pages} bytes, and it has {found}")]
+    #[error("the database's pages need {pages} bytes, but it has {found}")]
     Size {
         /// Size in bytes according to the first meta page.
         pages: u64,
@@ -48,16 +48,16 @@ pub enum Damage {
         found: u64,
     },
     /// A branch or leaf page is invalid.
-    #[error("its page {0} {1}")]
+    #[error("database page {0} {1}")]
     Page(Number, &'static str),
     /// A bucket that etcd needs is missing.
-    #[error("it has no bucket {0:?}, so it is not an etcd database")]
+    #[error("the file has no bucket {0:?}, so it is not an etcd database")]
     Bucket(&'static str),
     /// A key or value that must be a revision is not one.
-    #[error("its page {0} has a key that is not a revision")]
+    #[error("database page {0} has a key that is not a revision")]
     Revision(Number),
     /// The record stored at a revision is not a valid change for that revision.
-    #[error("its page {0} has something else than a change at revision {1}")]
+    #[error("database page {0} has an invalid record at revision {1}")]
     Change(Number, u64),
 }
 

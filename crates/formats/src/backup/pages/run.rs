@@ -9,7 +9,7 @@ const BRANCH: u16 = 0x01;
 const LEAF: u16 = 0x02;
 const BUCKET: u32 = 0x01;
 /// Maximum key length in bbolt (`MaxKeySize`).
-const LONGEST_KEY: u64 = 32768;
+const MAX_KEY_BYTES: u64 = 32768;
 /// Maximum number of bytes of a run that are kept in memory: the header and a table of at most 65,535 elements.
 const HELD: u64 = HEAD + 65535 * ELEMENT;
 
@@ -43,16 +43,16 @@ impl<'a, S: Source> Run<'a, S> {
         source.read(offset, &mut head)?;
         let more = u64::from(u32_at(&head, 12));
         if u64_at(&head, 0) != number {
-            return Err(Damage::Page(number, "has the number of another"));
+            return Err(Damage::Page(number, "has a wrong page number in its header"));
         }
         if number + more >= meta.high {
-            return Err(Damage::Page(number, "continues behind the end"));
+            return Err(Damage::Page(number, "extends past the end of the database"));
         }
         let run = Self::begin(source, number, offset, (more + 1) * meta.page)?;
         // bbolt allocates exactly as many pages as the content needs.
         let used = run.used()?;
         if used.div_ceil(meta.page) != more + 1 {
-            return Err(Damage::Page(number, "has another length than its content"));
+            return Err(Damage::Page(number, "has a length that does not match its content"));
         }
         Ok(Self { more, ..run })
     }
@@ -65,11 +65,11 @@ impl<'a, S: Source> Run<'a, S> {
         size: u64,
     ) -> Result<Self, Damage> {
         if size < HEAD {
-            return Err(Damage::Page(number, "has a bucket without a page"));
+            return Err(Damage::Page(number, "has a truncated inline bucket"));
         }
         let run = Self::begin(source, number, offset, size)?;
         if run.is_branch || u64_at(&run.held, 0) != 0 || run.used()? != size {
-            return Err(Damage::Page(number, "has a bucket with another page than a leaf"));
+            return Err(Damage::Page(number, "has an inline bucket that is not a valid leaf"));
         }
         Ok(run)
     }
@@ -112,14 +112,14 @@ impl<'a, S: Source> Run<'a, S> {
         let damage = |why| Err(Damage::Page(self.number, why));
         let (at, key, value) = self.element(index);
         if at != expected {
-            return damage("has elements that do not lie one behind the other");
+            return damage("has elements that are not contiguous");
         }
-        if !(1..=LONGEST_KEY).contains(&key) {
-            return damage("has a key of a length that no key has");
+        if !(1..=MAX_KEY_BYTES).contains(&key) {
+            return damage("has a key of invalid length");
         }
         let end = at + key + value;
         if end > self.size {
-            return damage("has an element behind its end");
+            return damage("has an element that extends past the end of the page");
         }
         Ok((at + key, end))
     }
@@ -147,7 +147,7 @@ impl<'a, S: Source> Run<'a, S> {
         let is_bucket = match u32_at(&self.held, table) {
             0 => false,
             BUCKET => true,
-            _ => return Err(Damage::Page(self.number, "has an element of no kind")),
+            _ => return Err(Damage::Page(self.number, "has an element of an unknown type")),
         };
         Ok((name, Content::Value { at: at + key, size: value, is_bucket }))
     }

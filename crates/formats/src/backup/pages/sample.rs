@@ -1,5 +1,5 @@
 //! Synthetic snapshots for tests, built page by page.
-#![allow(clippy::missing_panics_doc, clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use prost::Message as _;
 use sha256::Sha256;

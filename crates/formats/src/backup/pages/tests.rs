@@ -60,8 +60,7 @@ fn recognises_revision_bump() {
         checked(&image).map(|it| (it.revision, it.changes)).map_err(|it| it.to_string())
     };
     assert_eq!(with(1_000_000_004, 1_000_000_004), Ok((1_000_000_004, 1)));
-    let reported =
-        |at| Err(format!("its page 3 has something else than a change at revision {at}"));
+    let reported = |at| Err(format!("database page 3 has an invalid record at revision {at}"));
     assert_eq!(with(1_000_000_004, 1_000_000_003), reported(1_000_000_004));
     // An administrator bumped the revision by one.
     assert_eq!(with(5, 5), Ok((5, 1)));
@@ -80,34 +79,40 @@ fn reports_every_damage() {
         change(&mut image);
         assert_eq!(checked(&image).unwrap_err().to_string(), expected);
     };
-    check(Vec::clear, "it cannot be read: unexpected end of file");
-    check(|it| it.truncate(7 * PAGE), "its pages are 32768 bytes, and it has 28672");
-    check(|it| it[PAGE + 60] ^= 1, "its page 1 has another checksum");
-    check(|it| it[16] ^= 1, "its page 0 has not the sign of bbolt");
-    check(|it| it[8] = 2, "its page 0 is none that names the address of the others");
+    check(Vec::clear, "the database cannot be read: unexpected end of file");
+    check(|it| it.truncate(7 * PAGE), "the database's pages need 32768 bytes, but it has 28672");
+    check(|it| it[PAGE + 60] ^= 1, "database page 1 has a wrong checksum");
+    check(|it| it[16] ^= 1, "database page 0 lacks the magic number or version of bbolt");
+    check(|it| it[8] = 2, "database page 0 is not a meta page");
     check(
         |it| put(it, 1, 0, &meta(1, 12, 8)),
-        "its page 1 is of another transaction than the one before it",
+        "database page 1 does not match the first meta page",
     );
-    check(|it| put(it, 4, 0, &[5]), "its page 4 has the number of another");
-    check(|it| put(it, 4, 8, &[9]), "its page 4 is neither a branch nor a leaf");
-    check(|it| put(it, 5, 12, &[3]), "its page 5 continues behind the end");
-    check(|it| put(it, 5, 12, &[2]), "its page 5 has another length than its content");
-    check(|it| put(it, 4, 10, &[0xFF, 0xFF]), "its page 4 has more elements than fit");
-    check(|it| put(it, 4, 10, &[0, 0]), "its page 4 is empty, and not the whole tree");
-    check(|it| put(it, 4, 16, &[1]), "its page 4 has a bucket in a bucket");
-    check(|it| put(it, 2, 16, &[0]), "its page 2 has something else than a bucket");
-    check(|it| put(it, 4, 24, &[0]), "its page 4 has a key of a length that no key has");
+    check(|it| put(it, 4, 0, &[5]), "database page 4 has a wrong page number in its header");
+    check(|it| put(it, 4, 8, &[9]), "database page 4 is neither a branch nor a leaf");
+    check(|it| put(it, 5, 12, &[3]), "database page 5 extends past the end of the database");
     check(
-        |it| put(it, 4, 24, &[18]),
-        "its page 4 has elements that do not lie one behind the other",
+        |it| put(it, 5, 12, &[2]),
+        "database page 5 has a length that does not match its content",
     );
-    check(|it| put(it, 4, 62, &[0xFF]), "its page 4 has an element behind its end");
-    check(|it| put(it, 3, 24, &[5]), "its page 5 has keys in another order");
-    check(|it| put(it, 3, 24, &[1]), "its page 1 is named in a tree, and is not a page of one");
-    check(|it| put(it, 3, 40, &[4]), "its page 4 is in two places of the trees");
-    check(|it| put(it, 4, 150, b"~"), "its page 4 has a key that is not a revision");
-    check(|it| put(it, 5, 88, &[8]), "its page 5 has something else than a change at revision 7");
+    check(|it| put(it, 4, 10, &[0xFF, 0xFF]), "database page 4 has more elements than fit");
+    check(|it| put(it, 4, 10, &[0, 0]), "database page 4 is empty, but is not a root leaf");
+    check(|it| put(it, 4, 16, &[1]), "database page 4 has an unexpected nested bucket");
+    check(|it| put(it, 2, 16, &[0]), "database page 2 has a value where a bucket is expected");
+    check(|it| put(it, 4, 24, &[0]), "database page 4 has a key of invalid length");
+    check(|it| put(it, 4, 24, &[18]), "database page 4 has elements that are not contiguous");
+    check(
+        |it| put(it, 4, 62, &[0xFF]),
+        "database page 4 has an element that extends past the end of the page",
+    );
+    check(|it| put(it, 3, 24, &[5]), "database page 5 has keys out of order");
+    check(
+        |it| put(it, 3, 24, &[1]),
+        "database page 1 is referenced by a tree, but is outside the range of data pages",
+    );
+    check(|it| put(it, 3, 40, &[4]), "database page 4 is referenced twice");
+    check(|it| put(it, 4, 150, b"~"), "database page 4 has a key that is not a revision");
+    check(|it| put(it, 5, 88, &[8]), "database page 5 has an invalid record at revision 7");
 }
 
 #[test]

@@ -9,7 +9,7 @@ const DEEPEST: usize = 64;
 /// Size of the header in a bucket's value, before any inline page: the root page number and a sequence counter.
 const BUCKET_HEAD: u64 = 16;
 /// Maximum size of a value that is loaded into memory. By default etcd accepts requests of up to 1.5 MiB (`DefaultMaxRequestBytes`).
-const MOST_VALUE: u64 = 32 << 20;
+const MAX_VALUE: u64 = 32 << 20;
 
 /// Callback for each leaf element.
 pub(super) type Visit<'v, S> = dyn FnMut(&Leaf<'_, S>) -> Result<(), Damage> + 'v;
@@ -38,8 +38,11 @@ impl<S: Source> Leaf<'_, S> {
 
     /// Reads the value.
     pub(super) fn value(&self) -> Result<Vec<u8>, Damage> {
-        if MOST_VALUE < self.size {
-            return Err(Damage::Page(self.page(), "has a value larger than any request"));
+        if MAX_VALUE < self.size {
+            return Err(Damage::Page(
+                self.page(),
+                "has a value that is larger than any etcd request can be",
+            ));
         }
         self.run.bytes(self.at, self.size)
     }
@@ -47,14 +50,19 @@ impl<S: Source> Leaf<'_, S> {
     /// Parses an element of the root tree as a bucket and its name. The root tree contains only buckets, and buckets are not nested.
     pub(super) fn bucket(&self) -> Result<(Vec<u8>, Bucket), Damage> {
         if !self.is_bucket || self.size < BUCKET_HEAD {
-            return Err(Damage::Page(self.page(), "has something else than a bucket"));
+            return Err(Damage::Page(self.page(), "has a value where a bucket is expected"));
         }
         let root = u64_at(&self.run.bytes(self.at, 8)?, 0);
         let (offset, size) = (self.run.offset(self.at + BUCKET_HEAD), self.size - BUCKET_HEAD);
         let bucket = match root {
             0 => Bucket::Inside { number: self.page(), offset, size },
             _ if size == 0 => Bucket::Root(root),
-            _ => return Err(Damage::Page(self.page(), "has a bucket in two places")),
+            _ => {
+                return Err(Damage::Page(
+                    self.page(),
+                    "has a bucket with both a root page and inline data",
+                ));
+            }
         };
         Ok((self.key.to_vec(), bucket))
     }
@@ -109,13 +117,15 @@ impl<'a, S: Source> Walk<'a, S> {
         visit: &mut Visit<'_, S>,
     ) -> Result<(), Damage> {
         let damage = |why| Err(Damage::Page(number, why));
-        let Some(depth) = depth.checked_sub(1) else { return damage("is deeper than any tree") };
+        let Some(depth) = depth.checked_sub(1) else {
+            return damage("exceeds the maximum tree depth");
+        };
         if number < 2 || self.meta.high <= number {
-            return damage("is named in a tree, and is not a page of one");
+            return damage("is referenced by a tree, but is outside the range of data pages");
         }
         let run = Run::read(self.source, self.meta, number)?;
         if run.count() == 0 && (run.is_branch() || bounds != (None, None)) {
-            return damage("is empty, and not the whole tree");
+            return damage("is empty, but is not a root leaf");
         }
         for it in number..=number + run.more {
             self.mark_seen(it)?;
@@ -146,7 +156,7 @@ impl<'a, S: Source> Walk<'a, S> {
                 *word |= bit;
                 Ok(())
             }
-            _ => Err(Damage::Page(number, "is in two places of the trees")),
+            _ => Err(Damage::Page(number, "is referenced twice")),
         }
     }
 }
@@ -186,5 +196,5 @@ fn inside<S>(
     if is_late && bounds.1.is_none_or(|it| key < it) {
         return Ok(());
     }
-    Err(Damage::Page(run.number, "has keys in another order"))
+    Err(Damage::Page(run.number, "has keys out of order"))
 }

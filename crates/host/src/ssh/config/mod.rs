@@ -15,7 +15,7 @@ use super::known_hosts::PORT;
 use super::{Bastion, Connection, Identities, Key, SYSTEM_KNOWN_HOSTS, Target};
 
 /// Maximum nesting depth of `ProxyJump`, which stops cycles between jump hosts.
-const MOST_JUMPS: usize = 8;
+const MAX_JUMPS: usize = 8;
 
 /// An OpenSSH configuration file that supplies the settings that a connection's attributes leave unset.
 #[derive(Clone, Debug)]
@@ -70,16 +70,18 @@ pub(super) enum ErrorKind {
     #[error("{location}: `{keyword:?}` has no valid value")]
     Value { location: Location, keyword: Keyword },
     #[error(
-        "{location}: `{token}` is not replaced here; `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%` are"
+        "{location}: `{token}` is not supported; the provider expands only `%h`, `%p`, `%r`, `%u`, `%d`, `%n` and `%%`"
     )]
     Token { location: Location, token: String },
-    #[error("{location}: only ssh can determine whether `Match {criterion}` applies")]
+    #[error("{location}: the provider cannot evaluate `Match {criterion}`")]
     Match { location: Location, criterion: String },
-    #[error("{0}: `ProxyCommand` starts a binary, and the provider connects without one")]
+    #[error(
+        "{0}: `ProxyCommand` is not supported, because the provider runs no external program to connect"
+    )]
     ProxyCommand(Location),
-    #[error("{0}: files include each other without end")]
+    #[error("{0}: `Include` directives form a loop or are nested too deeply")]
     Include(Location),
-    #[error("{0}: `ProxyJump` leads from host to host without end")]
+    #[error("{0}: the `ProxyJump` chain forms a loop or is too long")]
     Jumps(Location),
 }
 
@@ -95,13 +97,15 @@ impl ConfigError {
     pub fn hint(&self) -> &'static str {
         match self.0 {
             ErrorKind::ProxyCommand(_) => {
-                "Set `bastions`, or write `ProxyJump` in its place: both lead through other hosts by SSH."
+                "Set `bastions`, or replace `ProxyCommand` with `ProxyJump`. Both connect through intermediate SSH hosts."
             }
             ErrorKind::Match { .. } => {
-                "Write what the host needs into a `Host` block above it, or set it by attributes."
+                "Put the host's settings in a `Host` block above that line, or set them as attributes in the Terraform configuration."
             }
-            ErrorKind::Jumps(_) => "Write `ProxyJump none` into the block of the last of them.",
-            _ => "Correct it, or set `config_file` to another file.",
+            ErrorKind::Jumps(_) => {
+                "Add `ProxyJump none` to the `Host` block of the jump host that is reached directly."
+            }
+            _ => "Correct the file, or set `config_file` to another file.",
         }
     }
 }
@@ -195,7 +199,7 @@ fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKin
 
     let mut before = Vec::new();
     if let Some(it) = first(Keyword::ProxyJump).filter(|it| it.value() != "none") {
-        if depth == MOST_JUMPS {
+        if depth == MAX_JUMPS {
             return Err(ErrorKind::Jumps(it.location.clone()));
         }
         before = route(&jumps(it, &tokens, base)?, depth + 1)?;
@@ -210,11 +214,11 @@ fn hop(host: &Bastion, depth: usize) -> Result<(Bastion, Vec<Bastion>), ErrorKin
 fn origin(file: &ConfigFile, host: &str, found: &[Setting]) -> String {
     let path = file.path.display();
     if found.is_empty() {
-        return format!("{path} has nothing for {host}");
+        return format!("{path} has no settings for {host}");
     }
     let settings: Vec<_> =
         found.iter().map(|it| format!("{:?} {}", it.keyword, it.words.join(" "))).collect();
-    format!("{path} has for {host}: {}", settings.join(", "))
+    format!("{path} sets for {host}: {}", settings.join(", "))
 }
 
 /// Parses the hosts of a `ProxyJump` setting. No attributes describe these hosts, so the file's settings take precedence for them.

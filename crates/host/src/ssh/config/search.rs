@@ -12,7 +12,7 @@ use super::{ConfigFile, ErrorKind, Keyword, Location};
 use crate::ssh::known_hosts::{is_listed, matches};
 
 /// Maximum nesting depth of `Include`, the same as in ssh.
-const MOST_DEPTH: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// A configuration line that applies to the host.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ impl Search<'_> {
                     other => other,
                 };
             } else if !is_skipped && name.eq_ignore_ascii_case("Include") {
-                if depth == MOST_DEPTH {
+                if depth == MAX_DEPTH {
                     return Err(ErrorKind::Include(location));
                 }
                 let paths: Vec<_> = values()?.iter().flat_map(|it| self.included(it)).collect();

@@ -98,9 +98,9 @@ fn follows_jumps() {
     let chain = "Host a\nProxyJump b,c\nHost b\nHostName 10.0.0.2\nProxyJump d\nHost c\nUser x\nProxyJump e\n";
     check(chain, "a", "root@a:22 via root@d:22 via root@10.0.0.2:22 via x@c:22");
     check("Host b\nProxyJump none\nHost *\nProxyJump b", "a", "root@a:22 via root@b:22");
-    let endless = "~/.ssh/config, line 2: `ProxyJump` leads from host to host without end";
+    let endless = "~/.ssh/config, line 2: the `ProxyJump` chain forms a loop or is too long";
     check("Host *\nProxyJump b", "a", endless);
-    let program = "~/.ssh/config, line 2: `ProxyCommand` starts a binary, and the provider connects without one";
+    let program = "~/.ssh/config, line 2: `ProxyCommand` is not supported, because the provider runs no external program to connect";
     check("Host a\nProxyCommand ssh -W %h:%p b", "a", program);
     check("Host a\nProxyCommand none\nProxyJump b", "a", "root@a:22");
     check("Host a\nProxyJump b\nProxyCommand nc", "a", "root@a:22 via root@b:22");
@@ -117,7 +117,7 @@ fn judges_match_blocks() {
     check("Match user x\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\" host b\nPort 1", "a", "root@a:22");
     check("Match exec \"test x\"\nForwardAgent yes\nHost a\nPort 1", "a", "root@a:1");
-    let unclear = "~/.ssh/config, line 1: only ssh can determine whether `Match exec` applies";
+    let unclear = "~/.ssh/config, line 1: the provider cannot evaluate `Match exec`";
     check("Match exec \"test x\"\nPort 1", "a", unclear);
 }
 
@@ -126,7 +126,7 @@ fn names_invalid_line() {
     check("Host a\nPort x", "a", "~/.ssh/config, line 2: `Port` has no valid value");
     check("Host a\nPort", "a", "~/.ssh/config, line 2: `Port` has no valid value");
     check("\nHost \"a", "a", "~/.ssh/config, line 2: a quote is not closed");
-    let token = "~/.ssh/config, line 1: `%C` is not replaced here";
+    let token = "~/.ssh/config, line 1: `%C` is not supported";
     let home = home(&[("config", "IdentityFile ~/%C")]);
     let error = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
     assert!(error.starts_with(token), "{error}");
@@ -149,7 +149,10 @@ fn reads_included_files() {
     assert_eq!((shown("a"), shown("b")), ("last@own:2".to_owned(), "last@b:1".to_owned()));
     fs::write(home.path().join(".ssh/config"), "Include loop").unwrap();
     let error = ask(home.path(), "a", connection(home.path(), &[])).unwrap_err();
-    assert_eq!(error, "~/.ssh/loop, line 1: files include each other without end");
+    assert_eq!(
+        error,
+        "~/.ssh/loop, line 1: `Include` directives form a loop or are nested too deeply"
+    );
 }
 
 #[test]
@@ -164,13 +167,13 @@ fn finds_keys_and_known_hosts() {
     assert_eq!(found.known_hosts_files, [at("h1"), "/h2".into(), SYSTEM_KNOWN_HOSTS.into()]);
     assert_eq!(found.host_key_alias.as_deref(), Some("alias"));
     let origin = found.origin.as_deref().unwrap();
-    assert!(origin.contains("/.ssh/config has for a: IdentityFile ~/k 1, "), "{origin}");
+    assert!(origin.contains("/.ssh/config sets for a: IdentityFile ~/k 1, "), "{origin}");
 
     let other = ask(home.path(), "b", connection(home.path(), &[])).unwrap().connection;
     let usual = connection(home.path(), &[]);
     assert_eq!(format!("{:?}", other.key), format!("{:?}", usual.key));
     assert_eq!(other.known_hosts_files, usual.known_hosts_files);
-    assert!(other.origin.as_deref().unwrap().ends_with("/.ssh/config has nothing for b"));
+    assert!(other.origin.as_deref().unwrap().ends_with("/.ssh/config has no settings for b"));
 }
 
 #[test]

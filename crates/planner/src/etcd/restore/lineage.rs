@@ -4,13 +4,13 @@
 //! id. The new id begins like the id in the snapshot manifest. The state, the host records and all manifests contain the id, so the
 //! relation survives the loss of any of them, over any number of generations.
 
-/// Length of the first two groups of a UUID, which are 48 random bits.
-const SHARED: usize = 13;
+/// The length of the id prefix that related clusters share: the first two groups of a UUID, which are 48 random bits.
+const SHARED_PREFIX_LEN: usize = 13;
 
 /// Returns the id for a cluster that is created from a snapshot of `ancestor`. `fresh` is a new random id.
 pub fn descendant_id(ancestor: &str, fresh: &str) -> String {
-    let is_plain = |it: &&str| it.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-');
-    match (ancestor.get(..SHARED).filter(is_plain), fresh.get(SHARED..)) {
+    let is_plain = |prefix: &&str| prefix.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-');
+    match (ancestor.get(..SHARED_PREFIX_LEN).filter(is_plain), fresh.get(SHARED_PREFIX_LEN..)) {
         (Some(shared), Some(rest)) => format!("{shared}{rest}"),
         _ => fresh.to_owned(),
     }
@@ -18,7 +18,7 @@ pub fn descendant_id(ancestor: &str, fresh: &str) -> String {
 
 /// Returns true if the ids are equal, or belong to clusters with a common ancestor.
 pub fn are_related(one: &str, other: &str) -> bool {
-    one == other || one.get(..SHARED).is_some_and(|it| other.starts_with(it))
+    one == other || one.get(..SHARED_PREFIX_LEN).is_some_and(|it| other.starts_with(it))
 }
 
 #[cfg(test)]

@@ -1,32 +1,32 @@
-//! The planner of a restore: older data takes the place of what a cluster has. Pure.
+//! The restore planner: a pure function that returns the next step towards replacing a cluster's data with a snapshot.
 //!
-//! [`next`] stands before the planner of the cluster for as long as a restore is specified that the hosts have not seen yet.
-//! Everything that could be refused is found out first; what takes long is made next to the data that is there, while the
-//! cluster continues; then all members stop, all switch, and all start. From the first switch on there is no way but forward,
-//! and every host has all that it needs for it.
+//! [`next`] runs before the cluster planner while the configuration requests a restore that the hosts have not completed. All checks
+//! come first. The slow work then happens next to the current data, while the cluster keeps running. Finally all members stop, switch to
+//! the restored data and start. Once the first host has switched, the restore cannot be undone, and every host already has everything
+//! that it needs to finish.
 //!
-//! A host that restarts meanwhile starts no member: those that were stopped for this are not enabled until they start with
-//! the new data. The restored cluster has a token, and so an id, that no earlier one had: a member of another one that comes
-//! back is refused by it.
+//! A host that reboots during the switch does not start etcd: the stopped units stay disabled until they start with the restored data.
+//! The restored cluster has a new token, and therefore a new cluster id, so it rejects any old member that comes back.
 //!
-//! # To those who observe
-//! - A host that did not answer completely is unobserved. What was prepared or switched is known by the mark that is written
-//!   last, and counts only for what the notes of that host have begun.
+//! # Requirements for observations
+//! - A host that answered only in part counts as unobserved.
+//! - A data directory counts as prepared or switched only if its marker file, which is written last, matches the restore in that host's
+//!   journal.
 //!
-//! # To those who perform
-//! | step | what it must guarantee |
+//! # Requirements for performing steps
+//! | step | required guarantee |
 //! |---|---|
-//! | `PrepareHost` | as in the planner of the cluster |
-//! | `Find` | the snapshot was read as a whole: its digests, its pages, its manifest. No member notices |
-//! | `Begin` | the notes of these hosts are like those of another, or have a token that no cluster had, and what was found. What they had begun before is forgotten |
-//! | `CopySnapshot` | the file is on the host with this digest, and the notes show it |
-//! | `Prepare` | directories and unit as specified; a directory with all data, owned by the member, durable, and the mark last |
-//! | `StopClients` | the API servers that are known do not run |
-//! | `Stop` | the unit does not run, nor when the host restarts |
-//! | `Switch` | what was there is kept next to, what was prepared is in its place |
-//! | `Start` | the notes report the new member first; then the unit is enabled and started |
-//! | `StartClients` | those that were stopped run again |
-//! | `Finish` | the notes have the generation, and what was only needed for the restore is gone |
+//! | `PrepareHost` | The same as in the cluster planner. |
+//! | `Find` | Reads the whole snapshot and verifies its digests, pages and manifest. Does not affect any member. |
+//! | `Begin` | Copies another host's restore into the journals, or records the snapshot with a new token. Drops any earlier one. |
+//! | `CopySnapshot` | Puts the file with the expected digest on each host, and records that in the journal. |
+//! | `Prepare` | Writes the directories, the unit and the restored data, owned by etcd's user and synced. Writes the marker last. |
+//! | `StopClients` | Stops all known API servers. |
+//! | `Stop` | Stops and disables the unit, so that a reboot does not start it. |
+//! | `Switch` | Moves the current data aside, and moves the prepared data into its place. |
+//! | `Start` | Records the new member in the journal first, then enables and starts the unit. |
+//! | `StartClients` | Starts the API servers that `StopClients` stopped. |
+//! | `Finish` | Records the generation in the journal, and removes the temporary files of the restore. |
 
 mod lineage;
 mod next;
@@ -41,7 +41,7 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::lineage::{are_related, descendant_id};
-pub use self::next::{half_done, next};
+pub use self::next::{next, unfinished_generation};
 pub use self::predict::predict;
 pub use self::refusal::{Refusal, Subject};
 pub use self::steps::Step;
@@ -49,128 +49,131 @@ use super::desired::{ClusterName, Name};
 use super::observed::{ClusterId, Token};
 use super::version::Version;
 
-/// By how much revisions rise at least: beyond all that clients may have seen since the snapshot, however busy they are.
+/// The minimum increase of the revision. It exceeds the number of writes that even busy clients can have seen since the snapshot.
 pub const BUMP: u64 = 1_000_000_000;
 
-/// The highest generation: revisions rise with it, and have 63 bits.
-pub const MOST_GENERATION: u64 = 1_000_000;
+/// The maximum generation. Each generation raises the revision, which must fit into 63 bits.
+pub const MAX_GENERATION: u64 = 1_000_000;
 
-/// A restore as a user specifies it.
+/// A restore as the user configured it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// Higher than that of every restore before.
+    /// The generation, which is higher than that of every earlier restore.
     pub generation: u64,
-    /// Where the snapshot comes from, in words. Other words are another snapshot.
+    /// A description of the snapshot's source. It is stored on the hosts, and a different text means a different snapshot.
     pub source: String,
-    /// It is taken of a member that is left.
-    pub is_of_survivor: bool,
-    /// The present data may be given up though the cluster has a quorum.
+    /// True if the snapshot is taken from a surviving member.
+    pub is_from_survivor: bool,
+    /// True if the current data may be discarded although the cluster has a quorum.
     pub discards: bool,
-    /// API servers that the provider does not know or reach are stopped.
+    /// True if the user confirms that unknown or unreachable API servers are stopped.
     pub clients_stopped: bool,
     /// The Terraform id of the cluster whose snapshots are accepted, along with those of [related](are_related) clusters. None: the
     /// cluster is being created, and accepts snapshots by its name.
     pub resource: Option<String>,
 }
 
-/// What was seen in one observation.
+/// The observed state of a cluster and of its restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Hosts and members.
+    /// The state of the hosts and members.
     pub etcd: super::Observed,
-    /// How far each wanted host is; those that were seen.
+    /// The progress of each desired host that answered.
     pub progress: BTreeMap<Name, Progress>,
-    /// The snapshot, once this run has proven it.
+    /// The snapshot, once this run has verified it.
     pub found: Option<Found>,
-    /// Members that have reported how far they are, with a quorum or without.
+    /// The members that have reported their position in the Raft log, with or without a quorum.
     pub heard: BTreeSet<Name>,
-    /// Who uses the cluster.
+    /// The control planes that use the cluster.
     pub clients: Clients,
 }
 
-/// How far a host is.
+/// The progress of a restore on one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Progress {
-    /// Of the last restore that came to its end. 0: there was none.
+    /// The generation of the last completed restore, or 0 if there was none.
     pub generation: u64,
-    /// What was begun.
+    /// The restore that is in progress.
     pub begun: Option<Begun>,
-    /// The snapshot is there.
+    /// True if the snapshot file is on the host.
     pub has_file: bool,
-    /// So does what was made of it.
+    /// True if a data directory has been built from the snapshot.
     pub is_prepared: bool,
-    /// It is in its place.
+    /// True if that directory has replaced the previous data.
     pub is_switched: bool,
+    /// The restore was begun for other peer URLs than the desired ones. Restored data contains its member list, so it is of no use.
+    pub is_for_other_members: bool,
 }
 
-/// What a restore brings, the same on all hosts.
+/// The parameters of a restore in progress, which are the same on all hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Begun {
-    /// Of the restore.
+    /// The generation of the restore.
     pub generation: u64,
-    /// As in [`Wanted`].
+    /// The snapshot's source, as in [`Wanted::source`].
     pub source: String,
-    /// Of the cluster that it makes.
+    /// The token of the restored cluster.
     pub token: Token,
-    /// SHA-256 of the snapshot, in hexadecimal digits.
+    /// The SHA-256 digest of the snapshot, in hexadecimal.
     pub digest: String,
-    /// Of the snapshot, in bytes.
+    /// The size of the snapshot in bytes.
     pub size: u64,
-    /// By how much revisions rise.
+    /// The amount that is added to the snapshot's revision.
     pub bump: u64,
-    /// The id of the cluster that it makes.
+    /// The id of the restored cluster.
     pub cluster: ClusterId,
 }
 
-/// A snapshot that was proven.
+/// A verified snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// SHA-256 of it, in hexadecimal digits.
+    /// The SHA-256 digest of the snapshot, in hexadecimal.
     pub digest: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// The last change in it.
+    /// The latest revision in the snapshot.
     pub revision: u64,
-    /// What its manifest contains. None: it is of a member of this very cluster.
+    /// The origin according to the manifest. `None` if the snapshot was just taken from a member of this cluster.
     pub origin: Option<Origin>,
 }
 
-/// Of what a snapshot is.
+/// The origin of a snapshot, according to its manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Of the snapshot.
+    /// The name of the snapshot.
     pub name: String,
-    /// The cluster.
+    /// The name of the cluster that the snapshot was taken from.
     pub cluster: String,
-    /// Its id in Terraform.
+    /// The Terraform id of that cluster.
     pub resource: String,
-    /// What the member ran.
+    /// The etcd version that wrote the snapshot.
     pub version: Option<Version>,
 }
 
-/// Who uses the cluster, by the record on its hosts.
+/// The control planes that use the cluster according to the hosts' records, grouped by the state of their API servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clients {
-    /// Of which it is not known whether they are stopped.
+    /// Control planes whose API servers could not be checked.
     pub unknown: BTreeSet<String>,
-    /// Who runs.
+    /// Control planes whose API servers are running.
     pub up: BTreeSet<String>,
-    /// Who was stopped for this.
+    /// Control planes whose API servers were stopped for this restore.
     pub stopped: BTreeSet<String>,
 }
 
-/// By how much revisions have to rise, so that none comes again: `highest` is the last that anybody knows of.
+/// Returns the amount to add to the snapshot's `revision` so that no revision is reused. `highest` is the highest known revision.
 pub fn bump(generation: u64, revision: u64, highest: u64) -> u64 {
     let beyond = highest.saturating_sub(revision).saturating_add(BUMP);
     beyond.max(BUMP.saturating_mul(generation))
 }
 
-/// What a data directory is marked with.
+/// Returns the contents of the marker file that ties a data directory to this restore.
 pub fn mark(begun: &Begun) -> String {
     format!("{} {}\n", begun.token.0, begun.digest)
 }
 
-/// Where the snapshot is on each host until it is restored.
-pub fn proven_snapshot(cluster: &ClusterName) -> String {
+/// Returns the path at which each host keeps the verified snapshot during a restore.
+pub fn verified_snapshot_path(cluster: &ClusterName) -> String {
     format!("{}/restore.db", super::state_directory(cluster))
 }

@@ -1,4 +1,4 @@
-//! Facts in, one step out.
+//! The entry point of the restore planner, and its phases.
 
 use std::net::IpAddr;
 
@@ -12,20 +12,22 @@ use crate::etcd::rescue::reconfigure;
 use crate::etcd::view::others;
 use crate::etcd::{self, Desired, Name};
 
-/// The generation of a restore that only its end can make good: some of these hosts have the new data in place.
-pub fn half_done<'a>(progress: impl Iterator<Item = &'a Progress> + Clone) -> Option<u64> {
+/// Returns the generation of an interrupted restore that must be finished, because some hosts have already switched to its data.
+pub fn unfinished_generation<'a>(
+    progress: impl Iterator<Item = &'a Progress> + Clone,
+) -> Option<u64> {
     let done = progress.clone().map(|it| it.generation).max().unwrap_or_default();
     let switched = progress.filter(|it| it.is_switched);
     let begun = switched.filter_map(|it| it.begun.as_ref()).map(|it| it.generation);
     begun.filter(|it| done < *it).max()
 }
 
-/// The one next step of a restore.
+/// Returns the next step of a restore.
 ///
 /// # Guarantees
-/// - No member stops before every host has what takes its place.
-/// - No member starts with the new data while one may run with the old.
-/// - What was restored once under a generation is never restored again.
+/// - No member stops before every host has prepared the restored data.
+/// - No member starts with the restored data while another may still run with the old data.
+/// - A generation that was restored once is never restored again.
 pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Step, Refusal> {
     let all = observed.progress.iter();
     if observed.progress.values().any(|it| wanted.generation <= it.generation) {
@@ -37,6 +39,12 @@ pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Ste
         } else {
             Next::Act(Step::Finish { hosts, generation })
         };
+    }
+    // The switched members may have accepted writes, so only a higher generation may replace their data again.
+    let outdated = observed.progress.values().filter(|it| it.is_for_other_members);
+    if let Some(generation) = unfinished_generation(outdated).filter(|it| wanted.generation <= *it)
+    {
+        return Next::Refuse(Refusal::OtherMembers(generation));
     }
     let facts = |it: &Name| observed.etcd.hosts.get(it).and_then(Host::seen);
     let hosts: Vec<_> = desired
@@ -57,12 +65,12 @@ pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Ste
     if !is_switched && let Some(refusal) = refuse(desired, wanted, observed, &hosts) {
         return Next::Refuse(refusal);
     }
-    let Some(begun) = pinned(wanted, &hosts) else {
+    let Some(begun) = restore_in_progress(wanted, &hosts) else {
         return find(desired, wanted, observed, &hosts);
     };
-    let unlike = names(&hosts, |it| it.progress.begun.as_ref() != Some(begun));
-    if !unlike.is_empty() {
-        return Next::Act(Step::Begin { hosts: unlike, like: Some(begun.clone()) });
+    let out_of_date = names(&hosts, |it| it.progress.begun.as_ref() != Some(begun));
+    if !out_of_date.is_empty() {
+        return Next::Act(Step::Begin { hosts: out_of_date, like: Some(begun.clone()) });
     }
     let prepares = prepare(desired, &hosts);
     if let Some(step) = prepares.or_else(|| switch(observed, &hosts)) {
@@ -71,7 +79,7 @@ pub fn next(desired: &Desired, wanted: &Wanted, observed: &Observed) -> Next<Ste
     finish(wanted, observed, &hosts, begun)
 }
 
-/// A wanted host.
+/// A desired host, with its facts and its progress.
 struct MemberView<'a> {
     name: &'a Name,
     facts: &'a Facts,
@@ -80,7 +88,8 @@ struct MemberView<'a> {
 
 impl<'a> MemberView<'a> {
     fn new(name: &'a Name, facts: &'a Facts, observed: &Observed) -> Self {
-        Self { name, facts, progress: observed.progress.get(name).cloned().unwrap_or_default() }
+        let progress = observed.progress.get(name).filter(|it| !it.is_for_other_members);
+        Self { name, facts, progress: progress.cloned().unwrap_or_default() }
     }
 }
 
@@ -88,14 +97,14 @@ fn names(hosts: &[MemberView], is_it: impl Fn(&MemberView) -> bool) -> Vec<Name>
     hosts.iter().filter(|it| is_it(it)).map(|it| it.name.clone()).collect()
 }
 
-/// What must be right before anything begins.
+/// Checks the preconditions of a restore. They apply until the first host has switched.
 fn refuse(
     desired: &Desired,
     wanted: &Wanted,
     observed: &Observed,
     hosts: &[MemberView],
 ) -> Option<Refusal> {
-    if let Some(refusal) = refuse_hosts(&observed.etcd) {
+    if let Some(refusal) = refuse_hosts(&without_own_data(&observed.etcd)) {
         return Some(Refusal::Cluster(refusal));
     }
     let seen: Vec<_> = hosts.iter().map(|it| (it.name, it.facts)).collect();
@@ -118,7 +127,7 @@ fn refuse(
         return Some(Refusal::HasQuorum);
     }
     let unreachable = others(&observed.etcd).filter(|(_, it)| it.host.seen().is_none());
-    // A member that was looked for there, and has its data here: the host has another address now.
+    // If a reachable host with our data last announced the former member's address, it is the same machine at a new address.
     let has_moved = |former: &Former| {
         hosts.iter().filter(|it| it.facts.is_ours() && it.facts.data.is_some()).any(|it| {
             let is_new = |at: &IpAddr| address(desired, it) != Some(*at);
@@ -136,22 +145,37 @@ fn refuse(
         .then(|| Refusal::Clients(unknown.iter().cloned().collect()))
 }
 
+/// Hides the data on this resource's own hosts. An abandoned restore leaves data with another cluster id there, and a restore may
+/// replace that data like any other.
+fn without_own_data(observed: &etcd::Observed) -> etcd::Observed {
+    let mut observed = observed.clone();
+    observed.known = observed.cluster.as_ref().map(|it| it.id).or(observed.known);
+    for host in observed.hosts.values_mut() {
+        if let Host::Seen(facts) = host
+            && facts.is_ours()
+        {
+            facts.data = None;
+        }
+    }
+    observed
+}
+
 fn address(desired: &Desired, member_view: &MemberView) -> Option<IpAddr> {
     desired.members.get(member_view.name).map(|it| it.address)
 }
 
-/// What was begun and is gone on with. One that has switched decides.
-fn pinned<'a>(wanted: &Wanted, hosts: &'a [MemberView]) -> Option<&'a Begun> {
+/// Returns the restore in progress that this run continues. A host that has already switched takes precedence over the configuration.
+fn restore_in_progress<'a>(wanted: &Wanted, hosts: &'a [MemberView]) -> Option<&'a Begun> {
     let begun = |it: &'a MemberView| it.progress.begun.as_ref();
     if let Some(switched) = hosts.iter().find(|it| it.progress.is_switched) {
         return begun(switched);
     }
     let is_it = |it: &&Begun| it.generation == wanted.generation && it.source == wanted.source;
-    // A host has the snapshot: otherwise it has to be found once more.
+    // Continue only if some host still has the snapshot file. Otherwise the snapshot must be found again.
     hosts.iter().filter(|it| it.progress.has_file).filter_map(begun).find(is_it)
 }
 
-/// Finds the snapshot, and begins with it.
+/// Returns the next step towards finding and verifying the snapshot, and then begins the restore.
 fn find(
     desired: &Desired,
     wanted: &Wanted,
@@ -159,21 +183,21 @@ fn find(
     hosts: &[MemberView],
 ) -> Next<Step, Refusal> {
     if let Some(found) = &observed.found {
-        return match invalid(desired, wanted, found) {
+        return match refuse_snapshot(desired, wanted, found) {
             Some(refusal) => Next::Refuse(refusal),
             None => Next::Act(Step::Begin { hosts: names(hosts, |_| true), like: None }),
         };
     }
-    if wanted.is_of_survivor
-        && let Some(decision) = wake(desired, observed, hosts)
+    if wanted.is_from_survivor
+        && let Some(decision) = start_survivors(desired, observed, hosts)
     {
         return decision;
     }
     Next::Act(Step::Find { source: wanted.source.clone() })
 }
 
-/// The newest data can be determined from older only when all that is left has answered.
-fn wake(
+/// Starts the surviving members and waits for them. The most recent data can be chosen only after all of them have reported.
+fn start_survivors(
     desired: &Desired,
     observed: &Observed,
     hosts: &[MemberView],
@@ -192,19 +216,19 @@ fn wake(
     }
     let is_heard = |it: &MemberView| observed.heard.contains(it.name);
     let starts = |it: &&MemberView| holds(it) && !is_heard(it) && it.facts.unit != Unit::Stuck;
-    // One that starts without a quorum never answers, but has applied its log by the time that it counts as stuck.
+    // A member that starts without a quorum never answers, but has applied its log by the time that it counts as stuck.
     let name = hosts.iter().find(starts)?.name;
-    Some(Next::Wait(format!("{name} to report how far its data goes")))
+    Some(Next::Wait(format!("{name} to report how recent its data is")))
 }
 
-/// A member that cannot bind to its address any more reports how far its data goes at the new one, though no other finds it there.
+/// Moves a member whose host has lost its address to the new address. Its peers cannot find it there, but it can report its position.
 fn relocate<'a>(
     desired: &Desired,
     unheard: impl Iterator<Item = &'a MemberView<'a>>,
 ) -> Option<etcd::Step> {
-    let is_moved = |it: &&MemberView| {
-        let is = it.facts.on_disk.map(|it| it.address);
-        it.facts.is_address_gone && is != address(desired, it)
+    let is_moved = |host: &&MemberView| {
+        let on_disk = host.facts.on_disk.map(|it| it.address);
+        host.facts.is_address_gone && on_disk != address(desired, host)
     };
     let moved: Vec<_> = unheard.filter(is_moved).map(|it| (it.name, it.facts)).collect();
     let refused = names_of(&moved, |it| is_refused(it) || is_for_others(it));
@@ -216,8 +240,8 @@ fn relocate<'a>(
     Some(reconfigure(name, facts, version))
 }
 
-/// A snapshot of something else.
-fn invalid(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
+/// Returns a refusal if the snapshot belongs to an unrelated cluster or to another minor version.
+fn refuse_snapshot(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
     let origin = found.origin.as_ref()?;
     let is_same = match &wanted.resource {
         Some(resource) => are_related(resource, &origin.resource),
@@ -233,13 +257,13 @@ fn invalid(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal>
     (!is_fit).then_some(Refusal::OtherMinor { name, version, wanted })
 }
 
-/// All that is made while the cluster continues.
+/// Returns the next of the steps that run while the cluster keeps serving.
 fn prepare(desired: &Desired, hosts: &[MemberView]) -> Option<Step> {
     let pending: Vec<_> = hosts.iter().filter(|it| !it.progress.is_switched).collect();
     let unprepared = || pending.iter().filter(|it| !it.progress.is_prepared);
     let bare: Vec<_> = unprepared().map(|it| (it.name, it.facts)).collect();
     match prepare_hosts(&bare, desired.version, None) {
-        // It comes with the data.
+        // The restore's own `Prepare` step writes the unit and the settings along with the data.
         None | Some(etcd::Step::Prepare { .. }) => {}
         Some(step) => return Some(Step::PrepareHost(step)),
     }
@@ -252,7 +276,7 @@ fn prepare(desired: &Desired, hosts: &[MemberView]) -> Option<Step> {
     (!bare.is_empty()).then_some(Step::Prepare { hosts: bare })
 }
 
-/// What cannot be taken back.
+/// Returns the next of the disruptive steps: stop the clients, stop the members, then switch to the restored data.
 fn switch(observed: &Observed, hosts: &[MemberView]) -> Option<Step> {
     let pending = names(hosts, |it| !it.progress.is_switched);
     if pending.is_empty() {
@@ -288,13 +312,13 @@ fn finish(
     }
     let serves = observed.etcd.cluster.as_ref().is_some_and(|it| it.id == begun.cluster);
     if !serves || hosts.iter().any(|it| it.facts.unit != Unit::Running) {
-        return Next::Wait("the restored members to serve".to_owned());
+        return Next::Wait("the restored members to become healthy".to_owned());
     }
     let clients: Vec<_> = observed.clients.stopped.iter().cloned().collect();
     if !clients.is_empty() {
         return Next::Act(Step::StartClients { clients });
     }
-    // That of the restore that was begun, should the spec have gone on meanwhile.
+    // The configured generation may have been raised since this restore began. Record the one that was actually restored.
     let generation = begun.generation.min(wanted.generation);
     Next::Act(Step::Finish { hosts: names(hosts, |_| true), generation })
 }

@@ -1,10 +1,10 @@
-//! What a step is expected to do, for the steps of a plan. Apply never trusts it: it observes again.
+//! The expected effect of each restore step, used to list the steps of a plan. An apply never relies on it and observes again instead.
 
 use super::{Begun, Found, Observed, Progress, Step, Wanted};
 use crate::etcd::observed::{ClusterId, Host, Owner, Token, Unit};
 use crate::etcd::{self, Desired, Name};
 
-/// Changes an observation as if the step had done all that it is for.
+/// Updates `observed` as if the step had succeeded.
 pub fn predict(desired: &Desired, wanted: &Wanted, observed: &mut Observed, step: &Step) {
     let begun = || Begun {
         generation: wanted.generation,
@@ -26,7 +26,7 @@ pub fn predict(desired: &Desired, wanted: &Wanted, observed: &mut Observed, step
                 *it = Progress { generation: it.generation, ..Progress::default() };
                 it.begun = Some(begun());
             });
-            // Who was asked for it has it.
+            // Assume that the first host fetched the snapshot, so that it already has the file.
             if let Some(first) = hosts.first().and_then(|it| observed.progress.get_mut(it)) {
                 first.has_file = true;
             }

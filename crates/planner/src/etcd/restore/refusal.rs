@@ -1,76 +1,97 @@
-//! Why a restore does not continue, and which attribute can change that.
+//! The reasons why a restore is refused, and the attribute that each concerns.
 
 use crate::etcd;
 use crate::etcd::{Name, Version};
 use crate::name::List;
 
-/// What a refusal is about.
+/// The attribute that a refusal concerns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// What one of the planner of the cluster is about.
+    /// An attribute of the cluster outside `restore`, or the cluster as a whole.
     Cluster(etcd::Subject),
-    /// An attribute of `restore`. None: `restore` as a whole.
+    /// An attribute of `restore`, or `None` for `restore` as a whole.
     Restore(Option<&'static str>),
 }
 
-/// Why the planner does not continue. Each text ends with the way out where there is one.
+/// A reason why the restore planner refuses to continue. Each message ends with the remedy, if there is one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// Hosts are not as they must be.
+    /// A check that is shared with the cluster planner failed.
     #[error(transparent)]
     Cluster(#[from] etcd::Refusal),
-    /// There is no need.
+    /// The cluster has a quorum, and the user has not agreed to discard its data.
     #[error(
-        "the cluster has a quorum, and what was written since the snapshot would be lost: leave `restore` out, or set discard_current_data if that is meant"
+        "the cluster has a quorum, and a restore would lose all writes since the snapshot: remove `restore`, or set `restore.discard_current_data = true` to accept the loss"
     )]
     HasQuorum,
-    /// An old member might continue.
+    /// These former members are unreachable, and could keep running with the old data.
     #[error(
-        "{} cannot be reached to be stopped: make it reachable, or add it to `lost_hosts` if its machine is gone permanently",
+        "the restore must stop etcd on {}, but cannot connect: restore the connection, or add each host that is permanently gone to `lost_hosts`",
         List(.0)
     )]
     UnreachableMembers(Vec<Name>),
-    /// All members get the same data.
-    #[error("{} cannot be reached, and every member is restored: make it reachable, or remove it from `members`", List(.0))]
+    /// These desired members are unreachable, so they cannot receive the restored data.
+    #[error("{} cannot be reached, and every member must receive the restored data: restore the connection, or remove each unreachable host from `members`", List(.0))]
     Unreachable(Vec<Name>),
-    /// A client might write what it still remembers.
+    /// The API servers of these control planes cannot be stopped, and could write cached data to the restored cluster.
     #[error(
-        "API servers of {} use the cluster, and cannot be reached to be stopped: stop them, and set clients_stopped",
+        "the API servers of {} use the cluster, but the provider cannot reach them to stop them: stop them yourself, and set `restore.clients_stopped = true`",
         .0.join(", ")
     )]
     Clients(Vec<String>),
-    /// A snapshot of something else.
+    /// The snapshot belongs to an unrelated cluster.
     #[error(
-        "{name} is of another cluster ({cluster}, {resource}): name a snapshot of this one, or set `restore.cluster_resource` to {resource:?} to restore it here"
+        "the snapshot {name} belongs to another cluster (name {cluster}, id {resource}): choose a snapshot of this cluster, or set `restore.cluster_resource` to {resource:?} to restore it here"
     )]
     OtherCluster {
-        /// The snapshot.
+        /// The name of the snapshot.
         name: String,
-        /// Its cluster.
+        /// The name of the cluster that the snapshot was taken from.
         cluster: String,
-        /// The id of that.
+        /// The Terraform id of that cluster.
         resource: String,
     },
-    /// A snapshot of another minor version.
+    /// The snapshot was written by a different minor version of etcd.
     #[error(
-        "{name} is of etcd {}, and {wanted} is configured: set `version` to a patch of that minor, and upgrade after the restore",
-        version.map_or_else(|| "an unknown version".to_owned(), |it| it.to_string())
+        "the snapshot {name} was taken with {}, but `version` is {wanted}: set `version` to a release of the snapshot's minor version, and upgrade after the restore",
+        version.map_or_else(|| "an unknown version of etcd".to_owned(), |it| format!("etcd {it}"))
     )]
     OtherMinor {
-        /// The snapshot.
+        /// The name of the snapshot.
         name: String,
-        /// What its member ran.
+        /// The etcd version that wrote the snapshot.
         version: Option<Version>,
-        /// The spec.
+        /// The configured version.
         wanted: Version,
     },
-    /// There is no member to take a snapshot of.
-    #[error("no host that answers holds data of the cluster: restore a snapshot")]
+    /// No surviving member has data from which to take a snapshot.
+    #[error("no reachable host has data of the cluster: restore from a snapshot instead")]
     NoSurvivor,
+    /// `members` changed after an unfinished restore of this generation had replaced data.
+    #[error(
+        "an unfinished restore has already replaced the data for other `members`: set `members` back and apply to finish it. To restore again onto the new members instead, stop etcd on the machines that you took out of `members`, and raise `restore.generation` to {}",
+        .0 + 1
+    )]
+    OtherMembers(u64),
 }
 
 impl Refusal {
-    /// What it is about.
+    /// Returns the title of the error, which names the problem.
+    pub fn title(&self) -> &'static str {
+        match self {
+            Self::Cluster(refusal) => refusal.title(),
+            Self::HasQuorum => "The restore would discard the data of a working etcd cluster",
+            Self::UnreachableMembers(_) => "Former etcd members cannot be stopped for the restore",
+            Self::Unreachable(_) => "Hosts to restore are unreachable",
+            Self::Clients(_) => "API servers cannot be stopped for the restore",
+            Self::OtherCluster { .. } => "The snapshot belongs to another etcd cluster",
+            Self::OtherMinor { .. } => "The snapshot does not match the etcd version",
+            Self::NoSurvivor => "No surviving etcd member to restore from",
+            Self::OtherMembers(_) => "`members` changed during a restore",
+        }
+    }
+
+    /// Returns the attribute that the refusal concerns.
     pub fn subject(&self) -> Subject {
         match self {
             Self::Cluster(refusal) => Subject::Cluster(refusal.subject()),
@@ -80,6 +101,7 @@ impl Refusal {
             Self::Clients(_) => Subject::Restore(Some("clients_stopped")),
             Self::OtherCluster { .. } => Subject::Restore(None),
             Self::OtherMinor { .. } => Subject::Cluster(etcd::Subject::Version),
+            Self::OtherMembers(_) => Subject::Restore(Some("generation")),
             Self::NoSurvivor => Subject::Restore(Some("from")),
         }
     }

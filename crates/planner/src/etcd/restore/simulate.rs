@@ -1,6 +1,8 @@
-//! The promise of the planner, on many pretend fleets: hosts fall unreachable, restart or lose their data, answers are lost, runs
-//! break off, and the user changes his mind about the snapshot. At its worst moment no step may break what
-//! [`World::perform`] judges, and once the faults end every host has the same restored data.
+//! Tests of the restore planner's guarantees on simulated fleets.
+//!
+//! Hosts become unreachable, reboot or lose their data, responses are lost, runs are interrupted, and the user picks another snapshot.
+//! No step may break the invariants that [`World::perform`] checks, even at the worst moment. Once the faults end, every host must have
+//! the same restored data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +17,7 @@ use crate::etcd::observed::{
 use crate::etcd::{self, Desired};
 
 const CASES: u64 = 5_000;
-/// Looks that a run has.
+/// The maximum number of observations in one run.
 const OBSERVATIONS: usize = 80;
 const OLD: ClusterId = ClusterId(1);
 
@@ -23,9 +25,9 @@ const OLD: ClusterId = ClusterId(1);
 struct Machine {
     is_visible: bool,
     runs: bool,
-    /// When the host starts.
+    /// True if etcd starts when the host boots.
     is_enabled: bool,
-    /// The cluster whose data is in its place, and that whose data waits for it.
+    /// The cluster whose data is in the data directory. `prepared` is the cluster whose data is ready to replace it.
     data: Option<ClusterId>,
     prepared: Option<ClusterId>,
     facts: etcd::Facts,
@@ -37,10 +39,10 @@ struct World {
     wanted: Wanted,
     machines: BTreeMap<Name, Machine>,
     found: Option<Found>,
-    /// Clusters that were made.
+    /// A counter for the ids of restored clusters.
     made: u64,
-    /// Snapshots that were proven.
-    proven: u64,
+    /// The number of snapshots that were verified.
+    verified: u64,
 }
 
 type Judged = Result<(), String>;
@@ -50,7 +52,7 @@ fn ensure(is_so: bool, what: &str) -> Judged {
 }
 
 impl World {
-    /// A cluster of three of which `lost` members were rebuilt.
+    /// Creates a cluster of three members, `lost` of which are on rebuilt hosts without data.
     fn new(lost: usize) -> Self {
         let desired = want("a b c", "3.6");
         let machine = |(at, name): (usize, &Name)| {
@@ -80,12 +82,12 @@ impl World {
         let wanted = Wanted {
             generation: 1,
             source: "x".to_owned(),
-            is_of_survivor: false,
+            is_from_survivor: false,
             discards: true,
             clients_stopped: false,
             resource: None,
         };
-        Self { desired, wanted, machines, found: None, made: 100, proven: 0 }
+        Self { desired, wanted, machines, found: None, made: 100, verified: 0 }
     }
 
     fn running(&self, cluster: ClusterId) -> impl Iterator<Item = (&Name, &Machine)> {
@@ -156,15 +158,15 @@ impl World {
         Observed { etcd, progress, found: self.found.clone(), heard, clients: Clients::default() }
     }
 
-    /// Does the step on as many of its hosts as `most`, and judges it before.
+    /// Checks that the step is safe, then performs it on at most `most` of its hosts.
     fn perform(&mut self, step: &Step, most: usize) -> Judged {
         self.judge(step)?;
         let mut made = None;
         let hosts = <Step as crate::Step>::hosts(step);
         let names: Vec<Name> = hosts.iter().map(|it| it.parse().unwrap()).collect();
         if let Step::Find { .. } = step {
-            self.proven += 1;
-            let digest = format!("{}", self.proven / 3);
+            self.verified += 1;
+            let digest = format!("{}", self.verified / 3);
             self.found = Some(Found { digest, size: 1, revision: 1, origin: None });
         }
         if let Step::Begin { like, .. } = step {
@@ -219,21 +221,24 @@ impl World {
                 _ => {}
             }
         }
-        self.never()
+        self.check_invariant()
     }
 
     fn judge(&self, step: &Step) -> Judged {
         let all = || self.machines.values();
         let begun: BTreeSet<_> =
-            all().map(|it| it.progress.begun.as_ref().map(|it| it.token.clone())).collect();
+            all().map(|it| it.progress.begun.as_ref().map(|begun| begun.token.clone())).collect();
         match step {
             Step::Stop { .. } | Step::Switch { .. } => {
-                ensure(begun.len() == 1, "stops before all have begun the same")?;
+                ensure(begun.len() == 1, "stops before all hosts have begun the same restore")?;
                 let is_ready = |it: &Machine| {
-                    let cluster = it.progress.begun.as_ref().map(|it| it.cluster);
+                    let cluster = it.progress.begun.as_ref().map(|begun| begun.cluster);
                     cluster.is_some() && (it.prepared == cluster || it.data == cluster)
                 };
-                ensure(all().all(is_ready), "stops before all have what takes its place")?;
+                ensure(
+                    all().all(is_ready),
+                    "stops before all hosts have prepared the restored data",
+                )?;
                 let is_old = all().any(|it| it.runs);
                 ensure(!is_old || matches!(step, Step::Stop { .. }), "switches while a member runs")
             }
@@ -245,8 +250,8 @@ impl World {
         }
     }
 
-    /// What must never be, whatever happened.
-    fn never(&self) -> Judged {
+    /// Checks the invariant that must hold at all times: members of two clusters never run at once.
+    fn check_invariant(&self) -> Judged {
         let running: BTreeSet<_> =
             self.machines.values().filter(|it| it.runs).filter_map(|it| it.data).collect();
         ensure(running.len() < 2, "members of two clusters run at once")
@@ -258,16 +263,16 @@ impl World {
         let machine = self.machines.get_mut(&name).unwrap();
         match rng.below(4) {
             0 => machine.is_visible = visible,
-            // The host restarts.
+            // The host reboots.
             1 => machine.runs = machine.is_enabled && machine.data.is_some(),
-            // An administrator removes what waits there.
+            // An administrator deletes the prepared data.
             2 => machine.prepared = None,
             _ => self.wanted.source = ["x", "y"][wanted].to_owned(),
         }
     }
 }
 
-/// Whether a run came to its end.
+/// Simulates one apply. Returns true if it completed.
 fn run(world: &mut World, rng: &mut Rng, faults: &mut usize) -> Result<bool, String> {
     world.found = None;
     let mut last = None;
@@ -275,7 +280,7 @@ fn run(world: &mut World, rng: &mut Rng, faults: &mut usize) -> Result<bool, Str
         if 0 < *faults && rng.one_in(5) {
             *faults -= 1;
             world.break_something(rng);
-            world.never()?;
+            world.check_invariant()?;
             last = None;
         }
         let step = match next(&world.desired, &world.wanted, &world.observe()) {
@@ -318,7 +323,7 @@ fn restores_every_fleet_to_one_cluster() {
             ensure(data.len() == 1 && !data.contains(&None), "has different data")?;
             ensure(!data.contains(&Some(OLD)), "has the old data")?;
             ensure(world.machines.values().all(|it| it.runs && it.is_enabled), "does not run")?;
-            // Whatever is specified with the same number, it is over.
+            // A completed generation is not restored again, even from another source.
             world.wanted.source = "z".to_owned();
             let made = world.made;
             ensure(run(&mut world, &mut rng, &mut 0)?, "begins again")?;
@@ -330,7 +335,7 @@ fn restores_every_fleet_to_one_cluster() {
     }
 }
 
-/// A planner that would switch too early is caught: the judge is no rubber stamp.
+/// The simulation's checks must catch a planner that stops, switches or starts too early.
 #[test]
 fn judge_detects_violations() {
     let mut world = World::new(0);
@@ -339,10 +344,16 @@ fn judge_detects_violations() {
     world.found = Some(found);
     let printed = |world: &mut World, step: Step| world.perform(&step, usize::MAX).unwrap_err();
     let stop = || Step::Stop { hosts: hosts.clone(), former: Vec::new() };
-    assert_eq!(printed(&mut world, stop()), "stops before all have what takes its place");
+    assert_eq!(
+        printed(&mut world, stop()),
+        "stops before all hosts have prepared the restored data"
+    );
     let begin = Step::Begin { hosts: hosts.clone(), like: None };
     world.perform(&begin, usize::MAX).unwrap();
-    assert_eq!(printed(&mut world, stop()), "stops before all have what takes its place");
+    assert_eq!(
+        printed(&mut world, stop()),
+        "stops before all hosts have prepared the restored data"
+    );
     world.perform(&Step::Prepare { hosts: hosts.clone() }, usize::MAX).unwrap();
     let switch = || Step::Switch { hosts: hosts.clone() };
     assert_eq!(printed(&mut world, switch()), "switches while a member runs");
@@ -352,5 +363,5 @@ fn judge_detects_violations() {
     assert_eq!(printed(&mut world, start), "starts before all have switched");
     world.machines.get_mut(&hosts[2]).unwrap().runs = true;
     world.machines.get_mut(&hosts[0]).unwrap().runs = true;
-    assert_eq!(world.never().unwrap_err(), "members of two clusters run at once");
+    assert_eq!(world.check_invariant().unwrap_err(), "members of two clusters run at once");
 }

@@ -1,4 +1,4 @@
-//! One thing to do for a restore. What each must guarantee is in the documentation of [`super`].
+//! The steps of a restore. The documentation of [`super`] lists the guarantees of each step.
 
 use std::fmt;
 
@@ -7,31 +7,30 @@ use crate::etcd::Name;
 use crate::name::List;
 use crate::{Kind, etcd};
 
-/// One thing to do. `hosts` are keys of wanted members, `former` of members that the spec does not name.
-#[expect(missing_docs, reason = "a field means the same in every step")]
+/// One operation of a restore. `hosts` are keys of `members`, and `former` are keys of members that the spec no longer names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// What hosts need before a member can start there.
+    /// Perform a step of the cluster planner that a host needs before its member can start.
     PrepareHost(etcd::Step),
-    /// Prove the snapshot.
+    /// Find the snapshot and verify it.
     Find { source: String },
-    /// Note on hosts what is to be brought.
+    /// Record the restore's parameters in the hosts' journals. `like` holds the parameters if another host already has them.
     Begin { hosts: Vec<Name>, like: Option<Begun> },
-    /// Copy the snapshot.
+    /// Copy the snapshot to these hosts.
     CopySnapshot { hosts: Vec<Name> },
-    /// Make data of it.
+    /// Build a data directory from the snapshot, next to the current one.
     Prepare { hosts: Vec<Name> },
-    /// Stop those who use the cluster.
+    /// Stop the API servers of these control planes.
     StopClients { clients: Vec<String> },
-    /// Stop members for good.
+    /// Stop the members and disable their units.
     Stop { hosts: Vec<Name>, former: Vec<Name> },
-    /// Put the restored data in the place of what is there.
+    /// Replace the current data with the restored data.
     Switch { hosts: Vec<Name> },
     /// Start members with the restored data.
     Start { hosts: Vec<Name> },
-    /// Start those again who use the cluster.
+    /// Start the API servers of these control planes again.
     StartClients { clients: Vec<String> },
-    /// Note that it is done.
+    /// Record that the restore is complete.
     Finish { hosts: Vec<Name>, generation: u64 },
 }
 
@@ -63,20 +62,29 @@ impl crate::Step for Step {
             Self::Find { .. } | Self::StopClients { .. } | Self::StartClients { .. } => Vec::new(),
         }
     }
+
+    fn is_bookkeeping(&self) -> bool {
+        match self {
+            Self::PrepareHost(step) => step.is_bookkeeping(),
+            other => matches!(other, Self::Begin { .. } | Self::Finish { .. }),
+        }
+    }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::PrepareHost(step) => step.fmt(f),
-            Self::Find { source } => write!(f, "prove {source}"),
-            Self::Begin { hosts, .. } => write!(f, "note on {} what is restored", List(hosts)),
+            Self::Find { source } => write!(f, "verify {source}"),
+            Self::Begin { hosts, .. } => {
+                write!(f, "record the start of the restore on {}", List(hosts))
+            }
             Self::CopySnapshot { hosts } => write!(f, "copy the snapshot to {}", List(hosts)),
             Self::Prepare { hosts } => {
                 write!(f, "restore the snapshot on {}, next to the current data", List(hosts))
             }
             Self::StopClients { clients } => {
-                write!(f, "stop the API servers of {}", clients.join(", "))
+                write!(f, "stop the API servers of {} for the restore", clients.join(", "))
             }
             Self::Stop { hosts, former } => {
                 let all: Vec<Name> = hosts.iter().chain(former).cloned().collect();
@@ -87,12 +95,18 @@ impl fmt::Display for Step {
                 "switch to the restored data on {}, and keep the previous data next to it",
                 List(hosts)
             ),
-            Self::Start { hosts } => write!(f, "start etcd on {} with that data", List(hosts)),
+            Self::Start { hosts } => {
+                write!(f, "start etcd on {} with the restored data", List(hosts))
+            }
             Self::StartClients { clients } => {
                 write!(f, "start the API servers of {} again", clients.join(", "))
             }
             Self::Finish { hosts, generation } => {
-                write!(f, "note on {} that generation {generation} is restored", List(hosts))
+                write!(
+                    f,
+                    "record on {} that the restore of generation {generation} is complete",
+                    List(hosts)
+                )
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What is refused and in which order things are done, in tables.
+//! Table tests of the restore planner's refusals and of the order of its steps.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn wanted() -> Wanted {
     Wanted {
         generation: 1,
         source: "the snapshot x".to_owned(),
-        is_of_survivor: false,
+        is_from_survivor: false,
         discards: true,
         clients_stopped: false,
         resource: Some("7".to_owned()),
@@ -27,7 +27,7 @@ fn observed(fleet: &str) -> Observed {
     Observed { etcd, progress, found: None, heard, clients }
 }
 
-/// All steps until the end, and how it ended.
+/// Returns all predicted steps, and a description of how the prediction ended.
 fn steps(desired: &Desired, wanted: &Wanted, mut observed: Observed) -> (Vec<String>, String) {
     let mut steps = Vec::new();
     loop {
@@ -52,14 +52,14 @@ fn prepares_while_cluster_runs() {
     assert_eq!(
         steps,
         [
-            "prove the snapshot x",
-            "note on a, b, c what is restored",
+            "verify the snapshot x",
+            "record the start of the restore on a, b, c",
             "copy the snapshot to b, c",
             "restore the snapshot on a, b, c, next to the current data",
             "stop etcd on a, b, c",
             "switch to the restored data on a, b, c, and keep the previous data next to it",
-            "start etcd on a, b, c with that data",
-            "note on a, b, c that generation 1 is restored",
+            "start etcd on a, b, c with the restored data",
+            "record on a, b, c that the restore of generation 1 is complete",
         ]
     );
     assert_eq!(end, "done");
@@ -72,10 +72,10 @@ fn prepares_rebuilt_hosts_first() {
     assert_eq!(
         steps[..5],
         [
-            "prove the snapshot x",
-            "note on a, b, c what is restored",
+            "verify the snapshot x",
+            "record the start of the restore on a, b, c",
             "take ownership of a, b, c",
-            "make or renew the certificates of a, b, c",
+            "issue certificates for a, b, c",
             "install etcd 3.6.16 on a, b, c",
         ]
     );
@@ -89,7 +89,7 @@ fn refuses_before_any_change() {
         edit(&mut wanted, &mut observed);
         let (steps, end) = steps(&want("a b c", "3.6"), &wanted, observed);
         assert!(end.starts_with(expected), "{fleet}: {end}");
-        assert!(steps.iter().all(|it| it.starts_with("prove ")), "{steps:?}");
+        assert!(steps.iter().all(|it| it.starts_with("verify ")), "{steps:?}");
     };
     let all = "a healthy leader, b healthy, c healthy";
     let same = |_: &mut Wanted, _: &mut Observed| ();
@@ -97,19 +97,19 @@ fn refuses_before_any_change() {
     check(
         "a healthy leader, b never seen, c healthy",
         &same,
-        "b cannot be reached, and every member is restored",
+        "b cannot be reached, and every member must receive the restored data",
     );
     check(
         "a healthy leader, b healthy, c healthy, d never seen",
         &same,
-        "d cannot be reached to be stopped",
+        "the restore must stop etcd on d, but cannot connect",
     );
     let used = |_: &mut Wanted, it: &mut Observed| {
         it.clients.unknown = BTreeSet::from(["k".to_owned()]);
     };
-    check(all, &used, "API servers of k use the cluster");
-    let foreign = |_: &mut Wanted, it: &mut Observed| {
-        on(it, "b", |it| it.owner = crate::etcd::Owner::Foreign("x".to_owned()));
+    check(all, &used, "the API servers of k use the cluster");
+    let foreign = |_: &mut Wanted, observed: &mut Observed| {
+        on(observed, "b", |it| it.owner = crate::etcd::Owner::Foreign("x".to_owned()));
     };
     check(all, &foreign, "b belongs to x");
     let of = |resource: &str, version: &str| {
@@ -122,9 +122,13 @@ fn refuses_before_any_change() {
             it.found = Some(Found { digest, size: 1, revision: 1, origin: Some(origin) });
         }
     };
-    check(all, &of("8", "3.6.14"), "s is of another cluster (prod, 8)");
-    check(all, &of("7", "3.5.33"), "s is of etcd 3.5.33, and 3.6.16 is configured");
-    check(all, &of("7", "?"), "s is of etcd an unknown version");
+    check(all, &of("8", "3.6.14"), "the snapshot s belongs to another cluster (name prod, id 8)");
+    check(
+        all,
+        &of("7", "3.5.33"),
+        "the snapshot s was taken with etcd 3.5.33, but `version` is 3.6.16",
+    );
+    check(all, &of("7", "?"), "the snapshot s was taken with an unknown version of etcd");
 }
 
 fn on(observed: &mut Observed, name: &str, edit: impl Fn(&mut Facts)) {
@@ -160,7 +164,7 @@ fn stops_clients_first() {
 #[test]
 fn selects_newest_survivor() {
     let check = |fleet: &str, heard: &str, expected: &str| {
-        let wanted = Wanted { is_of_survivor: true, ..wanted() };
+        let wanted = Wanted { is_from_survivor: true, ..wanted() };
         let mut observed = observed(fleet);
         observed.etcd.cluster = None;
         observed.heard = heard.split_whitespace().map(|it| it.parse().unwrap()).collect();
@@ -173,21 +177,21 @@ fn selects_newest_survivor() {
         assert_eq!(printed, expected, "{fleet}");
     };
     check("a empty, b empty, c stopped", "", "start etcd on c");
-    check("a empty, b empty, c healthy", "c", "prove the snapshot x");
-    check("a empty, b healthy, c healthy", "c", "waits for b to report how far its data goes");
-    check("a empty, b empty, c hanging", "", "prove the snapshot x");
-    check("a empty, b hanging, c healthy", "c", "prove the snapshot x");
+    check("a empty, b empty, c healthy", "c", "verify the snapshot x");
+    check("a empty, b healthy, c healthy", "c", "waits for b to report how recent its data is");
+    check("a empty, b empty, c hanging", "", "verify the snapshot x");
+    check("a empty, b hanging, c healthy", "c", "verify the snapshot x");
     check(
         "a empty, b empty, c empty",
         "",
-        "no host that answers holds data of the cluster: restore a snapshot",
+        "no reachable host has data of the cluster: restore from a snapshot instead",
     );
 }
 
-/// The network of all hosts is another one, and so are the ways to them.
+/// All hosts have moved to another network, so both their cluster addresses and their SSH addresses have changed.
 #[test]
 fn wakes_survivors_at_new_addresses() {
-    let wanted = Wanted { is_of_survivor: true, ..wanted() };
+    let wanted = Wanted { is_from_survivor: true, ..wanted() };
     let mut observed = observed(
         "a stopped, b stopped, c stopped, former a never seen, former b never seen, former c never seen",
     );
@@ -198,7 +202,7 @@ fn wakes_survivors_at_new_addresses() {
             it.is_address_gone = true;
             it.certificates = crate::etcd::Certificates::OtherNames;
             it.reported = Some(old);
-            it.on_disk = it.on_disk.map(|it| etcd::Settings { address: old, ..it });
+            it.on_disk = it.on_disk.map(|settings| etcd::Settings { address: old, ..settings });
         });
         let former = observed.etcd.former.get_mut(&name.parse().unwrap()).unwrap();
         former.peer_url = etcd::PeerUrl::new(old, 2380);
@@ -207,23 +211,23 @@ fn wakes_survivors_at_new_addresses() {
     assert_eq!(
         steps,
         [
-            "make or renew the certificates of a, b, c",
-            "restart etcd on a with 3.6.16 and its new settings",
-            "restart etcd on b with 3.6.16 and its new settings",
-            "restart etcd on c with 3.6.16 and its new settings",
+            "issue certificates for a, b, c",
+            "restart etcd on a with version 3.6.16: its version or settings differ from the configuration",
+            "restart etcd on b with version 3.6.16: its version or settings differ from the configuration",
+            "restart etcd on c with version 3.6.16: its version or settings differ from the configuration",
         ]
     );
-    assert_eq!(end, "waits for a to report how far its data goes");
+    assert_eq!(end, "waits for a to report how recent its data is");
 }
 
 #[test]
 fn raises_revision() {
     assert_eq!(bump(1, 500, 600), BUMP + 100);
     assert_eq!(bump(1, 500, 0), BUMP);
-    // A snapshot of before the last restore, when no host remembers that any more.
+    // The snapshot predates the last restore, and no host remembers the highest revision.
     assert_eq!(bump(2, 500, 0), 2 * BUMP);
     assert_eq!(bump(2, 500, 2 * BUMP), 3 * BUMP - 500);
-    assert_eq!(bump(MOST_GENERATION, 1, 0), MOST_GENERATION * BUMP);
+    assert_eq!(bump(MAX_GENERATION, 1, 0), MAX_GENERATION * BUMP);
 }
 
 #[test]
@@ -244,14 +248,14 @@ fn reports_half_done_restore() {
         ..Progress::default()
     };
     let none = Progress::default();
-    assert_eq!(half_done([none.clone()].iter()), None);
-    assert_eq!(half_done([at(0, 1, false), none.clone()].iter()), None);
-    assert_eq!(half_done([at(0, 1, true), none].iter()), Some(1));
+    assert_eq!(unfinished_generation([none.clone()].iter()), None);
+    assert_eq!(unfinished_generation([at(0, 1, false), none.clone()].iter()), None);
+    assert_eq!(unfinished_generation([at(0, 1, true), none].iter()), Some(1));
     let done = Progress { generation: 1, ..Progress::default() };
-    assert_eq!(half_done([at(0, 1, true), done].iter()), None);
+    assert_eq!(unfinished_generation([at(0, 1, true), done].iter()), None);
 }
 
-/// What is noted on one host is not taken from another.
+/// A host whose journal lacks the current restore gets its own `Begin` step, even if the other hosts have it.
 #[test]
 fn updates_outdated_host() {
     let mut observed = observed("a healthy leader, b healthy, c healthy");
@@ -272,7 +276,7 @@ fn updates_outdated_host() {
     let planned = |observed: &Observed| next(&want("a b c", "3.6"), &wanted(), observed);
     set(&mut observed, 0, "1", false);
     set(&mut observed, 1, "1", false);
-    // No host has it: it is found once more.
+    // No host has the snapshot file, so it must be found again.
     assert!(matches!(planned(&observed), Next::Act(Step::Find { .. })));
     set(&mut observed, 1, "1", true);
     let like = Some(begun("1"));
@@ -281,4 +285,36 @@ fn updates_outdated_host() {
     set(&mut observed, 2, "2", false);
     let expected = Step::Begin { hosts: vec![names[2].clone()], like };
     assert_eq!(planned(&observed), Next::Act(expected));
+}
+
+/// Restored data contains the member list, so members that were restored for different lists never form a cluster.
+#[test]
+fn begins_again_for_other_members() {
+    let mut observed = observed("a healthy leader, b healthy, c healthy");
+    let begun = Begun {
+        generation: 1,
+        source: wanted().source,
+        token: Token("1".to_owned()),
+        digest: "d".to_owned(),
+        size: 1,
+        bump: BUMP,
+        cluster: ClusterId(9),
+    };
+    let prepared = Progress {
+        begun: Some(begun),
+        has_file: true,
+        is_prepared: true,
+        is_for_other_members: true,
+        ..Progress::default()
+    };
+    let (desired, b) = (want("a b c", "3.6"), "b".parse::<Name>().unwrap());
+    let from_start = steps(&desired, &wanted(), observed.clone());
+    observed.progress.insert(b.clone(), prepared.clone());
+    assert_eq!(steps(&desired, &wanted(), observed.clone()), from_start);
+
+    observed.progress.insert(b, Progress { is_switched: true, ..prepared });
+    on(&mut observed, "b", |it| it.data.as_mut().unwrap().cluster = ClusterId(9));
+    assert_eq!(next(&desired, &wanted(), &observed), Next::Refuse(Refusal::OtherMembers(1)));
+    let (again, end) = steps(&desired, &Wanted { generation: 2, ..wanted() }, observed);
+    assert_eq!((again.len(), end.as_str()), (from_start.0.len(), "done"));
 }

@@ -41,15 +41,15 @@ fn fake_status(observed: &Observed) -> Option<Status> {
 fn catches_counting_members_as_voters() {
     check(
         |desired, observed, _| {
-            seen_as(desired, observed, |it| {
-                let retained: Vec<_> = it
+            seen_as(desired, observed, |seen| {
+                let retained: Vec<_> = seen
                     .cluster
                     .iter()
                     .flat_map(|it| &it.members)
                     .filter(|it| it.is_learner || it.is_healthy())
                     .cloned()
                     .collect();
-                it.cluster.iter_mut().for_each(|it| it.members.clone_from(&retained));
+                seen.cluster.iter_mut().for_each(|it| it.members.clone_from(&retained));
             })
         },
         "loses quorum",
@@ -62,11 +62,11 @@ fn catches_early_add() {
         |desired, observed, _| {
             let status = fake_status(observed).map(|it| Status { is_leader: false, ..it });
             let leaving = observed.former.clone();
-            seen_as(desired, observed, |it| {
+            seen_as(desired, observed, |seen| {
                 let is_leaving = |member: &Member| {
                     leaving.values().any(|it| member.peer_urls.contains(&it.peer_url))
                 };
-                members(it)
+                members(seen)
                     .filter(|it| is_leaving(it) && it.status.is_none())
                     .for_each(|it| it.status = status);
             })
@@ -79,8 +79,8 @@ fn catches_early_add() {
 fn catches_leader_stopped_first() {
     check(
         |desired, observed, _| {
-            seen_as(desired, observed, |it| {
-                for member in members(it) {
+            seen_as(desired, observed, |seen| {
+                for member in members(seen) {
                     member.status = member.status.map(|it| Status { is_leader: false, ..it });
                 }
             })
@@ -93,8 +93,8 @@ fn catches_leader_stopped_first() {
 fn catches_unreachable_taken_as_empty() {
     check(
         |desired, observed, _| {
-            seen_as(desired, observed, |it| {
-                for (name, host) in &mut it.hosts {
+            seen_as(desired, observed, |seen| {
+                for (name, host) in &mut seen.hosts {
                     if host.seen().is_none() {
                         *host = Host::Seen(Box::new(notation::fresh(name.as_str())));
                     }
@@ -111,8 +111,8 @@ fn catches_early_promotion() {
         |desired, observed, _| {
             let status =
                 fake_status(observed).map(|it| Status { is_leader: false, raft_index: 100, ..it });
-            seen_as(desired, observed, |it| {
-                members(it)
+            seen_as(desired, observed, |seen| {
+                members(seen)
                     .filter(|it| it.is_learner && it.status.is_some())
                     .for_each(|it| it.status = status);
             })
@@ -136,7 +136,8 @@ fn catches_removal_after_one_observation() {
             match degraded {
                 Some(it) => {
                     let host = it.name.parse().ok().filter(|it| desired.members.contains_key(it));
-                    Next::Act(Step::RemoveMember { label: it.label(), member: it.id, host })
+                    let reason = RemovalReason::DataMissing;
+                    Next::Act(Step::RemoveMember { label: it.label(), member: it.id, host, reason })
                 }
                 None => answer,
             }
@@ -149,8 +150,10 @@ fn catches_removal_after_one_observation() {
 fn catches_second_learner() {
     check(
         |desired, observed, _| {
-            seen_as(desired, observed, |it| {
-                it.cluster.iter_mut().for_each(|it| it.members.retain(|it| !it.is_learner));
+            seen_as(desired, observed, |seen| {
+                seen.cluster
+                    .iter_mut()
+                    .for_each(|cluster| cluster.members.retain(|it| !it.is_learner));
             })
         },
         "has two learners",
@@ -163,9 +166,9 @@ fn catches_incomplete_bootstrap() {
         |desired, observed, _| {
             let is_first = observed.cluster.is_none() && observed.known.is_none();
             let other = observed.hosts.values().find_map(Host::seen).cloned();
-            seen_as(desired, observed, |it| {
+            seen_as(desired, observed, |seen| {
                 let unobserved =
-                    it.hosts.iter_mut().filter(|(_, it)| is_first && it.seen().is_none());
+                    seen.hosts.iter_mut().filter(|(_, it)| is_first && it.seen().is_none());
                 for (name, host) in unobserved {
                     if let Some(other) = &other {
                         let machine = MachineId(name.to_string());
@@ -182,8 +185,8 @@ fn catches_incomplete_bootstrap() {
 fn catches_wipe_without_member_list() {
     check(
         |desired, observed, _| {
-            let stopped = |it: &&Name| {
-                observed.hosts[*it]
+            let stopped = |name: &&Name| {
+                observed.hosts[*name]
                     .seen()
                     .is_some_and(|it| it.data.is_some() && it.unit == Unit::Stopped)
             };
@@ -200,8 +203,8 @@ fn catches_wipe_without_member_list() {
 fn catches_two_changes_in_a_row() {
     check(
         |desired, observed, _| {
-            seen_as(desired, observed, |it| {
-                it.cluster.iter_mut().for_each(|it| it.is_settled = true);
+            seen_as(desired, observed, |seen| {
+                seen.cluster.iter_mut().for_each(|it| it.is_settled = true);
             })
         },
         "changes twice at once",
@@ -219,7 +222,7 @@ fn catches_missing_snapshot() {
 #[test]
 fn catches_old_log_after_upgrade() {
     check(
-        |desired, observed, _| seen_as(desired, observed, |it| it.done.cut_logs = true),
+        |desired, observed, _| seen_as(desired, observed, |it| it.done.forced_raft_snapshot = true),
         "on the log of 3.5",
     );
 }
@@ -237,8 +240,8 @@ fn catches_rolling_with_member_down() {
     check(
         |desired, observed, _| {
             let status = fake_status(observed).map(|it| Status { is_leader: false, ..it });
-            seen_as(desired, observed, |it| {
-                members(it)
+            seen_as(desired, observed, |seen| {
+                members(seen)
                     .filter(|it| !it.is_learner && it.status.is_none())
                     .for_each(|it| it.status = status);
             })
@@ -263,7 +266,8 @@ fn catches_defragmented_leader() {
     check(
         |desired, observed, _| {
             let cluster = observed.cluster.as_ref();
-            let leader = cluster.and_then(|it| it.members.iter().find(|it| it.is_leader()));
+            let leader =
+                cluster.and_then(|cluster| cluster.members.iter().find(|it| it.is_leader()));
             match (next(desired, observed), leader) {
                 (Next::Act(Step::Defragment { host, .. }), Some(it)) => {
                     Next::Act(Step::Defragment { label: it.label(), member: it.id, host })

@@ -77,7 +77,7 @@ impl World {
                 version: it.version,
                 raft_index: if peer.behind == 0 { 100 } else { 10 },
                 revision: 1,
-                db_size: if is_full { MOST_QUOTA } else { 1 },
+                db_size: if is_full { MAX_QUOTA } else { 1 },
             };
             Member {
                 id: peer.id,

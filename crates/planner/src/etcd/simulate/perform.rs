@@ -279,7 +279,7 @@ impl World {
                 let is_new = machine.on_disk.is_none_or(|it| it.version.minor != version.minor);
                 let is_minor = is_new && machine.opened.is_some_and(|it| it.minor != version.minor);
                 ensure(!is_minor || self.done.snapshot, "upgrades without a snapshot")?;
-                let reads_log = is_minor && 7 <= version.minor && !self.done.cut_logs;
+                let reads_log = is_minor && 7 <= version.minor && !self.done.forced_raft_snapshot;
                 ensure(!reads_log, "starts 3.7 on the log of 3.5")?;
                 self.may_pause(at)
             }

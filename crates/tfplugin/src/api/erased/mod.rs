@@ -82,13 +82,13 @@ fn private<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<T, Diagnosti
     serde_json::from_slice(bytes).map_err(|err| {
         // serde's error message quotes the input, and a lease may be secret, so the message is not shown.
         let error = match err.classify() {
-            Category::Data => "no longer expected",
-            Category::Syntax | Category::Eof | Category::Io => "not JSON",
+            Category::Data => "an unexpected structure",
+            Category::Syntax | Category::Eof | Category::Io => "invalid JSON",
         };
-        let detail = format!("What stands in column {} is {error}.", err.column());
-        Diagnostic::error("The private data of the object cannot be read", detail)
+        let detail = format!("The private data has {error} at column {}.", err.column());
+        Diagnostic::error("Cannot read the resource's private data", detail)
             .hint(
-                "It was written by another version of the provider; use that one, or a newer one.",
+                "Another version of the provider wrote this data. Use that version or a newer one.",
             )
             .into()
     })
@@ -105,7 +105,7 @@ fn private_bytes<T: serde::Serialize>(
         // This happens only if the type's `Serialize` fails, for example for a map with non-string keys.
         Err(err) => {
             diags.push(
-                Diagnostic::error("The private data of the object cannot be written", &err)
+                Diagnostic::error("Cannot write the resource's private data", &err)
                     .hint("This is a bug in the provider; please report it."),
             );
             before.clone()

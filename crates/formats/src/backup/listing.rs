@@ -1,0 +1,221 @@
+//! Grouping of the files in a directory or a bucket into snapshots, by file name.
+
+use std::collections::BTreeMap;
+
+use super::manifest::{Compression, MANIFEST, Manifest};
+use super::retention::{Retention, StoredSnapshot, forget};
+use super::schedule::{Schedule, UnixSeconds, unstamp};
+use super::settings::is_of;
+
+/// Number of hexadecimal digits of the digest in an object name.
+const DIGITS: usize = 16;
+
+/// A snapshot that was found in a directory or a bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// Name of the snapshot: the name of its files without their extensions.
+    pub name: String,
+    /// Size in bytes of each file of the snapshot, by file name.
+    pub files: BTreeMap<String, u64>,
+    /// Terraform ID of the snapshot's cluster. `None` if there is no readable manifest.
+    pub resource: Option<String>,
+    /// The manifest, or a message that explains why the snapshot is unusable.
+    pub manifest: Result<Manifest, String>,
+}
+
+/// Filter for snapshots. An empty field matches any value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Selection<'a> {
+    /// Name of the cluster.
+    pub cluster: &'a str,
+    /// Terraform ID of the cluster. It is needed because two clusters may share a name and a bucket.
+    pub resource: &'a str,
+    /// Name of the backup.
+    pub backup: &'a str,
+}
+
+/// Groups the files that match the selection by snapshot name. Compares file names only, and ignores unrelated files.
+pub fn together(
+    files: impl IntoIterator<Item = (String, u64)>,
+    of: Selection<'_>,
+) -> BTreeMap<String, BTreeMap<String, u64>> {
+    let mut found: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
+    for (file, size) in files {
+        if let Some(name) = snapshot_of(&file).filter(|it| is_of(it, of.cluster, of.backup)) {
+            found.entry(name.to_owned()).or_default().insert(file, size);
+        }
+    }
+    found
+}
+
+/// Returns the name of the snapshot that a file belongs to. In a bucket, a digest precedes the extension.
+fn snapshot_of(file: &str) -> Option<&str> {
+    let whole = Compression::before_end(file).or_else(|| file.strip_suffix(MANIFEST))?;
+    let is_digest =
+        |text: &str| text.len() == DIGITS && text.bytes().all(|it| it.is_ascii_hexdigit());
+    match whole.rsplit_once('.') {
+        Some((name, digest)) if is_digest(digest) => Some(name),
+        _ => Some(whole),
+    }
+}
+
+/// Returns the name of the snapshot's data object in a bucket. The name contains the digest, so an upload never overwrites different
+/// content.
+pub fn object(manifest: &Manifest) -> String {
+    let digest = manifest.sha256.get(..DIGITS).unwrap_or(&manifest.sha256);
+    format!("{}.{digest}{}", manifest.name, manifest.compression.end())
+}
+
+impl Found {
+    /// Builds a snapshot from its files and the text of its manifest, if it has one. `data` returns the name of the data file for a
+    /// manifest.
+    pub fn of(
+        name: String,
+        files: BTreeMap<String, u64>,
+        text: Option<&[u8]>,
+        data: fn(&Manifest) -> String,
+    ) -> Self {
+        let parse = |text| {
+            Manifest::parse(text, &name)
+                .map_err(|error| format!("its manifest is invalid: {error}"))
+        };
+        let manifest = text.ok_or_else(|| "it has no manifest".to_owned()).and_then(parse);
+        let resource = manifest.as_ref().ok().map(|it| it.cluster_resource.clone());
+        let manifest = manifest.and_then(|manifest| match files.get(&data(&manifest)) {
+            None => Err("its data file is missing".to_owned()),
+            Some(size) if *size != manifest.size => {
+                Err(format!("it has {size} bytes instead of {}", manifest.size))
+            }
+            Some(_) => Ok(manifest),
+        });
+        Self { name, files, resource, manifest }
+    }
+
+    /// Returns the files of the snapshot in the order in which they must be deleted.
+    pub fn leaving(&self) -> Vec<&str> {
+        leaving(self.files.keys())
+    }
+}
+
+/// Keeps only the snapshots of the selected cluster. The owner of data without a manifest is unknown, and its manifest may still be
+/// uploading. Such data is therefore left out if another cluster has snapshots in the same place.
+pub fn own(mut found: Vec<Found>, of: Selection<'_>) -> Vec<Found> {
+    if of.resource.is_empty() {
+        return found;
+    }
+    let is_other =
+        |snapshot: &Found| snapshot.resource.as_deref().is_some_and(|it| it != of.resource);
+    let is_shared = found.iter().any(is_other);
+    found.retain(|snapshot| snapshot.resource.as_ref().map_or(!is_shared, |it| it == of.resource));
+    found
+}
+
+/// Sorts the files of a snapshot for deletion. The data comes first, so that a partly deleted snapshot never looks usable.
+pub fn leaving<'a>(files: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
+    let mut files: Vec<_> = files.into_iter().map(String::as_str).collect();
+    files.sort_by_key(|it| it.ends_with(MANIFEST));
+    files
+}
+
+/// Returns the snapshots that may be deleted according to [`forget`].
+pub fn surplus<'a>(
+    retention: &Retention,
+    schedule: &Schedule,
+    all: &'a [Found],
+) -> impl Iterator<Item = &'a Found> {
+    let retained = |it: &Found| match &it.manifest {
+        Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
+        // Without a usable manifest, the time is taken from the snapshot's name.
+        Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
+    };
+    let retained: Vec<_> = all.iter().map(retained).collect();
+    forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
+}
+
+/// Parses the timestamp at the end of a snapshot name. Returns 0, the oldest time, if there is none.
+fn time_in(name: &str) -> UnixSeconds {
+    unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backup::stamp;
+
+    const DIGEST: &str = "0123456789abcdef0123";
+
+    fn manifest(name: &str) -> Manifest {
+        let name = name.to_owned();
+        Manifest { name, size: 4, sha256: DIGEST.to_owned(), ..Manifest::empty() }
+    }
+
+    #[test]
+    fn groups_files_by_snapshot() {
+        let files = ["p.n.1.json", "p.n.1.db.zst", "p.n.1.0123456789abcdef.db", "p.n.2.db"];
+        let others =
+            ["p.m.1.json", "q.n.1.json", "p.n.1.json.old", "readme", "p.n.x.y.db", ".json"];
+        let all = || files.iter().chain(&others).map(|it| ((*it).to_owned(), 4));
+        let found = together(all(), Selection { cluster: "p", backup: "n", resource: "1" });
+        assert_eq!(found.keys().collect::<Vec<_>>(), ["p.n.1", "p.n.2"]);
+        assert_eq!(found["p.n.1"].len(), 3);
+        assert_eq!(together(all(), Selection::default()).len(), 4);
+        assert_eq!(object(&manifest("p.n.1")), "p.n.1.0123456789abcdef.db.zst");
+    }
+
+    #[test]
+    fn explains_ignored_files() {
+        let check = |files: &[&str], text: Option<&str>, expected: &str| {
+            let files = files.iter().map(|it| ((*it).to_owned(), 4)).collect();
+            let found = Found::of("p.n.1".to_owned(), files, text.map(str::as_bytes), object);
+            assert_eq!(found.manifest.clone().map_or_else(|it| it, |it| it.name), expected);
+            assert!(found.leaving().iter().rev().skip(1).all(|it| !it.ends_with(MANIFEST)));
+        };
+        let (data, manifest_file) = ("p.n.1.0123456789abcdef.db.zst", "p.n.1.json");
+        let whole = manifest("p.n.1").print().unwrap();
+        check(&[data, manifest_file], Some(&whole), "p.n.1");
+        check(&[data], None, "it has no manifest");
+        check(&[manifest_file], Some(&whole), "its data file is missing");
+        // The data is from another attempt, whose manifest was never uploaded.
+        check(
+            &["p.n.1.ffffffffffffffff.db.zst", manifest_file],
+            Some(&whole),
+            "its data file is missing",
+        );
+        let longer = Manifest { size: 5, ..manifest("p.n.1") }.print().unwrap();
+        check(&[data, manifest_file], Some(&longer), "it has 4 bytes instead of 5");
+        let other = manifest("p.n.2").print().unwrap();
+        let expected = "its manifest is invalid: the manifest belongs to the snapshot \"p.n.2\"";
+        check(&[data, manifest_file], Some(&other), expected);
+    }
+
+    #[test]
+    fn leaves_snapshots_of_other_cluster_alone() {
+        let found = |name: &str, resource: Option<&str>| {
+            let text = resource.map(|it| {
+                Manifest { cluster_resource: it.to_owned(), ..manifest(name) }.print().unwrap()
+            });
+            let files = [(object(&manifest(name)), 4)].into();
+            Found::of(name.to_owned(), files, text.as_deref().map(str::as_bytes), object)
+        };
+        let check = |all: &[(&str, Option<&str>)], resource: &str, expected: &[&str]| {
+            let all = all.iter().map(|(name, resource)| found(name, *resource)).collect();
+            let own = own(all, Selection { resource, ..Selection::default() });
+            assert_eq!(own.iter().map(|it| &it.name[..]).collect::<Vec<_>>(), expected);
+        };
+        let alone = [("p.n.1", Some("a")), ("p.n.2", None)];
+        check(&alone, "a", &["p.n.1", "p.n.2"]);
+        check(&alone, "", &["p.n.1", "p.n.2"]);
+        // Data without a manifest may be an unfinished upload, so `b` must not claim it.
+        check(&alone, "b", &[]);
+        let shared = [("p.n.1", Some("a")), ("p.n.2", None), ("p.n.3", Some("b"))];
+        check(&shared, "a", &["p.n.1"]);
+        check(&shared, "b", &["p.n.3"]);
+    }
+
+    #[test]
+    fn reads_time_from_name() {
+        assert_eq!(time_in("prod.nightly.19700101T000102Z"), 62);
+        assert_eq!(time_in(&format!("p.n.{}", stamp(1_796_004_000))), 1_796_004_000);
+        assert_eq!(time_in("p.n.else"), 0);
+    }
+}

@@ -1,0 +1,84 @@
+//! Rolling updates of versions and settings: one node at a time, its API server first, and the leaders last.
+
+use super::arguments::Component;
+use super::next::PhaseResult;
+use super::observed::Facts;
+use super::refusal::Refusal;
+use super::rescue::CONTROLLERS;
+use super::steps::Step;
+use super::view::View;
+use crate::Next;
+use crate::host::Certificates;
+use crate::name::Name;
+
+/// Returns the next step of a rolling update. All hosts get their certificates and binaries before the first restart.
+pub(super) fn next(view: &View) -> PhaseResult {
+    let version = view.desired.version;
+    let candidates: Vec<_> = view
+        .seen()
+        .filter(|(_, facts)| facts.parts.iter().any(|it| it.runs_other(version)))
+        .collect();
+    if let Some(refusal) = refuse(view, &candidates) {
+        return Some(Next::Refuse(refusal));
+    }
+    let others = view.names_of(|it| it.certificates == Certificates::OtherNames);
+    if !others.is_empty() {
+        return Some(Next::Act(Step::IssueCertificates { hosts: others }));
+    }
+    let lacking_release = view.names_of(|it| !it.installed.contains(&version));
+    if !lacking_release.is_empty() {
+        return Some(Next::Act(Step::InstallRelease { hosts: lacking_release, version }));
+    }
+    // Discard the rollback files as soon as a node is healthy, so that a much later failure cannot restore them by mistake.
+    let is_proven = |facts: &Facts| facts.parts.iter().all(|it| !it.runs_other(version));
+    let proven = view.names_of(|it| it.previous.is_some() && it.is_whole() && is_proven(it));
+    if !proven.is_empty() {
+        return Some(Next::Act(Step::Confirm { hosts: proven, version }));
+    }
+    if let Some((name, facts)) = candidates.iter().min_by_key(|it| order(view, it)) {
+        return Some(roll(view, name, facts));
+    }
+    let edited = view.names_of(|facts| facts.parts.iter().any(|it| !it.is_on_disk(version)));
+    (!edited.is_empty()).then_some(Next::Act(Step::Rewrite { hosts: edited }))
+}
+
+/// Refuses an unsupported version change, and a second attempt on a node that this run has rolled back.
+fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
+    let mut failed = view.observed.failed.clone();
+    failed.retain(|name, _| candidates.iter().any(|it| it.0 == name));
+    if !failed.is_empty() {
+        return Some(Refusal::Failed(failed));
+    }
+    let to = view.desired.version;
+    let parts = candidates.iter().flat_map(|(_, it)| &it.parts);
+    let mut running = parts.filter_map(|it| it.running);
+    let error = running.find_map(|it| it.version.check_upgrade(to).err());
+    if error.is_some() {
+        return error.map(Refusal::Version);
+    }
+    // An unreachable node must not end up two minor versions behind the others.
+    let is_far = |node: &&super::view::NodeView| {
+        node.facts.is_none() && node.last.is_some_and(|it| it.version.check_upgrade(to).is_err())
+    };
+    let far: Vec<_> = view.node_views.iter().filter(is_far).map(|it| it.name.clone()).collect();
+    (!far.is_empty()).then_some(Refusal::Unreachable(far))
+}
+
+/// Returns the sort key of a node: partly updated nodes come first, and leaders last.
+fn order(view: &View, (name, facts): &(&Name, &Facts)) -> (bool, [bool; 2]) {
+    let version = view.desired.version;
+    let is_begun = !facts.part(Component::ApiServer).runs_other(version);
+    (!(is_begun && facts.previous.is_some()), CONTROLLERS.map(|it| view.is_leader(name, it)))
+}
+
+fn roll(view: &View, name: &Name, facts: &Facts) -> Next<Step, Refusal> {
+    let version = view.desired.version;
+    let is_server = facts.part(Component::ApiServer).runs_other(version);
+    let components = if is_server {
+        vec![Component::ApiServer]
+    } else {
+        facts.which(|it| it.runs_other(version))
+    };
+    let barred = view.bars_stop_of(name);
+    barred.unwrap_or(Next::Act(Step::Reconfigure { host: name.clone(), components, version }))
+}

@@ -1,0 +1,141 @@
+//! The planner for a Kubernetes control plane with an external etcd, and the rendering of its units and files. It does no I/O.
+//!
+//! [`Desired`] is a validated spec. [`flags`], [`files`], [`service`] and [`CaKind`] render the contents of a node, following kubeadm
+//! and the CIS benchmark; [`settings`] compares deployed files with them. [`dry_run_flags`] and [`verdict`] test new settings before any
+//! component restarts with them.
+//!
+//! [`next`] returns the next step towards the spec, and [`leave`] the next step of a destroy. Each phase of `next` is a module. They are
+//! tried in this order: `create` (creation has never finished), `recover` (no host has the keys any more), `rescue`, `grow`, `shrink`,
+//! `change`, and `renew` with `bundle` and `rotation`. [`predict`] simulates a step for the Terraform plan, and [`describe_steps`] words
+//! the plan's steps.
+//!
+//! # Contract for the observer
+//! - A host that did not answer completely is unreachable. A file that cannot be read must not be reported as absent.
+//! - `former` contains every node that is in the state or in a host's record but not in the spec, and the previous host of each node
+//!   whose `host.address` was edited. It is empty only if there is no such node.
+//! - [`Data`] comes from etcd itself, by a linearizable read of one key below the prefix. It matters only before the first start.
+//! - `failed` contains only the nodes that this run has rolled back.
+//! - The facts include the host's journal: whether an API server start was requested, and which version ran before.
+//! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane.
+//!
+//! # Contract for the executor
+//! A name in a step means the desired host of that node. In [`Step::Decommission`] it means the former host, and in [`Step::CleanUp`]
+//! and [`Step::Destroy`] both. A step with several hosts runs on all of them concurrently. If it is interrupted, the planner returns it
+//! again for the remaining hosts. A dry run of the API server also compares new OIDC issuers with their discovery documents.
+//!
+//! | step | guarantee |
+//! |---|---|
+//! | `TakeOwnership` | The record, with the ID and marked as unfinished, is on disk before any other file. |
+//! | `CleanUp` | Runs only if the journal records no start. Removes units, files, certificates and keys, and the record last. |
+//! | `IssueCertificates` | Runs the certificate planner for each CA until it is done with these hosts. The etcd CA is never generated. The service account key and the encryption key are copied from a host that was started, otherwise from any host that has them, and are generated only if no host has them. Each file belongs to the user of the component that reads it. Nothing restarts. |
+//! | `Reset` | Like `CleanUp`, but regardless of the journal, and remaining keys are renamed to `*.aside-*`. |
+//! | `Recover` | The CAs, the service account key and the encryption key are on disk as the bundle has them. |
+//! | `InstallRelease` | The binaries are installed next to the existing ones, with verified digests. They are not run. |
+//! | `Prepare` | Users, directories, files and units exist. The settings have passed a dry run. |
+//! | `Begin`, `Join` | The journal records the start, and then the API server is started. The step does not wait for readiness. |
+//! | `BindAdmins` | The administrators' group is bound to `cluster-admin`, and [`KUBELET_CLIENT`] to its role. The step uses a certificate that is valid for a few minutes and exists only in memory. |
+//! | `Start` | Stopped components are started with the files on disk. |
+//! | `Restart` | The hanging process is stopped, with SIGKILL if necessary, and started again. |
+//! | `Reconfigure` | The settings have passed a dry run. The old files are kept and recorded for a rollback, unless earlier ones are still kept. Then files and binaries are written and the components are restarted. The step does not wait for readiness. |
+//! | `Confirm` | Credentials of webhooks that are no longer used are removed. Then the previous version is removed from the journal. |
+//! | `Rollback` | The run remembers the node as failed, with the cause from the log. Then the kept files replace the new ones, and all three components are restarted. |
+//! | `Decommission` | Stops the components, the API server last. Removes units and files, wipes the keys, and removes the record last. |
+//! | `Rewrite` | Files and units match the spec, and OIDC issuers have passed a dry run. Nothing restarts. An API server whose file stored Secrets unencrypted afterwards counts as running with outdated settings. |
+//! | `StoreBundle` | All hosts have the bundle of the node `from`, or a new bundle that was sealed on the first host. |
+//! | `ForgetBundle` | The hosts have no bundle. |
+//! | `ShareKeyring` | The hosts have the latest keyring. Nothing restarts. |
+//! | `RotateKeys` | The hosts have the keyring that results from the phase. For `Rewrite`, every Secret is written again first. Nothing restarts. |
+//! | `Record` | The record is marked as complete and holds the spec. |
+//! | `Destroy` | Like `Decommission`, on all hosts at once. The keys are renamed to `*.aside-*`, or deleted if `is_purged` is set. |
+
+mod admission;
+mod arguments;
+mod audit_policy;
+mod authentication;
+mod authorization;
+mod bundle;
+mod certificates;
+mod change;
+mod cidr;
+mod create;
+mod deployed_files;
+mod desired;
+mod destroy;
+mod documents;
+mod dry_run;
+mod files;
+mod flags;
+mod grow;
+mod keyring;
+mod layout;
+mod next;
+#[cfg(test)]
+mod notation;
+mod observed;
+mod oidc_flags;
+mod options;
+mod predict;
+mod ranges;
+mod recover;
+mod refusal;
+mod refusal_title;
+mod renew;
+mod rescue;
+mod restart_reasons;
+mod rotation;
+mod secret_file;
+mod serving;
+mod shape;
+mod shared_ca;
+mod shrink;
+#[cfg(test)]
+mod simulate;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod text;
+mod unit;
+mod version;
+mod view;
+mod warnings;
+
+pub use self::admission::{ALWAYS_ADMIT, POD_SECURITY, PodSecurity};
+pub use self::arguments::{ArgumentError, Arguments, Component, Environment};
+pub use self::audit_policy::{PolicyError, check_audit_policy};
+pub use self::authentication::{
+    ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
+    without_component_rule,
+};
+pub use self::authorization::{ADMINISTRATORS, Authorizer, OWN_AUTHORIZERS};
+pub use self::certificates::{CaKind, KUBELET_CLIENT};
+pub use self::cidr::{Cidr, CidrError};
+pub use self::deployed_files::settings;
+pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
+pub use self::destroy::leave;
+pub use self::documents::{check_kubeconfig, check_plugin_configuration};
+pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_flags, verdict};
+pub use self::files::{ConfigFile, EncryptionKey, files};
+pub use self::flags::{SIGNER_FILES, flags};
+pub use self::keyring::{AccountKey, Keyring, Kms};
+pub use self::layout::{API_SERVER_LEAVES, Layout};
+pub use self::next::next;
+pub use self::observed::{
+    Data, Facts, FailureCause, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
+    StoredBundle, UnmanagedEncryption,
+};
+pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
+pub use self::predict::predict;
+pub use self::refusal::{Refusal, Subject};
+pub use self::restart_reasons::{changed_settings, describe_steps, renders_same};
+pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
+pub use self::secret_file::{SecretFile, has_version, is_secret_file};
+pub use self::serving::ServingCertificate;
+pub use self::shape::DocumentError;
+pub use self::shared_ca::{SharedCa, is_new_ca, shares_ca};
+pub use self::steps::Step;
+pub use self::text::{
+    AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,
+};
+pub use self::unit::service;
+pub use self::version::{MINORS, Minor, Version, VersionError};
+pub use self::warnings::{Warning, warnings};

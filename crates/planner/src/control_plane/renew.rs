@@ -1,0 +1,35 @@
+//! The last phase: certificate renewal, the recovery bundle, key rotation and the ownership records.
+
+use super::bundle;
+use super::next::PhaseResult;
+use super::refusal::Refusal;
+use super::steps::Step;
+use super::view::View;
+use crate::Next;
+use crate::host::{Certificates, Owner};
+
+/// Returns the next step of this phase. Certificates are renewed on all nodes at once, because running components reload them.
+pub(super) fn next(view: &View) -> PhaseResult {
+    let due = view.names_of(|it| it.certificates != Certificates::Good);
+    if !due.is_empty() {
+        return Some(Next::Act(Step::IssueCertificates { hosts: due }));
+    }
+    if let Some(step) = bundle::next(view) {
+        return Some(Next::Act(step));
+    }
+    if let Some(next) = super::rotation::advance(view) {
+        return Some(next);
+    }
+    // The records come last, because a complete record means that no work is left.
+    let stale = view.names_of(|it| it.owner != Owner::Ours { is_current: true });
+    if !stale.is_empty() {
+        return Some(Next::Act(Step::Record { hosts: stale }));
+    }
+    let version = view.desired.version;
+    let is_behind = |node: &&super::view::NodeView| {
+        node.facts.is_none() && node.last.is_none_or(|it| !it.is_spec(version))
+    };
+    let unreachable: Vec<_> =
+        view.node_views.iter().filter(is_behind).map(|it| it.name.clone()).collect();
+    (!unreachable.is_empty()).then_some(Next::Refuse(Refusal::Unreachable(unreachable)))
+}

@@ -1,0 +1,124 @@
+//! Repair of unhealthy nodes by a start, a reconfiguration or a rollback. This precedes all other changes.
+
+use super::arguments::Component;
+use super::next::PhaseResult;
+use super::observed::Facts;
+use super::refusal::Refusal;
+use super::steps::Step;
+use super::version::Version;
+use super::view::View;
+use crate::Next;
+use crate::host::{Certificates, Unit};
+use crate::name::Name;
+
+/// The two components that depend on the API server of their node.
+pub(super) const CONTROLLERS: [Component; 2] = [Component::ControllerManager, Component::Scheduler];
+
+/// Returns the next repair. API servers come first, because the other components depend on them.
+pub(super) fn next(view: &View) -> PhaseResult {
+    // Missing or invalid certificates come first: no client accepts them, and replacing them needs no restart.
+    let is_refused =
+        |it: &Facts| matches!(it.certificates, Certificates::Missing | Certificates::Invalid);
+    let refused = view.names_of(|it| takes_part(it) && is_refused(it));
+    if !refused.is_empty() {
+        return Some(Next::Act(Step::IssueCertificates { hosts: refused }));
+    }
+    heal(view, &[Component::ApiServer], takes_part)
+        .or_else(|| heal(view, &CONTROLLERS, |it| takes_part(it) && it.serves()))
+}
+
+/// Restores the administrators' binding if it was deleted. Without it the provider cannot read the leader leases, so every restart would
+/// wait.
+pub(super) fn administrators(view: &View) -> PhaseResult {
+    let can_bind = |it: &Facts| it.serves() && it.keys.is_some();
+    let (on, _) = view.seen().find(|(_, it)| can_bind(it))?;
+    let is_gone = view.observed.has_admins == Some(false);
+    is_gone.then(|| Next::Act(Step::BindAdmins { on: on.clone() }))
+}
+
+/// Returns true if the node belongs to this control plane and its start has been requested.
+fn takes_part(facts: &Facts) -> bool {
+    facts.is_begun && facts.owner.is_us()
+}
+
+/// Returns the next step that makes the components `of` ready on the nodes that `is_selected` selects.
+fn heal(view: &View, of: &[Component], is_selected: impl Fn(&Facts) -> bool) -> PhaseResult {
+    let is_degraded = |it: &Facts| of.iter().any(|which| it.part(*which).unit != Unit::Running);
+    let degraded: Vec<_> =
+        view.seen().filter(|(_, it)| is_selected(it) && is_degraded(it)).collect();
+    for (name, facts) in &degraded {
+        if let Some(decision) = of.iter().find_map(|it| repair(view, name, facts, *it)) {
+            return Some(decision);
+        }
+    }
+    let is_down = |it: &Facts| of.iter().any(|which| it.part(*which).unit.is_down());
+    let down: Vec<_> = degraded.iter().filter(|(_, it)| is_down(it)).collect();
+    if !down.is_empty() {
+        let is_any = |which: &Component| down.iter().any(|(_, it)| it.part(*which).unit.is_down());
+        let components = of.iter().copied().filter(is_any).collect();
+        let hosts = down.into_iter().map(|(name, _)| (*name).clone()).collect();
+        return Some(Next::Act(Step::Start { hosts, components }));
+    }
+    let of_unit = |unit: Unit| {
+        degraded.iter().find_map(|(name, it)| {
+            Some((*name, *of.iter().find(|which| it.part(**which).unit == unit)?))
+        })
+    };
+    if let Some((name, component)) = of_unit(Unit::Stuck) {
+        return Some(Next::Act(Step::Restart { host: name.clone(), component }));
+    }
+    let (name, component) = of_unit(Unit::Starting)?;
+    Some(Next::Wait(format!("{component} on {name} to become ready")))
+}
+
+/// Returns the repair for a component that needs more than a start. A component that hangs with new settings is rolled back. Otherwise
+/// it gets the desired settings, which may fix it.
+fn repair(view: &View, name: &Name, facts: &Facts, component: Component) -> PhaseResult {
+    let part = facts.part(component);
+    if matches!(part.unit, Unit::Running | Unit::Starting) {
+        return None;
+    }
+    let host = || name.clone();
+    if let Some(version) = facts.previous
+        && part.unit == Unit::Stuck
+    {
+        // A rollback also restarts the API server, which may be the last one that is ready.
+        let is_barred = facts.serves() && view.is_last(name);
+        return Some(if is_barred {
+            Next::Refuse(Refusal::WouldStopLast(host()))
+        } else {
+            Next::Act(Step::Rollback { host: host(), version })
+        });
+    }
+    // This run has rolled the node back, so it keeps its previous settings.
+    if view.observed.failed.contains_key(name) && part.on_disk.is_some() {
+        return None;
+    }
+    let version = repair_version(view, facts, component);
+    if part.is_on_disk(version) && !part.runs_other(version) {
+        return None;
+    }
+    let step = if facts.installed.contains(&version) {
+        Step::Reconfigure { host: host(), components: vec![component], version }
+    } else {
+        Step::InstallRelease { hosts: vec![host()], version }
+    };
+    Some(Next::Act(step))
+}
+
+/// Returns the version for a repaired component. A repair may install a newer patch but never a newer minor version, which needs a
+/// rolling upgrade. Controllers follow the API server of their node.
+fn repair_version(view: &View, facts: &Facts, component: Component) -> Version {
+    let server = facts.part(Component::ApiServer);
+    if component != Component::ApiServer
+        && let Some(running) = server.running
+    {
+        return running.version;
+    }
+    let wanted = view.desired.version;
+    let others = facts.parts.iter().filter_map(|it| it.on_disk).map(|it| it.version).min();
+    let own = facts.part(component).on_disk.map(|it| it.version).or(others);
+    let own = own.unwrap_or_else(|| view.joining_version());
+    let is_later_patch = own.minor == wanted.minor && own < wanted;
+    if is_later_patch { wanted } else { own }
+}

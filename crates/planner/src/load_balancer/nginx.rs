@@ -1,0 +1,245 @@
+//! The Nginx configuration and services. Nginx 1.18 and newer support all directives used (`docs/xml/nginx/changes.xml`).
+//!
+//! Nginx has no health checks, and can only bind to addresses that its host currently has. The agent therefore starts Nginx and passes
+//! it the listening socket, and marks failing backends in the copy of the configuration that Nginx reads.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use formats::nginx::{Checks, Page, server, status};
+use formats::service::{Hardening, Service, Signal};
+
+use super::desired::{Balance, Desired, Placement, Protocol};
+use super::engine::Engine;
+use super::proxy::{Digest, HEADER, Proxy};
+use super::text::Time;
+use super::units::{Files, PROXY_STOP_TIMEOUT, RESTART_DELAY, proxy_unit};
+use crate::name::ClusterName;
+
+/// The maximum number of backends. The status response lists them all, and must fit into one configuration token of 4096 bytes
+/// (`ngx_conf_read_token`).
+pub(super) const MAX_BACKENDS: usize = 30;
+
+/// The includes that load the stream module on Debian and Fedora, unless it is built in. They are glob patterns, so a missing file is
+/// not an error.
+const MODULE: &str = "\
+include /usr/share/nginx/modules-available/mod-stream.con[f];
+include /usr/share/nginx/modules/mod-stream.con[f];
+";
+
+/// Renders a node's Nginx configuration. Nginx cannot change backends at runtime, so the digest includes them.
+pub(super) fn nginx(desired: &Desired, placement: &Placement, files: &Files) -> Proxy {
+    let digest = Digest::of(&text(desired, placement, files, ""));
+    Proxy { text: text(desired, placement, files, &digest.to_string()), digest }
+}
+
+/// Renders the file with a single worker, which is enough for API servers. One worker has an exact count of all connections, and each
+/// reload leaves one old process behind instead of one per processor.
+fn text(desired: &Desired, placement: &Placement, files: &Files, digest: &str) -> String {
+    let (timeouts, listens) = (&desired.timeouts, desired.binds(placement));
+    let balance = match desired.balance {
+        Balance::Leastconn => "        least_conn;\n",
+        Balance::Roundrobin => "",
+        Balance::Source => "        hash $remote_addr consistent;\n",
+    };
+    let backends = || desired.backends.iter().map(|(name, endpoint)| (name.as_str(), *endpoint));
+    let listen = |it: &SocketAddr| format!("        listen {it} so_keepalive=on;\n");
+    let line = |(_, endpoint)| format!("        {}\n", server(endpoint));
+    let servers: String = backends().map(line).collect();
+    format!(
+        "\
+{HEADER}{checks}{MODULE}
+daemon off;
+pid {pid};
+error_log stderr warn;
+worker_processes 1;
+worker_shutdown_timeout {drain};
+
+events {{
+    worker_connections {connections};
+}}
+
+stream {{
+    upstream back {{
+{balance}{servers}    }}
+
+    server {{
+{listen}        proxy_pass back;
+        proxy_connect_timeout {connect};
+        proxy_timeout {tunnel};
+        proxy_socket_keepalive on;
+    }}
+
+    server {{
+        listen unix:{alive};
+        return {status};
+    }}
+}}
+",
+        checks = checks(desired, files).line(),
+        pid = files.pid(),
+        drain = timeouts.drain,
+        connections = desired.open_files(),
+        connect = timeouts.connect,
+        tunnel = timeouts.tunnel,
+        alive = Files::ALIVE,
+        listen = listens.iter().map(listen).collect::<String>(),
+        status = status(digest, &listens, backends()),
+    )
+}
+
+fn checks(desired: &Desired, files: &Files) -> Checks {
+    let check = &desired.check;
+    let page = match &check.protocol {
+        Protocol::Https { ca, server_name, path } => Some(Page {
+            ca: files.ca(ca),
+            server_name: server_name.to_string(),
+            path: path.to_string(),
+        }),
+        Protocol::Tcp => None,
+    };
+    let [interval, fast_interval, timeout] =
+        [check.interval, check.fast_interval, check.timeout].map(Time::milliseconds);
+    let (fall, rise) = (check.fall.get(), check.rise.get());
+    Checks { page, interval, fast_interval, timeout, fall, rise }
+}
+
+/// Returns the name of the unit that checks Nginx's backends, such as `backend-checks-api`.
+pub fn checks_unit(name: &ClusterName) -> String {
+    format!("backend-checks-{name}")
+}
+
+/// Returns the services for Nginx and for its backend checks. Each keeps running if the other stops.
+pub(super) fn services(desired: &Desired, files: &Files) -> [Service; 2] {
+    let (config, run) = (files.proxy(Engine::Nginx), files.run());
+    let (name, checks) = (proxy_unit(Engine::Nginx, files.name()), checks_unit(files.name()));
+    let start =
+        |what: &str| [what, "--config", config.as_str(), "--run", run].map(str::to_owned).to_vec();
+    let mut it = Service::new(&name, &format!("Nginx of {}", files.name()), &files.probe());
+    it.arguments = start("nginx");
+    it.working_directory = Some(run.to_owned());
+    it.runtime_directories = files.runtime_directories();
+    it.reload = Some(Signal::Hup);
+    it.open_files = Some(desired.open_files());
+    (it.restart_delay, it.stop_timeout) = (RESTART_DELAY, PROXY_STOP_TIMEOUT);
+    let about = format!("health checks of {}", files.name());
+    let mut checker = Service::new(&checks, &about, &files.probe());
+    checker.arguments = start("check-backends");
+    checker.stop_timeout = Duration::from_secs(2);
+    checker.after = vec![format!("{name}.service")];
+    if !files.is_local() {
+        it.after = vec!["network-online.target".to_owned()];
+        it.wants.clone_from(&it.after);
+        it.hardening =
+            [Hardening::Privileges, Hardening::System, Hardening::Home, Hardening::Temporary]
+                .into();
+        // Needed to bind low ports, switch user, and signal the unprivileged workers.
+        let capabilities = ["CAP_NET_BIND_SERVICE", "CAP_SETUID", "CAP_SETGID", "CAP_KILL"];
+        it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
+        // No `ProtectSystem`: each start of Nginx recreates the directory that the checker writes to, and the checker would lose write
+        // access.
+        checker.hardening = [Hardening::Privileges, Hardening::Home, Hardening::Memory].into();
+        checker.capabilities = Some(Vec::new());
+    }
+    [it, checker].map(|it| files.connecting(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use formats::service::{Definition, parse, render_released};
+
+    use super::*;
+    use crate::load_balancer::Spec;
+    use crate::load_balancer::samples::{files, local, spec, with_virtual_ip};
+
+    fn rendered(spec: Spec) -> Proxy {
+        let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
+        let placement = desired.nodes.values().next().unwrap();
+        nginx(&desired, placement, &files(&desired))
+    }
+
+    const WHOLE: &str = r#"# Written by terraform-provider-ha. The next apply undoes changes.
+# Health checks: {"page":{"authority":"/etc/balancer-api/ca-874cdb61.crt","server_name":"kubernetes","path":"/readyz"},"interval":500,"fast_interval":250,"timeout":300,"fall":2,"rise":2}
+include /usr/share/nginx/modules-available/mod-stream.con[f];
+include /usr/share/nginx/modules/mod-stream.con[f];
+
+daemon off;
+pid /run/haproxy-api/pid;
+error_log stderr warn;
+worker_processes 1;
+worker_shutdown_timeout 3600000ms;
+
+events {
+    worker_connections 16100;
+}
+
+stream {
+    upstream back {
+        least_conn;
+        server 10.0.0.21:6443 max_fails=1 fail_timeout=1s;
+        server 10.0.0.22:6443 max_fails=1 fail_timeout=1s;
+        server 10.0.0.23:6443 max_fails=1 fail_timeout=1s;
+    }
+
+    server {
+        listen 10.0.0.100:6443 so_keepalive=on;
+        proxy_pass back;
+        proxy_connect_timeout 300ms;
+        proxy_timeout 14400000ms;
+        proxy_socket_keepalive on;
+    }
+
+    server {
+        listen unix:alive.sock;
+        return "HTTP/1.0 200 OK\r\n\r\nDIGEST\n10.0.0.100:6443\ncp1 10.0.0.21:6443 up\ncp2 10.0.0.22:6443 up\ncp3 10.0.0.23:6443 up\n";
+    }
+}
+"#;
+
+    #[test]
+    fn renders_readable_nginx_file() {
+        let found = rendered(with_virtual_ip());
+        assert_eq!(found.text, WHOLE.replace("DIGEST", &found.digest.to_string()));
+        let source = rendered(Spec { balance: Balance::Source, ..spec() }).text;
+        assert!(source.contains("\n        hash $remote_addr consistent;\n        server "));
+    }
+
+    #[test]
+    fn digest_covers_backends() {
+        let mut fewer = spec();
+        fewer.backends.pop_first();
+        assert_ne!(rendered(fewer).digest, rendered(spec()).digest);
+    }
+
+    #[test]
+    fn runs_nginx_and_checks_apart() {
+        let units = |spec: Spec| {
+            let desired = Desired::new(Spec { engine: Engine::Nginx, ..spec }).unwrap();
+            services(&desired, &files(&desired)).map(|service| {
+                let definition = Definition::new(service).unwrap();
+                let text = render_released(&definition);
+                assert_eq!(parse(&definition.name, &text, ""), Ok(definition.clone()));
+                (definition.name.clone(), text)
+            })
+        };
+        let [(nginx, text), (checks, checker)] = units(spec());
+        assert_eq!((nginx.as_str(), checks.as_str()), ("nginx-api", "backend-checks-api"));
+        let arguments = r#""--config" "/etc/balancer-api/nginx.conf" "--run" "/run/haproxy-api""#;
+        let start = r#"ExecStart="/usr/local/lib/ha/probe/ha-agent""#;
+        for line in [
+            format!(r#"{start} "nginx" {arguments}"#),
+            "RuntimeDirectory=haproxy-api".to_owned(),
+            "WorkingDirectory=/run/haproxy-api".to_owned(),
+            "ExecReload=/bin/kill -HUP $MAINPID".to_owned(),
+            "LimitNOFILE=16100".to_owned(),
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line} is not in {text}");
+        }
+        let line = format!(r#"{start} "check-backends" {arguments}"#);
+        assert!(checker.lines().any(|it| it == line), "{line} is not in {checker}");
+        // Stopping one service must not stop the other, and the runtime directory must stay writable for the checker.
+        assert!(!checker.contains("ProtectSystem") && !checker.contains("RuntimeDirectory"));
+        let [(_, text), _] = units(local());
+        assert!(text.contains(r#"ExecStart="/tmp/r/usr/local/lib/ha/probe/ha-agent" "nginx""#));
+    }
+}

@@ -1,0 +1,394 @@
+//! The HAProxy configuration, following its `doc/configuration.txt`. The section names are the same for every load balancer: `front` for
+//! clients, `back` for the backends, and `probe` for the liveness check.
+
+use std::fmt;
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use sha256::Sha256;
+
+use super::desired::{Balance, Desired, MetricsAccess, Placement, Protocol};
+use super::engine::Engine;
+use super::nginx::nginx;
+use super::units::Files;
+use super::versions::Versions;
+use crate::name::Name;
+
+/// The name of the section that lists the backends.
+pub const BACKEND_SECTION: &str = "back";
+
+/// The first line of every generated configuration file.
+pub(super) const HEADER: &str =
+    "# Written by terraform-provider-ha. The next apply undoes changes.\n";
+
+/// The timeout for a half-closed connection.
+const HALF_CLOSED: &str = "30s";
+
+/// The number of reloads that an old process survives. Since HAProxy 3.1 the default is 50, which would cut watches on a busy day.
+const MAX_OLD_PROCESS_RELOADS: u32 = 100_000;
+
+/// A hash of the configuration that a proxy has loaded. For HAProxy it excludes the backends, which change at runtime.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Digest(String);
+
+/// The rendered proxy configuration of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proxy {
+    /// The content of the configuration file.
+    pub text: String,
+    /// The digest that a process reports once it has loaded this configuration.
+    pub digest: Digest,
+}
+
+/// Renders the proxy configuration of a node for the desired engine.
+pub fn proxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
+    match desired.engine {
+        Engine::Haproxy => haproxy(desired, placement, versions, files),
+        Engine::Nginx => nginx(desired, placement, files),
+    }
+}
+
+fn haproxy(desired: &Desired, placement: &Placement, versions: Versions, files: &Files) -> Proxy {
+    let options = options(desired, files);
+    let before = |description: &str| frame(desired, placement, versions, description);
+    let all = format!("{}{options}\n{}", before(""), ca(desired));
+    let digest = Digest::of(&all);
+    let mut text = before(&digest.0);
+    for (key, endpoint) in &desired.backends {
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "    server {}", server(desired, key, *endpoint, files));
+    }
+    Proxy { text, digest }
+}
+
+/// Renders the arguments of a `server` line. The file and the runtime API use the same text, because a server added at runtime inherits
+/// no defaults.
+pub fn server(desired: &Desired, key: &Name, endpoint: SocketAddr, files: &Files) -> String {
+    format!("{key} {endpoint} {}", options(desired, files))
+}
+
+fn ca(desired: &Desired) -> &str {
+    match &desired.check.protocol {
+        Protocol::Https { ca, .. } => ca.pem(),
+        Protocol::Tcp => "",
+    }
+}
+
+/// Renders everything except the `server` lines, which can be appended to the final section.
+fn frame(
+    desired: &Desired,
+    placement: &Placement,
+    versions: Versions,
+    description: &str,
+) -> String {
+    let (timeouts, check) = (&desired.timeouts, &desired.check);
+    // `transparent` lets HAProxy bind to the virtual IP while another node holds it.
+    let foreign = if desired.virtual_ip.is_some() { " transparent" } else { "" };
+    let bind = |it: SocketAddr| format!("    bind {it}{foreign}\n");
+    let binds: String = desired.binds(placement).into_iter().map(bind).collect();
+    let mut text = format!(
+        "\
+{HEADER}global
+    description {description}
+    maxconn {connections}
+    hard-stop-after {drain}
+    mworker-max-reloads {MAX_OLD_PROCESS_RELOADS}
+    stats socket unix@{admin} mode 600 level admin expose-fd listeners
+    ssl-default-server-options ssl-min-ver TLSv1.2
+{identity}
+defaults
+    mode tcp
+    maxconn {connections}
+    option dontlognull
+    option redispatch 1
+    retries 2
+    timeout connect {connect}
+    timeout client {idle}
+    timeout server {idle}
+    timeout tunnel {tunnel}
+    timeout client-fin {HALF_CLOSED}
+    timeout server-fin {HALF_CLOSED}
+    timeout check {check}
+
+frontend front
+{binds}    option clitcpka
+    default_backend {BACKEND_SECTION}
+
+frontend probe
+    mode http
+    timeout client {HALF_CLOSED}
+    bind unix@{probe} mode 666
+    monitor-uri /alive
+",
+        connections = desired.max_connections,
+        drain = timeouts.drain,
+        admin = Files::ADMIN,
+        identity = if placement.is_local { "" } else { IDENTITY },
+        connect = timeouts.connect,
+        idle = timeouts.idle,
+        tunnel = timeouts.tunnel,
+        check = check.timeout,
+        probe = Files::ALIVE,
+    );
+    if let Some(port) = desired.metrics_port {
+        let _ = write!(
+            text,
+            "
+frontend metrics
+    mode http
+    timeout client {HALF_CLOSED}
+    bind {}
+{}    http-request use-service prometheus-exporter if {{ path /metrics }}
+",
+            SocketAddr::new(placement.address, port),
+            metrics_rules(&desired.metrics_access)
+        );
+    }
+    let balance = match desired.balance {
+        Balance::Leastconn => "balance leastconn",
+        Balance::Roundrobin => "balance roundrobin",
+        // The default hash type does not allow backends to be added at runtime.
+        Balance::Source => "balance source\n    hash-type consistent",
+    };
+    let _ = write!(text, "\nbackend {BACKEND_SECTION}\n    {balance}\n    option srvtcpka\n");
+    if let Protocol::Https { server_name, path, .. } = &check.protocol {
+        let (path, retains, returning) = if versions.can_drain_unready() && path.as_str() == READY {
+            (READY_WITHOUT_ETCD, KEEP_UNREADY_RULE, STICKY_RULES)
+        } else {
+            (path.as_str(), "", "")
+        };
+        let _ = write!(
+            text,
+            "    option httpchk
+    http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {server_name}
+{retains}    http-check expect status 200
+{returning}"
+        );
+    }
+    text
+}
+
+/// Renders the access rules for metrics. Each range gets its own line, because a line is limited to 64 words. `bytes(7)` skips the
+/// prefix `Bearer `.
+fn metrics_rules(access: &MetricsAccess) -> String {
+    let mut text = String::new();
+    for range in &access.cidrs {
+        let _ = writeln!(text, "    acl allowed src {range}");
+    }
+    if !access.cidrs.is_empty() {
+        text.push_str("    http-request deny unless allowed\n");
+    }
+    if let Some(digest) = access.token {
+        let _ = writeln!(
+            text,
+            "    http-request deny unless {{ req.fhdr(authorization),bytes(7),sha2(256),hex -m str -i {digest} }}"
+        );
+    }
+    text
+}
+
+/// The readiness endpoint of the Kubernetes API server.
+const READY: &str = "/readyz";
+
+/// The readiness endpoint with one etcd check instead of two.
+///
+/// While etcd stalls, an API server answers this within two seconds, and only one request per second waits that long (`newETCD3Check` in
+/// Kubernetes). Two consecutive checks therefore never time out, which would make the API server look hung.
+const READY_WITHOUT_ETCD: &str = "/readyz?exclude=etcd";
+
+/// The rule that drains an API server that cannot reach etcd, instead of marking it down. The server keeps its connections and gets no
+/// new ones, unless no server is ready: then clients return to their previous server. When etcd stalls, all servers are unready, and
+/// cutting every watch would gain nothing.
+///
+/// An unready API server lists its checks and prefixes the failed ones with `[-]`. A server that is shutting down is marked down,
+/// because it would reject requests on the connections that it kept.
+const KEEP_UNREADY_RULE: &str = "    http-check expect error-status L7OKC ! string [-]etcd\n";
+
+/// The rules that return a client to its previous server when no server is ready. This works for a drained server, but not for one that
+/// is down.
+const STICKY_RULES: &str = "    stick-table type ipv6 size 10k expire 1d
+    stick match src if { nbsrv(back) eq 0 }
+    stick store-request src
+";
+
+const IDENTITY: &str = "    user haproxy\n    group haproxy\n    chroot /var/lib/haproxy\n";
+
+/// Renders the options of every `server` line. A backend that is marked down loses its connections at once, so that clients do not wait
+/// for it.
+fn options(desired: &Desired, files: &Files) -> String {
+    let check = &desired.check;
+    let mut text = format!(
+        "check inter {} fastinter {} downinter 1s fall {} rise {} on-marked-down shutdown-sessions",
+        check.interval, check.fast_interval, check.fall, check.rise
+    );
+    if let Protocol::Https { ca, server_name, .. } = &check.protocol {
+        // If an SNI name is set, HAProxy verifies the certificate against that name (`check-sni` and `verifyhost` in the manual).
+        let _ = write!(
+            text,
+            " check-ssl verify required ca-file {} check-sni {server_name} check-alpn http/1.1",
+            files.ca(ca)
+        );
+    }
+    text
+}
+
+impl Digest {
+    pub(super) fn of(text: &str) -> Self {
+        let half = Sha256::digest(text);
+        let half = half.iter().take(16).fold(0_u128, |sum, byte| (sum << 8) | u128::from(*byte));
+        Self(format!("{half:032x}"))
+    }
+}
+
+impl FromStr for Digest {
+    type Err = ();
+
+    /// Parses the digest that a process reports. Every process that the provider starts reports 32 hexadecimal digits.
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let is_one = text.len() == 32 && text.bytes().all(|it| it.is_ascii_hexdigit());
+        if is_one { Ok(Self(text.to_owned())) } else { Err(()) }
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load_balancer::samples::{files, spec, with_virtual_ip};
+    use crate::load_balancer::{Spec, Version};
+
+    fn first(spec: Spec) -> Proxy {
+        let desired = Desired::new(spec).unwrap();
+        let placement = desired.nodes.values().next().unwrap();
+        proxy(&desired, placement, Versions::default(), &files(&desired))
+    }
+
+    const WHOLE: &str = r"# Written by terraform-provider-ha. The next apply undoes changes.
+global
+    description DIGEST
+    maxconn 8000
+    hard-stop-after 3600000ms
+    mworker-max-reloads 100000
+    stats socket unix@admin.sock mode 600 level admin expose-fd listeners
+    ssl-default-server-options ssl-min-ver TLSv1.2
+    user haproxy
+    group haproxy
+    chroot /var/lib/haproxy
+
+defaults
+    mode tcp
+    maxconn 8000
+    option dontlognull
+    option redispatch 1
+    retries 2
+    timeout connect 300ms
+    timeout client 3600000ms
+    timeout server 3600000ms
+    timeout tunnel 14400000ms
+    timeout client-fin 30s
+    timeout server-fin 30s
+    timeout check 300ms
+
+frontend front
+    bind 10.0.0.100:6443 transparent
+    option clitcpka
+    default_backend back
+
+frontend probe
+    mode http
+    timeout client 30s
+    bind unix@alive.sock mode 666
+    monitor-uri /alive
+
+frontend metrics
+    mode http
+    timeout client 30s
+    bind 10.0.0.11:8404
+    http-request use-service prometheus-exporter if { path /metrics }
+
+backend back
+    balance leastconn
+    option srvtcpka
+    option httpchk
+    http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host kubernetes
+    http-check expect status 200
+    server cp1 10.0.0.21:6443 OPTIONS
+    server cp2 10.0.0.22:6443 OPTIONS
+    server cp3 10.0.0.23:6443 OPTIONS
+";
+
+    const OPTIONS: &str = "check inter 500ms fastinter 250ms downinter 1s fall 2 rise 2 \
+        on-marked-down shutdown-sessions check-ssl verify required \
+        ca-file /etc/balancer-api/ca-874cdb61.crt check-sni kubernetes check-alpn http/1.1";
+
+    #[test]
+    fn renders_readable_haproxy_file() {
+        let found = first(Spec { metrics_port: Some(8404), ..with_virtual_ip() });
+        let text = WHOLE.replace("DIGEST", &found.digest.to_string()).replace("OPTIONS", OPTIONS);
+        assert_eq!(found.text, text);
+    }
+
+    #[test]
+    fn keeps_connections_of_unready_backends() {
+        let text = |spec: Spec, version: &str| {
+            let desired = Desired::new(spec).unwrap();
+            let placement = desired.nodes.values().next().unwrap();
+            let versions =
+                Versions { haproxy: Version::of_package(version), ..Versions::default() };
+            proxy(&desired, placement, versions, &files(&desired)).text
+        };
+        let found = text(spec(), "2.4.0");
+        let lines = "    option httpchk
+    http-check send meth GET uri /readyz?exclude=etcd ver HTTP/1.1 hdr Host kubernetes
+    http-check expect error-status L7OKC ! string [-]etcd
+    http-check expect status 200
+    stick-table type ipv6 size 10k expire 1d
+    stick match src if { nbsrv(back) eq 0 }
+    stick store-request src
+    server cp1 ";
+        assert!(found.contains(lines), "{found}");
+        // The response format of any other path is unknown, so the version makes no difference.
+        let mut other = spec();
+        if let Protocol::Https { path, .. } = &mut other.check.protocol {
+            *path = "/health".parse().unwrap();
+        }
+        assert_eq!(text(other.clone(), "2.4.0"), text(other, "2.2.9"));
+        // With an older HAProxy, an unready server is simply marked down.
+        assert_eq!(text(spec(), "2.2.9"), first(spec()).text);
+    }
+
+    #[test]
+    fn digest_ignores_backends() {
+        let base = first(spec());
+        let mut other = spec();
+        other.backends.pop_first();
+        let fewer = first(other);
+        assert_eq!(fewer.digest, base.digest);
+        assert_ne!(fewer.text, base.text);
+        let changes: [fn(&mut Spec); 4] = [
+            |it| it.port = 7443,
+            |it| it.check.fall = 3.try_into().unwrap(),
+            |it| it.check.protocol = Protocol::Tcp,
+            |it| it.timeouts.drain = it.timeouts.connect,
+        ];
+        for change in changes {
+            let mut other = spec();
+            change(&mut other);
+            assert_ne!(first(other).digest, base.digest);
+        }
+        assert_eq!(base.digest.to_string().parse(), Ok(base.digest));
+        assert_eq!("somebody's".parse::<Digest>(), Err(()));
+    }
+
+    #[test]
+    fn hashes_source_consistently() {
+        let text = first(Spec { balance: Balance::Source, ..spec() }).text;
+        assert!(text.contains("    balance source\n    hash-type consistent\n"), "{text}");
+    }
+}

@@ -1,0 +1,89 @@
+//! Table tests of starting keepalived, and of the checks for conflicts over the virtual IP.
+
+use super::*;
+
+#[test]
+fn starts_keepalived_last() {
+    let it = moving();
+    check(&it, "lb1:uk lb2:uDaGK", "validate and write the configuration on lb2");
+    check(&it, "lb1:uk lb2:uk", "start keepalived on lb1");
+    check(&it, "lb1:u^ lb2:uk", "start keepalived on lb2");
+    check(&it, "lb1:u lb2:u", "wait for a node to hold the virtual IP");
+    check(&it, "lb1:u^ lb2:u", "record the applied configuration on lb1, lb2");
+    // A new node would take the address if the running nodes did not list it as a peer.
+    check(&it, "lb1:i^ lb2:i lb3:uk", "reload keepalived on lb2");
+    check(&it, "lb1:i^ lb2 lb3:uk", "reload keepalived on lb1");
+    check(&it, "lb1:^ lb2 lb3:uk", "start keepalived on lb3");
+}
+
+#[test]
+fn explains_unheld_virtual_ip() {
+    let it = moving();
+    let mut seen = observed(&it, "lb1:u lb2:u");
+    seen.faults = ["lb1", "lb2"]
+        .map(|it| (it.parse().unwrap(), "Netlink reports eth0 down".to_owned()))
+        .into();
+    assert_eq!(
+        reported(next(&it, &seen)),
+        "refuse virtual_ip: no node can hold the virtual IP; keepalived reports \"Netlink reports eth0 down\" on lb1 \
+         and \"Netlink reports eth0 down\" on lb2: fix that and apply again, or run \
+         `systemctl restart keepalived-api` on those nodes if the fault persists"
+    );
+    // One node has no fault, and only needs time to take the address.
+    seen.faults.pop_first();
+    assert!(reported(next(&it, &seen)).starts_with("wait for a node to hold the virtual IP"));
+}
+
+#[test]
+fn listens_before_keepalived_changes() {
+    let it = moving();
+    let check = |text: &str,
+                 before: Option<&NetworkConflicts>,
+                 after: Option<&NetworkConflicts>,
+                 expected| {
+        let mut seen = observed(&it, text);
+        (seen.before, seen.after) = (before.cloned(), after.cloned());
+        let found = reported(next(&it, &seen));
+        assert!(found.starts_with(expected), "{text}: {found}");
+    };
+    let no_conflicts = NetworkConflicts::default();
+    let owner = NetworkConflicts {
+        owners: ["02:00:00:00:00:07".to_owned()].into(),
+        ..no_conflicts.clone()
+    };
+    let router =
+        NetworkConflicts { routers: [[10, 0, 0, 9].into()].into(), ..no_conflicts.clone() };
+
+    let listen = "check that 10.0.0.100 and router ID 71 are unused, from lb1, lb2";
+    check("lb1:npDaGK lb2:npDaGK", None, None, listen);
+    check(
+        "lb1:npDaGK lb2:npDaGK",
+        Some(&no_conflicts),
+        None,
+        "claim lb1, lb2 for this load balancer",
+    );
+    check("lb1:i^ lb2:i", None, None, listen);
+    check("lb1:k lb2:k", None, None, listen);
+    check("lb1:^ lb2:k", None, None, "start keepalived on lb2");
+    check("lb1:^ lb2:d", None, None, "validate and write the configuration on lb2");
+    check("lb1:^ lb2", None, None, "done");
+    check("lb1:? lb2:?", None, None, "done");
+    let taken = "refuse virtual_ip.address: the virtual IP is already in use by MAC address 02:00:00:00:00:07";
+    check("lb1:npDaGK lb2:npDaGK", Some(&owner), None, taken);
+    let taken =
+        "refuse virtual_ip.router_id: the same VRRP router ID is already advertised by 10.0.0.9";
+    check("lb1:npDaGK lb2:npDaGK", Some(&router), None, taken);
+
+    check("lb1:o^ lb2", None, None, "check that no other machine holds 10.0.0.100, from lb2");
+    check(
+        "lb1:u^ lb2:u",
+        Some(&no_conflicts),
+        Some(&no_conflicts),
+        "record the applied configuration on lb1, lb2",
+    );
+    let shared =
+        "refuse virtual_ip.address: the virtual IP is also in use by MAC address 02:00:00:00:00:07";
+    check("lb1:o^ lb2", None, Some(&owner), shared);
+    // No reachable node can run the check, so it is skipped.
+    check("lb1:o^ lb2:?", None, None, "record the applied configuration on lb1");
+}

@@ -1,0 +1,180 @@
+//! Manifests of kube-proxy and CoreDNS. They use kubeadm's names and labels, which other tools expect.
+
+use serde_json::{Value, json};
+
+use super::ClusterSettings;
+use super::objects::{Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
+
+/// The CoreDNS image of kubeadm 1.35 (`cmd/kubeadm/app/constants`). It uses only stable APIs.
+const COREDNS: &str = "coredns/coredns:v1.13.1";
+
+/// Returns the objects of kube-proxy and CoreDNS, each marked with whether this pool wants it installed.
+pub fn addons(
+    cluster: &ClusterSettings,
+    pool: &str,
+    registry: &str,
+    has_proxy: bool,
+    has_dns: bool,
+) -> Vec<Object> {
+    let proxy = kube_proxy(cluster, registry).into_iter().map(|it| it.owned(pool, has_proxy));
+    proxy.chain(coredns(cluster, registry).into_iter().map(|it| it.owned(pool, has_dns))).collect()
+}
+
+/// Returns a service account, and a list of RBAC subjects that refers to it.
+fn account(name: &str) -> (Object, Value) {
+    (
+        Object::new("v1", "ServiceAccount", (SYSTEM, name), json!({})),
+        json!([{ "kind": "ServiceAccount", "namespace": SYSTEM, "name": name }]),
+    )
+}
+
+/// Returns the body of a workload. Its pod template carries the digest of `config`, so a configuration change replaces the pods.
+fn workload(app: &str, config: &Object, pod: &Value) -> Value {
+    let labels = json!({ "k8s-app": app });
+    json!({
+        "metadata": { "labels": labels },
+        "spec": {
+            "selector": { "matchLabels": labels },
+            "template": {
+                "metadata": { "labels": labels, "annotations": config.body["metadata"]["annotations"] },
+                "spec": pod,
+            },
+        },
+    })
+}
+
+fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
+    let (at, (account, subjects)) = ((SYSTEM, "kube-proxy"), account("kube-proxy"));
+    let user = json!({ "tokenFile": "/var/run/secrets/kubernetes.io/serviceaccount/token" });
+    let settings = json!({
+        "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
+        "kind": "KubeProxyConfiguration",
+        "clientConnection": { "kubeconfig": "/var/lib/kube-proxy/kubeconfig.conf" },
+        "clusterCIDR": joined(&cluster.pod_cidrs),
+        // Leave the host's conntrack limit unchanged. A host that is itself a container is not allowed to change it.
+        "conntrack": { "maxPerCore": 0 },
+    });
+    let config = config_map(
+        at,
+        &json!({
+            "config.conf": format!("{settings:#}"),
+            "kubeconfig.conf": kubeconfig(cluster, Some(&user)).to_string(),
+        }),
+    );
+    let pod = json!({
+        "serviceAccountName": "kube-proxy",
+        "priorityClassName": "system-node-critical",
+        "hostNetwork": true,
+        "nodeSelector": { "kubernetes.io/os": "linux" },
+        "tolerations": [{ "operator": "Exists" }],
+        "containers": [{
+            "name": "kube-proxy",
+            "image": format!("{registry}/kube-proxy:v{}", cluster.version),
+            "command": ["/usr/local/bin/kube-proxy", "--config=/var/lib/kube-proxy/config.conf", "--hostname-override=$(NODE)"],
+            "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
+            // Without a CPU request, kube-proxy is starved on a busy node, and Service updates on that node lag behind.
+            "resources": { "requests": { "cpu": "100m" } },
+            "readinessProbe": { "httpGet": { "path": "/livez", "port": 10256 }, "periodSeconds": 2, "timeoutSeconds": 5 },
+            "securityContext": { "privileged": true },
+            "volumeMounts": [
+                { "name": "config", "mountPath": "/var/lib/kube-proxy" },
+                { "name": "lock", "mountPath": "/run/xtables.lock" },
+                { "name": "modules", "mountPath": "/lib/modules", "readOnly": true },
+            ],
+        }],
+        "volumes": [
+            { "name": "config", "configMap": { "name": "kube-proxy" } },
+            { "name": "lock", "hostPath": { "path": "/run/xtables.lock", "type": "FileOrCreate" } },
+            { "name": "modules", "hostPath": { "path": "/lib/modules" } },
+        ],
+    });
+    let set = Object::new("apps/v1", "DaemonSet", at, workload("kube-proxy", &config, &pod));
+    vec![
+        account,
+        binding(("", "kubeadm:node-proxier"), "system:node-proxier", &subjects),
+        config,
+        set,
+    ]
+}
+
+fn coredns(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
+    let (at, (account, subjects)) = ((SYSTEM, "coredns"), account("coredns"));
+    let labels = json!({ "k8s-app": "kube-dns" });
+    let config = config_map(at, &json!({ "Corefile": corefile(&cluster.domain) }));
+    let pod = json!({
+        "serviceAccountName": "coredns",
+        "priorityClassName": "system-cluster-critical",
+        "dnsPolicy": "Default",
+        "nodeSelector": { "kubernetes.io/os": "linux" },
+        "tolerations": [
+            { "key": "CriticalAddonsOnly", "operator": "Exists" },
+            { "key": "node-role.kubernetes.io/control-plane", "operator": "Exists" },
+        ],
+        "affinity": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [{
+            "weight": 100,
+            "podAffinityTerm": { "labelSelector": { "matchLabels": labels }, "topologyKey": "kubernetes.io/hostname" },
+        }] } },
+        "containers": [{
+            "name": "coredns",
+            "image": format!("{registry}/{COREDNS}"),
+            "args": ["-conf", "/etc/coredns/Corefile"],
+            "resources": { "requests": { "cpu": "100m", "memory": "70Mi" }, "limits": { "memory": "170Mi" } },
+            "livenessProbe": { "httpGet": { "path": "/health", "port": 8080 }, "initialDelaySeconds": 60, "timeoutSeconds": 5 },
+            "readinessProbe": { "httpGet": { "path": "/ready", "port": 8181 }, "periodSeconds": 2 },
+            "securityContext": {
+                "allowPrivilegeEscalation": false,
+                "readOnlyRootFilesystem": true,
+                "capabilities": { "add": ["NET_BIND_SERVICE"], "drop": ["ALL"] },
+            },
+            "volumeMounts": [{ "name": "config", "mountPath": "/etc/coredns" }],
+        }],
+        "volumes": [{ "name": "config", "configMap": { "name": "coredns" } }],
+    });
+    let mut deployment = workload("kube-dns", &config, &pod);
+    deployment["spec"]["replicas"] = 2.into();
+    let ports = [("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "TCP")]
+        .map(|it| json!({ "name": it.0, "port": it.1, "protocol": it.2 }));
+    let service = json!({
+        "metadata": { "labels": labels },
+        "spec": { "clusterIP": cluster.dns_address(), "selector": labels, "ports": ports },
+    });
+    let budget = json!({ "maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow", "selector": { "matchLabels": labels } });
+    let rules = json!([
+        { "apiGroups": [""], "resources": ["endpoints", "services", "pods", "namespaces"], "verbs": ["list", "watch"] },
+        { "apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": ["list", "watch"] },
+    ]);
+    let [role, binding] = grant(("", "system:coredns"), &rules, &subjects);
+    vec![
+        account,
+        role,
+        binding,
+        config,
+        Object::new("v1", "Service", (SYSTEM, "kube-dns"), service),
+        Object::new("apps/v1", "Deployment", at, deployment),
+        Object::new("policy/v1", "PodDisruptionBudget", at, json!({ "spec": budget })),
+    ]
+}
+
+fn corefile(domain: &str) -> String {
+    format!(
+        "\
+.:53 {{
+    errors
+    health {{
+        lameduck 5s
+    }}
+    ready
+    kubernetes {domain} in-addr.arpa ip6.arpa {{
+        pods insecure
+        fallthrough in-addr.arpa ip6.arpa
+    }}
+    prometheus :9153
+    forward . /etc/resolv.conf
+    cache 30
+    loop
+    reload
+    loadbalance
+}}
+"
+    )
+}

@@ -1,0 +1,194 @@
+//! Desired and observed state of a node pool.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Obstacle;
+use crate::control_plane::Version;
+use crate::host::{MachineId, Owner};
+use crate::name::Name;
+
+/// The settings that affect the choice of steps. All other settings only affect the rendered files.
+#[derive(Clone, Debug)]
+pub struct Desired {
+    /// Version of the kubelets.
+    pub version: Version,
+    /// Maximum number of nodes that may be drained at the same time.
+    pub max_unavailable: usize,
+    /// Nodes whose machines are gone permanently. A destroy does not wait for them.
+    pub lost: BTreeSet<Name>,
+}
+
+/// Observed state of a pool's hosts and of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Observed {
+    /// The host of each configured node. `None` marks a host that did not answer.
+    pub hosts: BTreeMap<Name, Option<Facts>>,
+    /// Former hosts of nodes that were removed or moved to another host. `None` marks a host that did not answer.
+    pub former: BTreeMap<Name, Option<Facts>>,
+    /// State of the cluster, or `None` if no API server answered.
+    pub cluster: Option<Cluster>,
+}
+
+/// Observed state of a host that answered.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Facts {
+    /// Identity of the machine.
+    pub machine: MachineId,
+    /// Owner of the node on this host, according to the host record.
+    pub owner: Owner,
+    /// The condition that prevents a kubelet from starting on this host, if any.
+    pub obstacle: Option<Obstacle>,
+    /// True if the required packages and binaries are installed.
+    pub is_installed: bool,
+    /// True if containerd is running and at least one image archive has not been imported.
+    pub lacks_images: bool,
+    /// State of the units and configuration files that the services were started with.
+    pub files: Files,
+    /// Health of the kubelet.
+    pub health: Health,
+}
+
+/// State of a host's units and configuration files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Files {
+    /// The pool has never started a kubelet on the host.
+    Absent,
+    /// The files were rendered from other settings, or were edited.
+    Outdated,
+    /// The files are as configured, and the kubelet was started with them.
+    Current,
+}
+
+/// Health of a kubelet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// The kubelet has reported ready since its last start, and has its serving certificate.
+    Serving,
+    /// The kubelet is not serving, and this run has not started it.
+    Down,
+    /// This run has started the kubelet, which is not serving yet.
+    Starting,
+    /// The kubelet timed out or crashed repeatedly after this run started it. The field is the cause.
+    Failed(String),
+}
+
+/// State of the cluster, as the Kubernetes API reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Cluster {
+    /// Version of the control plane.
+    pub version: Version,
+    /// Number of additional nodes for which a pod address range is available.
+    pub free_ranges: usize,
+    /// State of the Kubernetes objects that nodes need, including the add-ons.
+    pub objects: Progress,
+    /// All Node objects, including those outside this pool.
+    pub nodes: BTreeMap<Name, NodeFacts>,
+}
+
+/// State of the Kubernetes objects that a pool manages, other than Node objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// Some objects must be applied or deleted or, during a destroy, released.
+    Pending,
+    /// No object needs a change.
+    Done,
+}
+
+/// Observed state of a Node object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeFacts {
+    /// True if the node belongs to this pool.
+    pub is_ours: bool,
+    /// The machine ID that the kubelet has reported. `None` if no kubelet has reported yet.
+    pub machine: Option<MachineId>,
+    /// True if the node has the configured labels and taints.
+    pub matches_spec: bool,
+    /// True if the kubelet is reporting its status, whether ready or not.
+    pub is_alive: bool,
+    /// Progress of the pool's drain of this node.
+    pub cordon: Cordon,
+}
+
+/// Progress of a drain. A cordon that someone else has set counts as `None`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cordon {
+    /// No drain has begun.
+    None,
+    /// The node is cordoned, and may still have pods to evict.
+    Draining,
+    /// The node is cordoned, and its pods have been evicted.
+    Drained,
+}
+
+impl Facts {
+    /// Creates the facts of a host on which nothing is installed.
+    pub fn bare(machine: MachineId) -> Self {
+        Self {
+            owner: Owner::Unowned,
+            is_installed: false,
+            files: Files::Absent,
+            health: Health::Down,
+            ..Self::serving(machine)
+        }
+    }
+
+    /// Creates the facts of a healthy host that matches the configuration.
+    pub fn serving(machine: MachineId) -> Self {
+        Self {
+            machine,
+            owner: Owner::Ours { is_current: true },
+            obstacle: None,
+            is_installed: true,
+            lacks_images: false,
+            files: Files::Current,
+            health: Health::Serving,
+        }
+    }
+}
+
+impl NodeFacts {
+    /// Creates the facts of a node of this pool that matches the configuration.
+    pub fn new(machine: Option<MachineId>) -> Self {
+        Self {
+            is_ours: true,
+            is_alive: machine.is_some(),
+            machine,
+            matches_spec: true,
+            cordon: Cordon::None,
+        }
+    }
+}
+
+impl Observed {
+    /// Returns the Node object with this name, if it belongs to the pool.
+    pub fn node(&self, name: &Name) -> Option<&NodeFacts> {
+        self.cluster.as_ref()?.nodes.get(name).filter(|it| it.is_ours)
+    }
+
+    /// Returns the configured hosts that answered.
+    pub fn seen(&self) -> impl Iterator<Item = (&Name, &Facts)> {
+        self.hosts.iter().filter_map(|(name, it)| Some((name, it.as_ref()?)))
+    }
+
+    /// Returns true if this Node object must be deleted, because its name is no longer configured or now refers to another machine.
+    pub fn is_leaving(&self, name: &Name) -> bool {
+        let Some(node) = self.node(name).filter(|_| self.former.contains_key(name)) else {
+            return false;
+        };
+        let is_other = |it: &Facts| node.machine.as_ref().is_some_and(|own| *own != it.machine);
+        self.hosts.get(name).is_none_or(|it| it.as_ref().is_some_and(is_other))
+    }
+
+    /// Returns true if the pool must remove its services and files from the node's former host. They stay while the node's new host is
+    /// unreachable.
+    pub fn needs_cleaning(&self, name: &Name) -> bool {
+        let Some(Some(former)) = self.former.get(name) else { return false };
+        former.owner.is_us()
+            && self.hosts.get(name) != Some(&None)
+            && !self.seen().any(|it| it.1.machine == former.machine)
+    }
+
+    pub(super) fn cordon(&self, name: &Name) -> Cordon {
+        self.node(name).map_or(Cordon::None, |it| it.cordon)
+    }
+}

@@ -1,0 +1,90 @@
+//! Refusals of the node pool planner.
+
+use crate::control_plane::Version;
+use crate::host::RENEW_IDENTITY;
+use crate::name::{List, Name};
+
+/// A reason why the planner refuses to continue.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The node's host belongs to another resource, which the second field describes.
+    #[error("the host of {0} belongs to {1}")]
+    Foreign(Name, String),
+    /// A kubelet cannot run on the node's host.
+    #[error("{0} cannot be a node: {1}")]
+    Unsuitable(Name, Obstacle),
+    /// The kubelet version (first field) is incompatible with the version of the API servers (second field).
+    #[error(
+        "kubelet {0} is not compatible with control plane version {1}. Set `version` to the control plane's minor version or one of the three before it, or upgrade the control plane first"
+    )]
+    Skew(Version, Version),
+    /// A node outside the pool has this name, so two kubelets would share one Node object.
+    #[error(
+        "the cluster already has a node named {0}, which does not belong to this pool. Choose another name, or run `kubectl delete node {0}` if that machine is gone"
+    )]
+    NameTaken(Name),
+    /// Two node names refer to the same machine. The new name comes first.
+    #[error(
+        "{0} is the same machine as the node {1}. To rename a node, remove it in one apply and add it in the next. If the machine was cloned, run `{RENEW_IDENTITY}` on the clone and reboot it"
+    )]
+    SameMachine(Name, Name),
+    /// More nodes would join (first field) than there are free pod address ranges (second field).
+    #[error(
+        "the control plane's `pod_cidrs` has too few free address ranges for the joining nodes ({0} needed, {1} free). Remove other nodes first"
+    )]
+    NoPodRange(usize, usize),
+    /// A node that this run has started did not become ready. The second field is the cause.
+    #[error("{0} did not become ready, so no further nodes are drained: {1}")]
+    NotReady(Name, String),
+    /// These hosts are unreachable, and their nodes are drained or have not joined yet.
+    #[error("the apply cannot finish while these hosts are unreachable: {}. Start them, or remove them from `nodes`", List(.0))]
+    Unreachable(Vec<Name>),
+    /// A destroy cannot clean up these unreachable hosts, so their pods would keep running.
+    #[error("these hosts are unreachable and were not cleaned up, so their pods may still be running: {}. Start them, or add them to `lost_hosts` and apply", List(.0))]
+    UnreachableAtDestroy(Vec<Name>),
+}
+
+impl Refusal {
+    /// Returns the title of the error, which names the problem.
+    pub fn title(&self) -> &'static str {
+        match self {
+            Self::Foreign(..) => "A node's host belongs to another resource",
+            Self::Unsuitable(..) => "A host cannot run a kubelet",
+            Self::Skew(..) => "The kubelet version is incompatible with the control plane",
+            Self::NameTaken(_) => "A node name is already in use",
+            Self::SameMachine(..) => "Two nodes are the same machine",
+            Self::NoPodRange(..) => "Too few pod address ranges are free",
+            Self::NotReady(..) => "A node did not become ready",
+            Self::Unreachable(_) => "Hosts of the node pool are unreachable",
+            Self::UnreachableAtDestroy(_) => "Unreachable hosts block the destroy of the node pool",
+        }
+    }
+}
+
+/// A condition that prevents a kubelet from running on a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// The host does not run systemd, which the pool's units need.
+    #[error("the host does not run systemd")]
+    NoSystemd,
+    /// The host has a kubelet from another pool or cluster.
+    #[error(
+        "the host already has a kubelet.service. Remove the host from its current pool or cluster first. If it joined with kubeadm, run `kubeadm reset` and uninstall the kubelet package"
+    )]
+    OtherKubelet,
+    /// The host has a containerd unit that the pool would overwrite.
+    #[error(
+        "the host already has /etc/systemd/system/containerd.service, which the pool would overwrite. Remove that file"
+    )]
+    OtherRuntime,
+    /// Swap is enabled, so the kubelet would refuse to start.
+    #[error(
+        "swap is enabled. Run `swapoff -a` and remove the swap entry from /etc/fstab, or set `kubelet.config.failSwapOn = false`"
+    )]
+    Swap,
+    /// The host uses cgroup v1, so the kubelet would refuse to start.
+    #[error(
+        "the host uses cgroup v1, on which kubelet 1.35 and later refuse to start. Boot the host with `systemd.unified_cgroup_hierarchy=1`, or set `kubelet.config.failCgroupV1 = false`"
+    )]
+    CgroupV1,
+}

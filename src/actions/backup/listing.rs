@@ -1,0 +1,89 @@
+//! Listing of the existing snapshots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use formats::backup::{Manifest, ObjectStore, Selection};
+use host::messages::{self, Backup};
+
+use crate::actions::unreachable;
+use crate::engine::{Fleet, chain};
+
+/// The snapshots on the hosts of a fleet, or in an object store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// Verified snapshots, oldest first, each with the key of its host or the name of the store.
+    pub snapshots: Vec<(String, Manifest)>,
+    /// Unusable snapshots by name, each with its location and the reason.
+    pub unverified: BTreeMap<String, (String, String)>,
+    /// The error of each host that did not answer, or of the store if it could not be read.
+    pub unreachable: BTreeMap<String, String>,
+    /// Key of the host through which the store was read.
+    pub through: Option<String>,
+    /// Hosts with snapshots that still wait for upload, each with the reason.
+    pub waits: BTreeMap<String, String>,
+}
+
+impl Stored {
+    /// Returns the manifest of the newest verified snapshot.
+    pub fn newest(&self) -> Option<&Manifest> {
+        self.snapshots.last().map(|it| &it.1)
+    }
+
+    fn add(&mut self, at: &str, backups: Vec<Backup>) {
+        for backup in backups {
+            // The agent has already validated the snapshot, but a newer agent may write a manifest that this version cannot read.
+            match Manifest::parse(&backup.manifest, &backup.name) {
+                Ok(manifest) => self.snapshots.push((at.to_owned(), manifest)),
+                Err(error) => {
+                    let why =
+                        if backup.error.is_empty() { error.to_string() } else { backup.error };
+                    self.unverified.insert(backup.name, (at.to_owned(), why));
+                }
+            }
+        }
+        self.snapshots.sort_by_key(|(key, it)| (it.covers(), it.taken, it.revision, key.clone()));
+    }
+}
+
+/// Lists the snapshots in a directory on every host.
+pub async fn stored(fleet: &Fleet, directory: &str, of: Selection<'_>) -> Stored {
+    let of = (of.cluster, of.resource, of.backup);
+    let answers = fleet.observe(async |_, host| host.backups(directory, of).await).await;
+    let mut found = Stored { unreachable: unreachable(&answers), ..Stored::default() };
+    for (key, answer) in answers {
+        let Ok(answer) = answer else { continue };
+        found.add(&key, answer.backups);
+        if !answer.waits.is_empty() {
+            found.waits.insert(key, answer.waits);
+        }
+    }
+    found
+}
+
+/// Lists the snapshots in an object store, through the first host that can read it.
+pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) -> Stored {
+    let of = (of.cluster, of.resource, of.backup);
+    let asked =
+        async |key, host: host::Host| Ok((key, host.stored_backups(message(store), of).await?));
+    let mut found = Stored::default();
+    match fleet.first(asked).await {
+        Ok((key, backups)) => {
+            found.add(&store.name, backups);
+            found.through = Some(key);
+        }
+        Err(why) => {
+            // Remove duplicates, because hosts often report the same error.
+            let why: BTreeSet<_> = why.values().map(|it| chain(it)).collect();
+            let why = why.into_iter().collect::<Vec<_>>().join("; ");
+            found.unreachable.insert(store.name.clone(), why);
+        }
+    }
+    found
+}
+
+/// Converts a store to the message that is sent to agents.
+pub(in crate::actions) fn message(store: &ObjectStore) -> messages::ObjectStore {
+    let keys = store.keys.as_ref().and_then(|it| it.print().ok()).unwrap_or_default();
+    let bucket = store.bucket.print().unwrap_or_default();
+    messages::ObjectStore { bucket: bucket.into(), keys: keys.into() }
+}

@@ -1,0 +1,373 @@
+//! Creation and renewal of keys and certificates. Runs the certificate planner to completion for each CA in turn.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host::messages::SignRequest;
+use host::{File, HostError, Locked};
+use planner::Next;
+use planner::control_plane::{API_SERVER_LEAVES, CaKind, Component};
+use planner::name::Name;
+use planner::pki::transition::CaStatuses;
+use planner::pki::{self, Desired, Found, Leaf, Pair, Seen, Spec, Step};
+
+use super::layout::user;
+use super::observation::now;
+use super::recovery::put_ca;
+use super::{ControlPlane, HostLayout, HostObservation, RunConfig, profiles};
+use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
+use crate::actions::is_former;
+use crate::actions::signing::{request, subject};
+use crate::engine::most_severe;
+
+/// Maximum number of steps per CA: enough to create the CA, its copies, keys and certificates, and to repeat some. More steps mean that
+/// the planner loops.
+const MAX_STEPS: usize = 12;
+
+/// The host key that stands for the whole etcd cluster in the certificate planner. The real etcd hosts are in a separate fleet.
+const ETCD: &str = "etcd";
+
+const ALL: [CaKind; 3] = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
+
+/// Returns the certificates that the hosts in `keys` need from one CA.
+///
+/// # Errors
+/// Returns a message if a configured value cannot be put into a certificate.
+fn desired(
+    run_config: &RunConfig,
+    which: CaKind,
+    layouts: &BTreeMap<String, HostLayout>,
+    keys: &BTreeSet<String>,
+) -> Result<Desired, String> {
+    let spec = |(key, layout): (&String, &HostLayout)| {
+        let leaves = which.leaves(&run_config.desired, &run_config.certificates, layout.placement);
+        let leaves = leaves.map_err(|it| it.to_string())?;
+        Ok((key.clone(), Spec { holds_ca: which != CaKind::Etcd, leaves }))
+    };
+    let wanted = layouts.iter().filter(|(key, _)| keys.contains(*key));
+    let mut hosts = wanted.map(spec).collect::<Result<BTreeMap<_, _>, String>>()?;
+    if which == CaKind::Etcd {
+        hosts.insert(ETCD.to_owned(), Spec { holds_ca: true, ..Spec::default() });
+    }
+    Desired::new(which.made(&run_config.certificates), hosts).map_err(|it| it.to_string())
+}
+
+/// Returns the observed certificates of one CA on the hosts that the control plane owns, and on the hosts in `keys` regardless of their
+/// owner.
+fn observed(
+    run_config: &RunConfig,
+    which: CaKind,
+    layouts: &BTreeMap<String, HostLayout>,
+    observations: &BTreeMap<String, HostObservation>,
+    keys: &BTreeSet<String>,
+) -> pki::Observed {
+    // `etcd.ca_certificate` or a rotation says which CA is the right one, so an unreachable host cannot have a better one.
+    let is_rotated = observations.values().any(|it| it.ca_rotation.is_recorded());
+    let seen = |key: &String| match observations.get(key) {
+        None if which == CaKind::Etcd || is_rotated && is_former(key) => None,
+        None => Some(None),
+        Some(observation) if observation.is_ours() || keys.contains(key) => {
+            Some(observation.pki.get(&which).cloned())
+        }
+        Some(_) => None,
+    };
+    let mut hosts: BTreeMap<_, _> =
+        layouts.keys().filter_map(|it| Some((it.clone(), seen(it)?))).collect();
+    if which == CaKind::Etcd {
+        // The etcd hosts are contacted only when they have to sign, so assume that they have the configured CA.
+        let ca = run_config.etcd_signer();
+        let pair = ca.map(|it| Pair { key: Found::Is(it.public_key), certificate: Found::Is(it) });
+        let seen = Seen { ca: pair.unwrap_or_default(), ..Seen::default() };
+        hosts.insert(ETCD.to_owned(), Some(seen));
+    }
+    pki::Observed { now: now(), hosts }
+}
+
+/// Returns the drift lines for the keys and certificates of the configured nodes.
+pub(super) fn drift(
+    run_config: &RunConfig,
+    layouts: &BTreeMap<String, HostLayout>,
+    observations: &BTreeMap<String, HostObservation>,
+) -> Vec<String> {
+    let ours = observations.iter().filter(|(key, it)| it.is_ours() && !is_former(key));
+    let keys: BTreeSet<_> = ours.map(|(key, _)| key.clone()).collect();
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let mut found = Vec::new();
+    for which in ALL {
+        if let Ok(desired) = desired(run_config, which, layouts, &keys) {
+            found.extend(pki::drift(
+                &desired,
+                &observed(run_config, which, layouts, observations, &keys),
+            ));
+        }
+    }
+    let is_torn = |key: &&String| observations.get(*key).is_some_and(|it| !it.copies.are_right());
+    let torn = keys.iter().filter(is_torn).filter_map(|it| layouts.get(it));
+    let sentence = |it: &HostLayout| {
+        format!("{}: a copy of a key or CA certificate is missing or was edited", it.name)
+    };
+    found.extend(torn.map(sentence));
+    found.sort();
+    found.dedup();
+    found
+}
+
+impl ControlPlane<'_> {
+    pub(super) async fn issue_certificates(&mut self, hosts: &[Name]) -> Result<(), HostError> {
+        let keys = Self::keys(hosts);
+        self.make_directories(&keys).await?;
+        self.run_config.cas().sync(self.fleet, &rotations(&self.observations, &keys)).await?;
+        let is_new = self.run_config.recovery.is_none()
+            && !self.observations.values().any(|it| it.facts.is_begun);
+        let from = keys.first().map_or("", String::as_str);
+        let profiles = profiles(&self.run_config.desired, &self.run_config.certificates);
+        loop {
+            for which in ALL {
+                self.advance(which, &keys).await?;
+            }
+            if !self
+                .run_config
+                .cas()
+                .adopt(self.fleet, &rotations(&self.observations, &keys), from, is_new, &profiles)
+                .await?
+            {
+                break;
+            }
+        }
+        let secret = self.share_keys(&keys).await?;
+        self.report_to_etcd(secret.as_ref()).await;
+        let done = self.fleet.some(&keys, async |key, host| match self.observations.get(&key) {
+            Some(observation) => {
+                self.run_config.cas().mark(&host, &observation.ca_rotation).await?;
+                observation.renewal.perform(&host).await
+            }
+            None => Ok(()),
+        });
+        most_severe(done.await).map(drop)
+    }
+
+    pub(super) async fn make_directories(
+        &mut self,
+        keys: &BTreeSet<String>,
+    ) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let made = self.fleet.some(keys, async |key, host| {
+            let layout = &layouts[&key];
+            for component in Component::ALL {
+                let user = user(*component);
+                host.ensure_user(user, user, &layout.dir()).await?;
+            }
+            for dir in ["controller-manager", "etcd"] {
+                host.make_directory(&layout.pki(dir), 0o755, ("", ""), true).await?;
+            }
+            Ok(())
+        });
+        most_severe(made.await).map(drop)
+    }
+
+    async fn advance(&mut self, which: CaKind, keys: &BTreeSet<String>) -> Result<(), HostError> {
+        let refused = |called, reason: String| {
+            let call = "issue certificates".to_owned();
+            HostError::Failed { host: called, call, reason }
+        };
+        let called = self.run_config.called.clone();
+        let desired = desired(&self.run_config, which, &self.layouts, keys)
+            .map_err(|it| refused(called.clone(), it))?;
+        for _ in 0..MAX_STEPS {
+            self.observe_hosts().await;
+            let observed =
+                observed(&self.run_config, which, &self.layouts, &self.observations, keys);
+            match pki::next(&desired, &observed) {
+                Next::Done | Next::Wait(_) => return Ok(()),
+                Next::Refuse(refusal) => return Err(refused(called, refusal.to_string())),
+                Next::Act(step) => self.make(which, &desired, &step).await?,
+            }
+        }
+        Err(refused(
+            called,
+            format!("the certificates are still incomplete after {MAX_STEPS} steps"),
+        ))
+    }
+
+    async fn make(
+        &mut self,
+        which: CaKind,
+        desired: &Desired,
+        step: &Step,
+    ) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let days = u32::try_from(desired.ca().lifetime.whole_days()).unwrap_or(u32::MAX);
+        match step {
+            Step::MakeCa { on } => {
+                let name = &desired.ca().common_name;
+                let made = self.fleet.one(on, async |key, host| {
+                    host.make_ca(&layouts[&key].ca(which), name, days).await
+                });
+                made.await.map(drop)
+            }
+            Step::CopyCa { from, to } => self.copy(which, from, to).await,
+            Step::Trust { to, .. } => self.trust(to).await,
+            Step::MakeKeys(leaves) => {
+                let keys = hosts(leaves);
+                let made = self.fleet.some(&keys, async |key, host| {
+                    for leaf in leaves.iter().filter(|it| it.host == key) {
+                        let path = layouts[&key].pki(&format!("{}.key", leaf.name));
+                        let user = owner(&leaf.name);
+                        host.make_key(&path, (user, user)).await?;
+                    }
+                    Ok(())
+                });
+                most_severe(made.await).map(drop)
+            }
+            Step::IssueCertificates { by, leaves } => self.sign(which, desired, by, leaves).await,
+        }
+    }
+
+    /// Copies a CA from one host to others, the private key first. The provider holds the key only in memory.
+    async fn copy(&mut self, which: CaKind, from: &str, to: &[String]) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let read = self.fleet.one(from, async |key, host| {
+            let own = layouts[&key].ca(which);
+            let part = async |it: &str| host.read(&format!("{own}/ca.{it}"), 1 << 16).await;
+            Ok((part("key").await?.content.to_vec(), part("crt").await?.content.to_vec()))
+        });
+        let contents = read.await?.unwrap_or_default();
+        let to = to.iter().cloned().collect();
+        let put = self.fleet.some(&to, async |key, host| {
+            put_ca(&host, &layouts[&key], which, contents.clone()).await
+        });
+        most_severe(put.await).map(drop)
+    }
+
+    /// Writes the certificate of the etcd CA to the hosts in `to`. Its private key stays on the etcd hosts.
+    async fn trust(&mut self, to: &[String]) -> Result<(), HostError> {
+        let to = to.iter().cloned().collect();
+        self.require_restart_for_other_ca(&to).await?;
+        let (layouts, ca) = (&self.layouts, self.run_config.etcd.ca.clone().into_bytes());
+        let put = self.fleet.some(&to, async |key, host| {
+            let (path, content) = (layouts[&key].pki("etcd/ca.crt"), ca.clone());
+            host.put(File { path, content, mode: 0o644, ..File::default() }).await.map(drop)
+        });
+        most_severe(put.await).map(drop)
+    }
+
+    async fn sign(
+        &mut self,
+        which: CaKind,
+        desired: &Desired,
+        by: &str,
+        leaves: &[Leaf],
+    ) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let signer = match layouts.get(by).filter(|_| which != CaKind::Etcd) {
+            Some(layout) => layout.ca(which),
+            None => self.run_config.etcd_signer_directory(),
+        };
+        let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
+        let keys = hosts(leaves);
+        let asked = self.fleet.some(&keys, async |key, host| {
+            let mut requests = Vec::new();
+            for leaf in leaves.iter().filter(|it| it.host == key) {
+                let Some(profile) = profile(leaf) else { continue };
+                let own = layouts[&key].pki(&format!("{}.key", leaf.name));
+                let csr = host.make_csr(&own, subject(profile)).await?;
+                requests.push((leaf.clone(), request(profile, signer.clone(), csr)));
+            }
+            Ok(requests)
+        });
+        let asked: Vec<_> = most_severe(asked.await)?.into_values().flatten().collect();
+        let (leaves_of, requests): (Vec<Leaf>, Vec<SignRequest>) = asked.into_iter().unzip();
+        let made = if which == CaKind::Etcd {
+            self.sign_for_etcd(&requests).await?
+        } else {
+            let by_it = self.fleet.one(by, async |_, host| sign_all(&host, &requests).await);
+            by_it.await?.unwrap_or_default()
+        };
+        let made: Vec<_> = leaves_of.into_iter().zip(made).collect();
+        let layouts = &self.layouts;
+        let put = self.fleet.some(&keys, async |key, host| {
+            for (leaf, pem) in made.iter().filter(|(leaf, _)| leaf.host == key) {
+                let path = layouts[&key].pki(&format!("{}.crt", leaf.name));
+                let content = pem.clone().into_bytes();
+                host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+            }
+            Ok(())
+        });
+        most_severe(put.await).map(drop)
+    }
+}
+
+async fn sign_all(host: &Locked, requests: &[SignRequest]) -> Result<Vec<String>, HostError> {
+    let mut made = Vec::new();
+    for request in requests {
+        made.push(host.sign(request.clone()).await?);
+    }
+    Ok(made)
+}
+
+fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
+    leaves.iter().map(|it| it.host.clone()).collect()
+}
+
+/// Returns the system user that owns the private key of a leaf certificate.
+fn owner(leaf: &str) -> &'static str {
+    if API_SERVER_LEAVES.contains(&leaf) {
+        return user(Component::ApiServer);
+    }
+    match leaf {
+        "controller-manager" => user(Component::ControllerManager),
+        _ => user(Component::Scheduler),
+    }
+}
+
+impl Rotates for ControlPlane<'_> {
+    async fn observe_cas(&mut self) {
+        if !self.is_destroy {
+            self.observe_hosts().await;
+        }
+    }
+
+    fn holders(&mut self) -> Option<Holders<'_>> {
+        self.credentials = None;
+        let (observations, run_config) = (&self.observations, &self.run_config);
+        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let holders = Holders {
+            set: run_config.cas(),
+            fleet: self.fleet,
+            hosts: host_cas(observations),
+            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            profiles: profiles(&run_config.desired, &run_config.certificates),
+            clients: None,
+        };
+        (!self.is_destroy).then_some(holders)
+    }
+}
+
+fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+    let holders = observations.iter().filter(|(_, it)| it.signs());
+    holders
+        .map(|(key, it)| {
+            let signer = |which: &CaKind| Some((which.file(), &it.pki.get(which)?.ca.certificate));
+            let signers = CaKind::OWN.iter().filter_map(signer).collect();
+            (key, HostCas { rotation: &it.ca_rotation, signers })
+        })
+        .collect()
+}
+
+/// Returns the status of each CA. The result is empty if no node that answered holds the CAs.
+pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+    ca_rotation::statuses(host_cas(observations).values())
+}
+
+/// Returns the CA rotation state of the hosts that can sign and of the hosts in `keys`.
+fn rotations<'a>(
+    observations: &'a BTreeMap<String, HostObservation>,
+    keys: &BTreeSet<String>,
+) -> ca_rotation::Seen<'a> {
+    observations
+        .iter()
+        .filter(|it| it.1.signs() || keys.contains(it.0))
+        .map(|it| (it.0, &it.1.ca_rotation))
+        .collect()
+}

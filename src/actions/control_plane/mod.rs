@@ -1,0 +1,239 @@
+//! Observation of control plane nodes and execution of the planner's steps.
+//!
+//! [`ControlPlane`] implements `World` for one run. `observation` collects the facts of a node from its agent. `health` probes the
+//! components and looks up the leaders through that agent. `host_state` is the node's journal. `etcd_requests` has the requests to the
+//! etcd hosts.
+
+mod access;
+mod certificates;
+mod check;
+mod dry_run;
+mod encryption;
+mod etcd_ca;
+mod etcd_requests;
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a component knows since when it runs")]
+pub(crate) mod fake;
+mod health;
+mod host_facts;
+mod host_state;
+mod issuers;
+mod keys;
+mod layout;
+mod observation;
+mod perform;
+mod preflight;
+mod recovery;
+mod removal;
+mod restart;
+mod retired_cas;
+mod rotation;
+mod run_config;
+mod sealed_bundle;
+mod session;
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clients::kubernetes::Credentials;
+use host::HostError;
+use planner::Next;
+use planner::control_plane::{
+    Component, Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
+};
+use planner::name::Name;
+
+pub use self::access::{ADMINISTRATORS, Access, issue};
+pub use self::certificates::ca_statuses;
+pub(super) use self::check::{check, units};
+pub(super) use self::etcd_ca::depends_on_other_ca;
+use self::health::Round;
+pub use self::health::{binding_drift, is_binding_drift};
+pub use self::issuers::{IssuerMismatch, issuer_mismatches};
+pub use self::layout::HostLayout;
+pub(super) use self::layout::{api_server_unit, ca_files};
+pub use self::observation::HostObservation;
+pub use self::preflight::{needs, network_needs};
+pub use self::recovery::{LastApplied, Recovery, RecoveryError};
+pub use self::retired_cas::{RETIRED_CA_DRIFT, RemoveRetiredCas, retired_ca_drift};
+pub use self::run_config::{RunConfig, profiles};
+pub use self::sealed_bundle::is_bundle_drift;
+pub use self::session::Session;
+pub use self::status::{NodeReport, Report, status};
+use crate::actions::{is_former, seen, split_answers};
+use crate::engine::{Fleet, World};
+
+/// The resource kind in the records on the hosts.
+pub const KIND: &str = "control_plane";
+
+/// The hosts, configuration and observations of one run.
+#[derive(Debug)]
+pub struct ControlPlane<'a> {
+    fleet: &'a mut Fleet,
+    /// The hosts of the etcd cluster.
+    etcd: &'a mut Fleet,
+    run_config: RunConfig,
+    /// The layout of each host, by fleet key.
+    layouts: BTreeMap<String, HostLayout>,
+    /// True if this run destroys the control plane.
+    is_destroy: bool,
+    observations: BTreeMap<String, HostObservation>,
+    credentials: Option<Credentials>,
+    round: Round,
+    data: Data,
+    /// True if this run has re-encrypted all Secrets.
+    has_rewritten: bool,
+    /// The keys of the nodes that this run has given new settings.
+    reconfigured: BTreeSet<String>,
+    failed: BTreeMap<Name, Option<FailureCause>>,
+}
+
+impl<'a> ControlPlane<'a> {
+    /// Prepares a run without contacting any host. `etcd` are the hosts of the etcd cluster, which are locked only for single requests.
+    pub fn new(
+        fleet: &'a mut Fleet,
+        etcd: &'a mut Fleet,
+        run_config: RunConfig,
+        layouts: BTreeMap<String, HostLayout>,
+        is_destroy: bool,
+    ) -> Self {
+        Self {
+            fleet,
+            etcd,
+            run_config,
+            layouts,
+            is_destroy,
+            observations: BTreeMap::new(),
+            credentials: None,
+            round: Round::default(),
+            data: Data::Unknown,
+            has_rewritten: false,
+            reconfigured: BTreeSet::new(),
+            failed: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the latest observation of each host that answered, by fleet key.
+    pub fn observations(&self) -> &BTreeMap<String, HostObservation> {
+        &self.observations
+    }
+
+    /// Returns the id of the control plane. A create that resumes an interrupted one keeps the earlier id.
+    pub fn id(&self) -> &str {
+        &self.run_config.own.id
+    }
+
+    async fn observe_hosts(&mut self) {
+        self.observe_once().await;
+        let markers = self.observations.values().filter_map(HostObservation::marker);
+        if self.run_config.own.resumes(markers) {
+            self.observe_once().await;
+        }
+    }
+
+    async fn observe_once(&mut self) {
+        let (layouts, run_config) = (&self.layouts, &self.run_config);
+        let answers = self
+            .fleet
+            .each(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
+        self.observations = seen(answers.await);
+        encryption::judge(&mut self.observations, run_config.recovery.as_ref());
+    }
+
+    fn assemble(&self) -> Observed {
+        let node = |key: &str| match self.observations.get(key) {
+            Some(observation) => {
+                let mut facts = observation.facts.clone();
+                self.round.judge(key, &mut facts);
+                // An interrupted run left files to roll back to, but this API server does not run the wanted settings yet. They
+                // may be the remedy, such as the keys for a restored snapshot, so they are tried first.
+                if self.round.is_stuck(key, Component::ApiServer)
+                    && facts.part(Component::ApiServer).running.is_some_and(|it| !it.is_current)
+                    && !self.reconfigured.contains(key)
+                {
+                    facts.previous = None;
+                }
+                facts.had_other_etcd &= !self.has_rewritten;
+                Node::Seen(Box::new(facts))
+            }
+            None => Node::Unreachable { last: self.run_config.last.get(key).copied() },
+        };
+        let (mut nodes, mut former) = (BTreeMap::new(), BTreeMap::new());
+        for (key, layout) in &self.layouts {
+            let map = if is_former(key) { &mut former } else { &mut nodes };
+            map.insert(layout.name.clone(), node(key));
+        }
+        Observed {
+            nodes,
+            former,
+            is_known: self.run_config.is_known,
+            data: self.data,
+            leaders: self.leaders(),
+            has_admins: self.round.has_admins,
+            recovery: self.run_config.recovery.as_ref().map(|it| it.keys().clone()),
+            failed: self.failed.clone(),
+        }
+    }
+
+    /// Converts the names of configured nodes to their fleet keys.
+    fn keys(names: &[Name]) -> BTreeSet<String> {
+        names.iter().map(ToString::to_string).collect()
+    }
+}
+
+impl World for ControlPlane<'_> {
+    type Observed = Observed;
+    type Step = Step;
+    type Refusal = Refusal;
+
+    async fn observe(&mut self) -> Result<Observed, HostError> {
+        self.observe_hosts().await;
+        if !self.is_destroy {
+            self.probe_components().await?;
+            self.check_etcd_data().await;
+        }
+        Ok(self.assemble())
+    }
+
+    fn next(&self, observed: &Observed) -> Next<Step, Refusal> {
+        if self.is_destroy {
+            return leave(&self.run_config.desired, observed);
+        }
+        next(&self.run_config.desired, observed)
+    }
+
+    async fn perform(&mut self, step: &Step) -> Result<(), HostError> {
+        self.perform_step(step).await
+    }
+}
+
+/// Observes every host without locking it, for a refresh. Returns the observations, and the error of each host that did not answer.
+pub async fn observe_all(
+    fleet: &Fleet,
+    layouts: &BTreeMap<String, HostLayout>,
+    run_config: &RunConfig,
+) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
+    let answers = fleet
+        .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
+    let (mut observations, unreachable) = split_answers(answers.await);
+    encryption::judge(&mut observations, run_config.recovery.as_ref());
+    (observations, unreachable)
+}
+
+/// Returns the state of the latest keyring. `None` if no node that answered has the keys.
+pub fn key_rotation(observations: &BTreeMap<String, HostObservation>) -> Option<Rotation> {
+    Facts::with_latest_keyring(observations.values().map(|it| &it.facts)).map(|it| it.rotation)
+}
+
+/// Returns one line for each difference that an apply would repair.
+pub fn drift(
+    run_config: &RunConfig,
+    layouts: &BTreeMap<String, HostLayout>,
+    observations: &BTreeMap<String, HostObservation>,
+) -> Vec<String> {
+    let hosts = layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
+    let mut found: Vec<_> =
+        hosts.flat_map(|(layout, observation)| observation.drift(layout, run_config)).collect();
+    found.extend(certificates::drift(run_config, layouts, observations));
+    found
+}

@@ -1,0 +1,117 @@
+//! The inputs of a run: the planner's desired state, and the settings that only the actions need.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use formats::renewal;
+use host::{HostName, Hosts};
+use planner::control_plane::{CaKind, Desired, Settings};
+use planner::host::Placement;
+use planner::pki::rotation::{issuers, signer_directory};
+use planner::pki::{Certificate, CertificateSpec, Profile, ProfileError};
+use time::OffsetDateTime;
+
+use super::HostLayout;
+use super::observation::{LEAVES, now};
+use super::recovery::Recovery;
+use crate::actions::ca_rotation::CaSet;
+use crate::actions::programs::Programs;
+use crate::actions::record_name;
+use crate::actions::renewal::Renewal;
+use crate::actions::{OwnedResource, etcd};
+
+/// The desired state of a control plane and the other inputs of one run.
+#[derive(Clone, Debug)]
+pub struct RunConfig {
+    /// The name of the whole control plane in error messages.
+    pub called: HostName,
+    /// The desired state for the planner.
+    pub desired: Desired,
+    /// The settings for CAs and certificates.
+    pub certificates: CertificateSpec,
+    /// The identity and record with which the resource claims its hosts.
+    pub own: OwnedResource,
+    /// True if the create has finished, so that the control plane is in the Terraform state.
+    pub is_known: bool,
+    /// The last observed settings of each node's API server, by node name.
+    pub last: BTreeMap<String, Settings>,
+    /// The source of the Kubernetes binaries.
+    pub programs: Arc<Programs>,
+    /// The provider's host connector, which has the agent binaries.
+    pub hosts: Arc<Hosts>,
+    /// The keys from a recovery bundle. `None` if there is no bundle or this run does not need it.
+    pub recovery: Option<Recovery>,
+    /// The etcd cluster that stores the objects.
+    pub etcd: etcd::Access,
+}
+
+impl RunConfig {
+    pub(super) fn cas(&self) -> CaSet<'_> {
+        CaSet {
+            called: &self.called,
+            directory: format!("{}/pki", super::layout::dir(&self.desired.name)),
+            certificates: &self.certificates,
+            etcd: Some(&self.etcd.ca),
+        }
+    }
+
+    /// Returns the etcd CA that signs the client certificates of API servers.
+    pub(super) fn etcd_signer(&self) -> Option<Certificate> {
+        issuers(&self.etcd.ca).into_iter().next()
+    }
+
+    /// Returns the directory of that CA on the etcd hosts.
+    pub(super) fn etcd_signer_directory(&self) -> String {
+        signer_directory(&self.etcd.ca, &etcd::ca(self.etcd.name.as_str()))
+    }
+
+    /// Returns the configuration of the service that renews a node's certificates.
+    pub(super) fn renewal<'a>(&self, layout: &'a HostLayout) -> Renewal<'a> {
+        let ca = |which| match which {
+            CaKind::Etcd => self.etcd_signer_directory(),
+            own => layout.ca(own),
+        };
+        let lifetime = self.certificates.renewal_lifetime(layout.placement.is_local);
+        let serving = self.desired.serving_certificates.iter();
+        let settings = lifetime.map(|lifetime| renewal::Settings {
+            lock: record_name(&self.own.claim),
+            lifetime,
+            certificates: LEAVES
+                .map(|(leaf, of)| (layout.pki(&format!("{leaf}.crt")), ca(of)))
+                .into(),
+            endpoints: self.etcd.members.values().copied().collect(),
+            credentials: super::layout::ETCD_CREDENTIALS.map(|it| layout.pki(it)),
+            signs_with: None,
+            approver: Some(renewal::Approver {
+                server: self.desired.socket(layout.placement),
+                pki: self.cas().directory,
+                group: super::ADMINISTRATORS.to_owned(),
+                serving_names: serving.flat_map(|it| it.names.clone()).collect(),
+            }),
+        });
+        let of = format!("kubernetes-{}", self.desired.name);
+        Renewal { of, root: &layout.root, binaries: layout.reported().binaries(), settings }
+    }
+
+    /// Checks that certificates can be issued for a node with this placement.
+    ///
+    /// # Errors
+    /// Fails if a name or a lifetime cannot be put into a certificate.
+    pub fn check_certificates(&self, placement: Placement) -> Result<(), ProfileError> {
+        let all = [CaKind::Cluster, CaKind::FrontProxy, CaKind::Etcd];
+        all.into_iter()
+            .try_for_each(|it| it.leaves(&self.desired, &self.certificates, placement).map(drop))
+    }
+
+    /// Returns the index of the first OIDC issuer whose CA certificates have all expired, and the time at which the last one did.
+    pub fn expired_issuer(&self) -> Option<(usize, OffsetDateTime)> {
+        let now = now();
+        self.desired.jwt.iter().enumerate().find_map(|(at, it)| Some((at, it.expired(now)?)))
+    }
+}
+
+/// Lists the certificates that the CA of the API signs for all nodes.
+pub fn profiles(desired: &Desired, certificates: &CertificateSpec) -> Vec<Profile> {
+    let leaves = |it: &Placement| CaKind::Cluster.leaves(desired, certificates, *it);
+    desired.nodes.values().flat_map(|it| leaves(it).unwrap_or_default().into_values()).collect()
+}

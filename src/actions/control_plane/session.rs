@@ -1,0 +1,170 @@
+//! An administrator's API session for other resources, through any host that has a ready API server.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clients::kubernetes::{Api, CallError, Credentials, Request};
+use host::{HostError, HostName};
+use planner::node_pool::ClusterSettings;
+use planner::node_pool::node::{items, text};
+use serde_json::Value;
+use tokio::sync::Mutex;
+
+use super::{ADMINISTRATORS, Access, KIND, issue};
+use crate::actions::recorded;
+use crate::engine::{Fleet, chain};
+
+/// The lifetime of a connection's client certificate. Its private key stays in this process.
+const LIFETIME: Duration = Duration::from_hours(1);
+/// The maximum number of reconnects per request. `--goaway-chance` closes connections, and API servers restart.
+const RECONNECTS: usize = 3;
+
+/// An API client that connects on first use and reconnects when necessary. Every request must therefore be safe to repeat.
+#[derive(Debug)]
+pub struct Session {
+    /// The name of the control plane in error messages.
+    pub called: HostName,
+    /// The addresses and CA of the control plane.
+    pub access: Access,
+    /// The hosts of the control plane.
+    pub fleet: Fleet,
+    endpoint: String,
+    api: Mutex<Option<Api>>,
+}
+
+impl Session {
+    /// Creates a session without connecting.
+    pub fn new(called: HostName, access: Access, fleet: Fleet, endpoint: String) -> Self {
+        Self { called, access, fleet, endpoint, api: Mutex::default() }
+    }
+
+    /// Returns the settings of the control plane's last apply, and whether its hosts approve kubelet certificates.
+    pub(in crate::actions) async fn settings(&self) -> Result<(ClusterSettings, bool), HostError> {
+        let name = self.access.name.as_str();
+        let read = self.fleet.first(async |_, host| {
+            recorded(&host, KIND, name).await.map_err(|it| HostError::Unreachable {
+                host: host.name().clone(),
+                source: it.into(),
+            })
+        });
+        let applied = read
+            .await
+            .map_err(|it| HostError::Unreachable {
+                host: self.called.clone(),
+                source: reasons(&it).into(),
+            })?
+            .applied;
+        let applied = Value::Object(applied);
+        let ranges = |name: &str| {
+            items(&applied[name]).iter().filter_map(|it| text(it).parse().ok()).collect()
+        };
+        let arguments = items(&applied["controller_manager"]["extra_args"]).iter();
+        let settings = ClusterSettings {
+            name: name.to_owned(),
+            version: text(&applied["version"]).parse().map_err(|it| {
+                self.failed("parse the recorded Kubernetes version", format!("{it}"))
+            })?,
+            endpoint: self.endpoint.clone(),
+            ca: self.access.trusted(),
+            service_cidrs: ranges("service_cidrs"),
+            pod_cidrs: ranges("pod_cidrs"),
+            domain: text(&applied["cluster_domain"]).to_owned(),
+            controller_arguments: arguments.map(|it| text(it).replace('_', "-")).collect(),
+        };
+        Ok((settings, applied["certificates"]["auto_renew"] != false))
+    }
+
+    /// Sends a request. Returns `None` if the object does not exist.
+    pub(in crate::actions) async fn request(
+        &self,
+        request: Request<'_>,
+        path: &str,
+    ) -> Result<Option<Value>, HostError> {
+        self.try_request(request, path).await.map_err(|it| self.explain(it))
+    }
+
+    /// Sends a request like [`Self::request`], but returns the raw error for callers that handle specific HTTP statuses.
+    pub(in crate::actions) async fn try_request(
+        &self,
+        request: Request<'_>,
+        path: &str,
+    ) -> Result<Option<Value>, CallError> {
+        self.call(|api| async move { api.request(request, path).await }).await
+    }
+
+    pub(in crate::actions) async fn list(
+        &self,
+        path: &str,
+        selector: &str,
+    ) -> Result<Vec<Value>, HostError> {
+        self.call(|api| async move { api.list(path, selector).await })
+            .await
+            .map_err(|it| self.explain(it))
+    }
+
+    pub(in crate::actions) fn explain(&self, error: CallError) -> HostError {
+        match (error.status(), error) {
+            (Some(400 | 403 | 404 | 422), CallError::Status { call, reported, .. }) => {
+                self.failed(&call, reported)
+            }
+            // A conflict or a server error may pass, so the step is retried.
+            (_, CallError::Status { call, status, reported }) => {
+                let source = format!("{status}: {reported}").into();
+                HostError::Interrupted { host: self.called.clone(), call, source }
+            }
+            (_, error) => {
+                HostError::Unreachable { host: self.called.clone(), source: error.into() }
+            }
+        }
+    }
+
+    pub(in crate::actions) fn failed(&self, call: &str, reason: String) -> HostError {
+        HostError::Failed { host: self.called.clone(), call: call.to_owned(), reason }
+    }
+
+    async fn call<T, A: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: impl Fn(Api) -> A,
+    ) -> Result<T, CallError> {
+        for _ in 0..RECONNECTS {
+            match call(self.connection().await?).await {
+                Err(error) if matches!(error.status(), None | Some(401)) => {
+                    *self.api.lock().await = None;
+                }
+                answer => return answer,
+            }
+        }
+        call(self.connection().await?).await
+    }
+
+    async fn connection(&self) -> Result<Api, CallError> {
+        let mut cached = self.api.lock().await;
+        if let Some(api) = &*cached {
+            return Ok(api.clone());
+        }
+        let lost = |why: String| CallError::Broken("reach an API server".to_owned(), why.into());
+        let issued =
+            issue(&self.fleet, &self.access, ("terraform-provider-ha", ADMINISTRATORS), LIFETIME)
+                .await;
+        let issued = issued.map_err(|it| lost(it.into_values().collect::<Vec<_>>().join("; ")))?;
+        let credentials = Credentials::new(&self.access.ca, &issued.certificate, &issued.key)?;
+        let first = self.fleet.first(async |key, host| {
+            let away = |why: String| HostError::Unreachable {
+                host: host.name().clone(),
+                source: why.into(),
+            };
+            let server = self.access.nodes[&key];
+            let stream = host.forward(&server.to_string()).await?;
+            let api = Api::open(stream, server.ip(), &credentials)
+                .await
+                .map_err(|it| away(chain(&it)))?;
+            let is_ready = api.is_ready().await.map_err(|it| away(chain(&it)))?;
+            if is_ready { Ok(api) } else { Err(away("its API server is not ready".to_owned())) }
+        });
+        Ok(cached.insert(first.await.map_err(|it| lost(reasons(&it)))?).clone())
+    }
+}
+
+fn reasons(errors: &BTreeMap<String, HostError>) -> String {
+    errors.values().map(|it| chain(it)).collect::<Vec<_>>().join("; ")
+}

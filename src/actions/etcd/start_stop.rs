@@ -1,0 +1,154 @@
+//! Starting and stopping of several members, in an order in which no member waits for another until it times out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clients::etcd::health;
+use host::messages::service_request::Action;
+use host::{Host, HostError};
+use planner::etcd::{Name, Version};
+use tokio::time::{sleep, timeout};
+
+use super::EtcdCluster;
+use super::layout::USER;
+use crate::engine::{Answers, most_severe};
+
+/// Maximum wait for a started member to answer. A starting member asks each peer for the hash of its data, and waits 7 s for each peer
+/// that does not answer (etcd's `ReqTimeout` with an election timeout of 1 s).
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(50);
+
+impl EtcdCluster<'_> {
+    /// Starts or restarts the members, then records their settings in the journal. An interruption in between causes an extra restart,
+    /// never a missed one.
+    pub(super) async fn start(
+        &mut self,
+        keys: &BTreeSet<String>,
+        action: Action,
+        version: Option<Version>,
+    ) -> Result<(), HostError> {
+        let (layouts, desired) = (&self.layouts, &self.run_config.desired);
+        let has_data =
+            |key: &String| self.observations.get(key).is_some_and(|it| it.facts.data.is_some());
+        let batches = batches(keys, has_data);
+        let mut done = Answers::new();
+        for (number, batch) in batches.iter().enumerate() {
+            let is_last = number + 1 == batches.len();
+            let started = self.fleet.some(batch, async |key, host| {
+                let layout = &layouts[&key];
+                host.service(Action::Enable, &layout.unit()).await?;
+                host.service(action, &layout.unit()).await?;
+                if !is_last {
+                    until_it_answers(&host, &layout.metrics(desired)).await;
+                }
+                Ok(())
+            });
+            done.extend(started.await);
+        }
+        let done = most_severe(done);
+        // A start whose reply was lost may have succeeded, so the member gets time to become ready even after an error.
+        self.round.started(keys);
+        done?;
+        let desired = self.run_config.desired.clone();
+        let on_disk: BTreeMap<Name, _> = self
+            .observations
+            .iter()
+            .filter(|(key, _)| keys.contains(*key))
+            .filter_map(|(key, it)| Some((self.layouts[key].name.clone(), it.on_disk()?)))
+            .collect();
+        self.edit_journals(keys, |layout, host_state| {
+            let before = on_disk.get(&layout.name);
+            // A unit that was just written matches the configuration. A unit that was found on the host may not.
+            let (version, is_spec) = match version {
+                Some(version) => (Some(version), true),
+                None => (before.map(|it| it.version), before.is_some_and(|it| it.is_current)),
+            };
+            host_state.started = None;
+            if let Some(version) = version.filter(|_| is_spec) {
+                host_state.start(layout, version, layout.stamp(&desired, version));
+            }
+        })
+        .await
+    }
+
+    /// Restores the ownership of the data directories to the `etcd` user.
+    pub(super) async fn correct_owner(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+        let layouts = &self.layouts;
+        let done = self.fleet.some(keys, async |key, host| {
+            for path in layouts[&key].data_dirs() {
+                host.own_tree(path, 0o700, (USER, USER)).await?;
+            }
+            Ok(())
+        });
+        most_severe(done.await)?;
+        // The next automatic restart may succeed, so the members get their time to become ready.
+        self.round.started(keys);
+        Ok(())
+    }
+
+    /// Stops the members on these hosts and disables their units, so that they do not start at boot.
+    pub(super) async fn stop(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+        for batch in self.leader_last(keys) {
+            let layouts = &self.layouts;
+            let stopped = self.fleet.some(&batch, async |key, host| {
+                let unit = layouts[&key].unit();
+                host.service(Action::Disable, &unit).await?;
+                host.service(Action::Stop, &unit).await
+            });
+            most_severe(stopped.await)?;
+        }
+        Ok(())
+    }
+
+    /// Splits the hosts into two batches to stop: first the followers, then the leader. A leader that still sees peers waits for one of
+    /// them to take over (etcd's `TryTransferLeadershipOnShutdown`), which peers that are stopping never do.
+    pub(super) fn leader_last(&self, keys: &BTreeSet<String>) -> [BTreeSet<String>; 2] {
+        let is_leading = |key: &String| self.status_on(key).is_ok_and(|it| it.is_leader);
+        let (leaders, others) = keys.iter().cloned().partition(is_leading);
+        [others, leaders]
+    }
+}
+
+/// Splits the hosts into batches to start: members with data one at a time, then all others together. A member with data compares hashes
+/// with its peers before it answers them, so members that start together would wait for each other until they time out.
+fn batches(keys: &BTreeSet<String>, has_data: impl Fn(&String) -> bool) -> Vec<BTreeSet<String>> {
+    let (one_by_one, at_once): (BTreeSet<_>, BTreeSet<_>) =
+        keys.iter().cloned().partition(has_data);
+    let batches = one_by_one.into_iter().map(|it| BTreeSet::from([it])).chain([at_once]);
+    batches.filter(|it| !it.is_empty()).collect()
+}
+
+/// Waits until the health endpoint at `metrics` answers, healthy or not, or until the timeout. From then on the member also answers its
+/// peers.
+async fn until_it_answers(host: &Host, metrics: &str) {
+    let answered = async {
+        loop {
+            if let Ok(stream) = host.forward(metrics).await
+                && health(stream).await.is_some()
+            {
+                return;
+            }
+            sleep(POLL).await;
+        }
+    };
+    let _ = timeout(ANSWER_TIMEOUT, answered).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn starts_members_with_data_one_by_one() {
+        let check = |keys: &str, with_data: &str, expected: &[&str]| {
+            let keys = keys.chars().map(String::from).collect();
+            let found = batches(&keys, |it| with_data.contains(it));
+            let found: Vec<String> = found.into_iter().map(|it| it.into_iter().collect()).collect();
+            assert_eq!(found, expected);
+        };
+        check("abc", "", &["abc"]);
+        check("abc", "abc", &["a", "b", "c"]);
+        check("abcd", "bd", &["b", "d", "ac"]);
+        check("", "", &[]);
+    }
+}

@@ -1,0 +1,87 @@
+//! Runtime changes to the backends of HAProxy, made through its admin socket.
+
+use clients::haproxy::order;
+use host::HostError;
+use host::messages::service_request::Action;
+use planner::load_balancer::{BACKEND_SECTION, server};
+use planner::name::Name;
+
+use super::perform::LockedNode;
+use super::start::act;
+
+/// Sends runtime commands to HAProxy's admin socket, and returns its output.
+async fn send_commands(it: &LockedNode, commands: &str) -> Result<String, HostError> {
+    let stream = it.host.forward_socket(&it.layout.files().admin()).await?;
+    order(stream, commands).await.map_err(|source| HostError::Interrupted {
+        host: it.host.name().clone(),
+        call: "send runtime commands to HAProxy".to_owned(),
+        source: source.into(),
+    })
+}
+
+async fn send_for_each(
+    it: &LockedNode,
+    names: &[Name],
+    command: impl Fn(&Name) -> String,
+) -> Result<(), HostError> {
+    for name in names {
+        send_commands(it, &command(name)).await?;
+    }
+    Ok(())
+}
+
+/// Sends a runtime command for each backend. Falls back to a reload if HAProxy rejects one, as an older version may.
+async fn change_backends(
+    it: &LockedNode,
+    names: &[Name],
+    command: impl Fn(&Name) -> String,
+    done: &str,
+) -> Result<(), HostError> {
+    for name in names {
+        let printed = send_commands(it, &command(name)).await?;
+        if !printed.contains(done) {
+            tracing::info!(host = %it.host.name(), backend = %name, printed, "HAProxy rejected the command; reloading");
+            return act(it, it.layout.engine(), Action::Reload).await;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn add_backends(it: &LockedNode, names: &[Name]) -> Result<(), HostError> {
+    let command = |name: &Name| {
+        let endpoint = it.desired.backends.get(name)?;
+        let line = server(&it.desired, name, *endpoint, it.layout.program_files());
+        Some(format!(
+            "add server {BACKEND_SECTION}/{line};enable health {BACKEND_SECTION}/{name};enable server {BACKEND_SECTION}/{name}"
+        ))
+    };
+    let command = |name: &Name| command(name).unwrap_or_default();
+    change_backends(it, names, command, "New server registered.").await
+}
+
+pub(super) async fn drop_backends(it: &LockedNode, names: &[Name]) -> Result<(), HostError> {
+    let command = |name: &Name| {
+        format!(
+            "set server {BACKEND_SECTION}/{name} state maint;del server {BACKEND_SECTION}/{name}"
+        )
+    };
+    change_backends(it, names, command, "Server deleted.").await
+}
+
+pub(super) async fn ready_backends(it: &LockedNode, names: &[Name]) -> Result<(), HostError> {
+    let command = |name: &Name| {
+        format!(
+            "set server {BACKEND_SECTION}/{name} state ready;enable health {BACKEND_SECTION}/{name}"
+        )
+    };
+    send_for_each(it, names, command).await
+}
+
+pub(super) async fn drain_backends(it: &LockedNode, names: &[Name]) -> Result<(), HostError> {
+    let command = |name: &Name| {
+        format!(
+            "disable health {BACKEND_SECTION}/{name};set server {BACKEND_SECTION}/{name} state drain"
+        )
+    };
+    send_for_each(it, names, command).await
+}

@@ -1,0 +1,182 @@
+//! The health check of a load balancer.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use clients::haproxy::{Server, Status};
+use host::messages::FactsRequest;
+use host::{Host, HostError};
+use planner::health::{Activity, Fault, Health, Problem};
+use planner::load_balancer::{Engine, Files, fault};
+use planner::name::ClusterName;
+use serde::Deserialize;
+use tokio::time::{Instant, timeout_at};
+
+use super::layout::{engine_units, hook_unit, keepalived_unit};
+use super::proxy_status::answer;
+use super::{KIND, LOG_LINES};
+use crate::actions::health::{Services, check_hosts, retry_until};
+use crate::engine::Fleet;
+
+/// The attributes of the load balancer that the check needs.
+#[derive(Deserialize)]
+struct Applied {
+    engine: Option<String>,
+    virtual_ip: Option<VirtualIp>,
+}
+
+#[derive(Deserialize)]
+struct VirtualIp {
+    /// The address with its prefix length.
+    address: String,
+}
+
+/// The results of one host.
+struct Node {
+    problems: Vec<Problem>,
+    proxy_unit: String,
+    /// The backends as the proxy sees them. Empty if it does not answer.
+    backends: BTreeMap<String, Server>,
+    virtual_ip: Option<IpAddr>,
+}
+
+/// Lists the units of both engines and of the virtual IP.
+pub(in crate::actions) fn units(name: &ClusterName) -> Vec<String> {
+    let proxies = [Engine::Haproxy, Engine::Nginx].map(|it| engine_units(it, name));
+    proxies.concat().into_iter().chain([keepalived_unit(name), hook_unit(name)]).collect()
+}
+
+/// Checks the services of each node, the backends as each proxy sees them, and the holder of the virtual IP.
+pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Health {
+    let (nodes, mut health) =
+        check_hosts(fleet, (KIND, name.as_str()), by, async |key, host, applied| {
+            check_node(&key, &host, &applied, name).await
+        })
+        .await;
+    health.problems.extend(nodes.values().flat_map(|it| it.problems.clone()));
+    if let Some(address) = nodes.values().find_map(|it| it.virtual_ip) {
+        let holders =
+            retry_until(async || holders(fleet, &health, address).await, |it| it.len() == 1);
+        if let Ok(holders) = timeout_at(by, holders).await {
+            health.problems.extend(address_problems(&health, name, address, &holders));
+        }
+    }
+
+    let units = units(name);
+    let mut reliable = health.serving(&units.iter().map(String::as_str).collect::<Vec<_>>());
+    let up = |node: &Node| node.backends.values().filter(|it| it.is_up && !it.is_drained).count();
+    let backends = nodes.values().map(up).max().unwrap_or_default();
+    for (key, node) in &nodes {
+        let is_serving = !health.problems.iter().any(|it| it.host == *key && it.fault.is_outage());
+        reliable = reliable.saturating_sub((is_serving && up(node) < backends).into());
+        let faults = backend_faults(&node.backends).into_iter();
+        health.problems.extend(faults.map(|it| Problem::new(key, &node.proxy_unit, it)));
+    }
+    health.tolerated_failures = reliable.min(backends).saturating_sub(1);
+    health
+}
+
+async fn check_node(
+    key: &str,
+    host: &Host,
+    applied: &Applied,
+    name: &ClusterName,
+) -> Result<Node, HostError> {
+    let request = FactsRequest { units: units(name), ..FactsRequest::default() };
+    let services = Services::read(key, host, request).await?;
+    let recorded = match applied.engine.as_deref() {
+        Some("nginx") => Engine::Nginx,
+        _ => Engine::Haproxy,
+    };
+    // During a change of engine the record is written last, so it may still name the old engine.
+    let runs = |it| services.state(&engine_units(it, name)[0]).activity == Activity::Running;
+    let engine = if runs(recorded.other()) { recorded.other() } else { recorded };
+    let mut units = engine_units(engine, name);
+    let proxy_unit = units.remove(0);
+    let virtual_ip = applied.virtual_ip.as_ref();
+    let virtual_ip = virtual_ip.and_then(|it| it.address.split('/').next()?.parse().ok());
+    let keepalived = keepalived_unit(name);
+    units.extend(virtual_ip.map(|_| keepalived.clone()));
+
+    let ask = async || Some(answer(host, engine, &Files::new(name, "", false).ok()?).await?.0);
+    let is_settled =
+        |status: &Option<Status>| status.iter().all(|it| backend_faults(&it.servers).is_empty());
+    let probe = async || retry_until(ask, is_settled).await.ok_or(Fault::NoAnswer);
+    let others = async {
+        let mut problems = services.check_if_installed(&hook_unit(name)).await?.problems;
+        for unit in &units {
+            problems.extend(services.check_process(unit).await?.problems);
+        }
+        Ok(problems)
+    };
+    let (proxy, mut problems) = tokio::try_join!(services.check(&proxy_unit, probe), others)?;
+
+    // Without a proxy, keepalived is meant to be in its FAULT state.
+    let is_running = !problems.iter().any(|it| it.service == keepalived && it.fault.is_outage());
+    if virtual_ip.is_some() && proxy.answer.is_some() && is_running {
+        let reason = async || fault(&host.logs(&keepalived, LOG_LINES).await.ok()?);
+        let log = retry_until(reason, Option::is_none).await;
+        let problem = Problem::new(key, &keepalived, Fault::VrrpFault);
+        problems.extend(log.is_some().then_some(Problem { log, ..problem }));
+    }
+    problems.splice(0..0, proxy.problems);
+    let backends = proxy.answer.map(|it| it.servers).unwrap_or_default();
+    Ok(Node { problems, proxy_unit, backends, virtual_ip })
+}
+
+/// Lists the backends whose health checks fail. A backend that an administrator has drained is drift instead.
+fn backend_faults(backends: &BTreeMap<String, Server>) -> Vec<Fault> {
+    let down: Vec<_> = backends.iter().filter(|(_, it)| !it.is_up && !it.is_drained).collect();
+    let detail = |it: &Server| {
+        let state = if it.last_check.is_empty() { &it.state } else { &it.last_check };
+        format!("{}: {}", it.endpoint, state.trim_start_matches("* "))
+    };
+    if 1 < down.len() && down.len() == backends.len() {
+        let details: Vec<_> = down.iter().map(|(_, it)| detail(it)).collect();
+        return vec![Fault::CutOff { from: "any backend".to_owned(), detail: details.join(", ") }];
+    }
+    let fault = |(name, it): (&String, &Server)| Fault::CutOff {
+        from: format!("backend {name}"),
+        detail: detail(it),
+    };
+    down.into_iter().map(fault).collect()
+}
+
+/// Lists the checked hosts that have the address now.
+async fn holders(fleet: &Fleet, health: &Health, address: IpAddr) -> Vec<String> {
+    let checked = health.hosts.iter().filter(|(_, it)| it.is_ok()).map(|(key, _)| key.clone());
+    let answers = fleet
+        .observe_some(&checked.collect(), async |_, host| host.facts(FactsRequest::default()).await)
+        .await;
+    let has_address =
+        |facts: &host::Facts| facts.addresses.iter().any(|it| it.address.parse() == Ok(address));
+    answers
+        .into_iter()
+        .filter(|(_, it)| it.as_ref().is_ok_and(has_address))
+        .map(|it| it.0)
+        .collect()
+}
+
+/// Reports a virtual IP with no holder or with several, unless another problem explains that.
+fn address_problems(
+    health: &Health,
+    name: &ClusterName,
+    address: IpAddr,
+    holders: &[String],
+) -> Vec<Problem> {
+    let unit = keepalived_unit(name);
+    let is_broken =
+        |key: &String| health.problems.iter().any(|it| it.host == *key && it.fault.is_outage());
+    let (hosts, fault): (Vec<_>, _) = match holders {
+        // A host that was not checked may be the holder.
+        [] if health.hosts.values().all(Result::is_ok) => (
+            health.hosts.keys().filter(|it| !is_broken(it)).collect(),
+            Fault::UnheldAddress(address),
+        ),
+        [_, _, ..] if !holders.iter().any(is_broken) => {
+            (holders.iter().collect(), Fault::SharedAddress(address))
+        }
+        _ => return Vec::new(),
+    };
+    hosts.into_iter().map(|key| Problem::new(key, &unit, fault.clone())).collect()
+}

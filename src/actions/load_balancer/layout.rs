@@ -1,0 +1,236 @@
+//! The paths of a node's files and units, and their desired contents.
+
+use std::net::SocketAddr;
+
+use formats::service::{self, Definition, Service};
+use planner::load_balancer::{
+    Desired, Engine, Files, Interface, Network, Placement, Protocol, Proxy, Versions,
+    address_change, change_unit, keepalived, proxy, proxy_services, proxy_unit, proxy_units, vrrp,
+};
+use planner::name::{ClusterName, Name, TextError};
+
+use host::messages::Address;
+use host::{File, HostName};
+
+use crate::actions::stamp;
+
+/// The paths and placement of one load balancer host.
+#[derive(Clone, Debug)]
+pub struct HostLayout {
+    /// The key of the host's node.
+    pub key: Name,
+    /// The host's name in error messages.
+    pub host: HostName,
+    /// The network settings of the node.
+    pub placement: Placement,
+    engine: Engine,
+    name: ClusterName,
+    /// The paths as the programs see them, including the root of a local host.
+    program_files: Files,
+    /// The paths as the agent sees them, relative to its root.
+    files: Files,
+}
+
+/// The files and settings that a node should have.
+#[derive(Clone, Debug)]
+pub(super) struct Wanted {
+    pub(super) proxy: Proxy,
+    /// The addresses whose sockets the proxy receives at its start. `None` if the proxy binds them itself.
+    pub(super) listens: Option<Vec<SocketAddr>>,
+    /// The CA bundle for health checks.
+    pub(super) ca: Option<File>,
+    /// The proxy's configuration file.
+    pub(super) config: File,
+    /// The configuration file of keepalived.
+    pub(super) vrrp: Option<File>,
+    /// The unit files of the engine and of keepalived.
+    pub(super) units: Vec<File>,
+    /// The unit file that runs `on_change`.
+    pub(super) hook: Option<File>,
+    /// The interface for the virtual IP.
+    pub(super) interface: Option<Interface>,
+    /// True if keepalived or Nginx needs the permanently installed agent binary.
+    pub(super) needs_probe: bool,
+    /// The path of that agent binary.
+    pub(super) probe: String,
+}
+
+impl Wanted {
+    pub(super) fn files(&self) -> impl Iterator<Item = &File> {
+        let some = self.ca.iter().chain([&self.config]).chain(&self.vrrp);
+        some.chain(&self.units).chain(&self.hook)
+    }
+
+    /// Returns a digest of keepalived's configuration and the `on_change` unit.
+    pub(super) fn stamp(&self) -> [u8; 32] {
+        let files: Vec<_> = self.vrrp.iter().chain(&self.hook).cloned().collect();
+        stamp(&files)
+    }
+}
+
+/// Returns the units of an engine, the proxy first.
+pub(super) fn engine_units(engine: Engine, name: &ClusterName) -> Vec<String> {
+    proxy_units(engine, name).iter().map(|it| format!("{it}.service")).collect()
+}
+
+pub(super) fn keepalived_unit(name: &ClusterName) -> String {
+    format!("keepalived-{name}.service")
+}
+
+/// Returns the unit that runs `on_change`.
+pub(super) fn hook_unit(name: &ClusterName) -> String {
+    format!("{}.service", change_unit(name))
+}
+
+impl HostLayout {
+    /// Builds the layout for the host of the node `key`.
+    ///
+    /// # Errors
+    /// Fails if a path below `root` cannot safely be written into a configuration file.
+    pub fn new(
+        desired: &Desired,
+        key: Name,
+        host: HostName,
+        placement: Placement,
+        root: &str,
+    ) -> Result<Self, TextError> {
+        let (name, engine, is_local) = (desired.name.clone(), desired.engine, placement.is_local);
+        let files = Files::new(&name, "", is_local)?;
+        let program_files = Files::new(&name, root, is_local)?;
+        Ok(Self { key, host, placement, engine, name, program_files, files })
+    }
+
+    /// Sets the directory in which the host keeps installed binaries.
+    #[must_use]
+    pub fn installed_in(self, binaries: &str) -> Self {
+        let (files, program_files) = (self.files, self.program_files);
+        let (files, program_files) =
+            (files.installed_in(binaries), program_files.installed_in(binaries));
+        Self { program_files, files, ..self }
+    }
+
+    /// Returns a copy for a host on which SELinux is enforcing or not.
+    pub(super) fn with_selinux(&self, is_enforcing: bool) -> Self {
+        Self {
+            program_files: self.program_files.clone().with_selinux(is_enforcing),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn program_files(&self) -> &Files {
+        &self.program_files
+    }
+
+    pub(super) fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// Returns the desired engine.
+    pub(super) fn engine(&self) -> Engine {
+        self.engine
+    }
+
+    pub(super) fn proxy_unit(&self) -> String {
+        format!("{}.service", proxy_unit(self.engine, &self.name))
+    }
+
+    /// Returns the units of an engine, the proxy first.
+    pub(super) fn units(&self, engine: Engine) -> Vec<String> {
+        engine_units(engine, &self.name)
+    }
+
+    pub(super) fn keepalived_unit(&self) -> String {
+        keepalived_unit(&self.name)
+    }
+
+    /// Returns the unit that runs `on_change`.
+    pub(super) fn hook_unit(&self) -> String {
+        hook_unit(&self.name)
+    }
+
+    /// Returns the paths of the unit files of the desired engine, keepalived and `on_change`.
+    pub(super) fn unit_paths(&self) -> Vec<String> {
+        let others = [self.keepalived_unit(), self.hook_unit()];
+        let units = self.units(self.engine).into_iter().chain(others);
+        units.map(|it| format!("/etc/systemd/system/{it}")).collect()
+    }
+
+    /// Returns the interface for the virtual IP: the configured one, or else the one that has the node's address in the virtual IP's
+    /// network. Returns `None` if there is no such interface, or if the interface of an additional address is missing.
+    pub(super) fn interface(&self, desired: &Desired, addresses: &[Address]) -> Option<Interface> {
+        let virtual_ip = desired.virtual_ip.as_ref()?;
+        let is_there = |it: &Interface| addresses.iter().any(|own| own.interface == it.as_str());
+        if !virtual_ip.additional.values().filter_map(|it| it.interface.as_ref()).all(is_there) {
+            return None;
+        }
+        let named = self.placement.interface.as_ref().or(virtual_ip.interface.as_ref());
+        if let Some(named) = named {
+            return is_there(named).then(|| named.clone());
+        }
+        let at = virtual_ip.address.address();
+        let fits = |it: &&Address| {
+            let own = it.address.parse().ok()?;
+            let network = Network::new(own, u8::try_from(it.prefix).ok()?)?;
+            (own == self.placement.address && network.has(at)).then_some(())
+        };
+        addresses.iter().find(|it| fits(it).is_some())?.interface.parse().ok()
+    }
+
+    /// Renders the node's files for the host's addresses and program versions. Omits keepalived if there is no interface for the virtual
+    /// IP. Returns `None` if the spec cannot be written into a unit file.
+    pub(super) fn wanted(
+        &self,
+        desired: &Desired,
+        addresses: &[Address],
+        versions: Versions,
+    ) -> Option<Wanted> {
+        let file = |path: String, content: String| File {
+            path,
+            content: content.into_bytes(),
+            mode: 0o644,
+            ..File::default()
+        };
+        let unit = |service: Service| {
+            let definition = Definition::new(service).ok()?;
+            let path = format!("/etc/systemd/system/{}", definition.unit());
+            Some(file(path, service::render_inline(&definition)))
+        };
+        let proxy = proxy(desired, &self.placement, versions, &self.program_files);
+        let ca = match &desired.check.protocol {
+            Protocol::Https { ca, .. } => Some(file(self.files.ca(ca), ca.pem().to_owned())),
+            Protocol::Tcp => None,
+        };
+        let services = proxy_services(desired, &self.program_files).into_iter();
+        let mut units = services.map(unit).collect::<Option<Vec<_>>>()?;
+        let (mut moves, mut hook) = (None, None);
+        // A host that is leaving gets no keepalived configuration.
+        let interface = self.interface(desired, addresses);
+        if let Some(interface) = &interface
+            && let Some(text) = vrrp(desired, &self.key, interface, versions, &self.program_files)
+        {
+            moves = Some(file(self.files.vrrp(), text));
+            let own = self.placement.address;
+            units.push(unit(keepalived(desired, own, interface, &self.program_files)?)?);
+            if let Some(service) = address_change(desired, &self.key, &self.program_files) {
+                hook = Some(unit(service)?);
+            }
+        }
+        let config = file(self.files.proxy(self.engine), proxy.text.clone());
+        let is_given = self.engine == Engine::Nginx && desired.virtual_ip.is_some();
+        let listens = is_given.then(|| desired.binds(&self.placement));
+        let needs_probe = self.engine == Engine::Nginx || moves.is_some();
+        let vrrp = moves;
+        Some(Wanted {
+            proxy,
+            listens,
+            ca,
+            config,
+            vrrp,
+            units,
+            hook,
+            interface,
+            needs_probe,
+            probe: self.files.probe(),
+        })
+    }
+}

@@ -1,0 +1,289 @@
+//! Observation of a single node.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use clients::haproxy::Status;
+use host::messages::{self, FactsRequest, file};
+use host::{File, Host, HostError};
+use planner::host::{MachineId, Owner};
+use planner::load_balancer::{Backend, Facts, FileState, Keepalived, Process, Reason, Running};
+use sha256::Sha256;
+
+use super::host_facts::{HostFacts, State, request, versions};
+use super::layout::{HostLayout, Wanted};
+use super::proxy_status::answer;
+use super::run_config::RunConfig;
+use super::status::applied_address;
+use crate::actions::{Marker, Recorded, Running as Service, SeenHost, record_name, stamp_path};
+
+/// The observed state of a node that answered every request.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct HostObservation {
+    pub(super) facts: Facts,
+    /// The marker in the host's record for a resource of this kind and name.
+    pub(super) marker: Option<Marker>,
+    pub(super) wanted: Wanted,
+    /// The packages that provide the required programs.
+    pub(super) packages: Vec<&'static str>,
+    /// True if Nginx is already installed.
+    pub(super) has_nginx: bool,
+    /// True if the unit that runs `on_change` exists.
+    pub(super) has_hook: bool,
+    /// The status that the proxy reports, if it responds.
+    pub(super) status: Option<Status>,
+    /// True if the host holds the virtual IP.
+    holds: bool,
+    /// The link-layer addresses of the host.
+    pub(super) links: Vec<String>,
+    edited: Vec<String>,
+    /// True if the service that checks Nginx's backends is not running.
+    is_checker_stopped: bool,
+    host_key: Option<String>,
+}
+
+impl SeenHost for HostObservation {
+    fn is_ours(&self) -> bool {
+        self.facts.is_ours()
+    }
+
+    fn machine(&self) -> &MachineId {
+        &self.facts.machine
+    }
+}
+
+impl HostObservation {
+    /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
+    pub fn host_key(&self) -> Option<&str> {
+        self.host_key.as_deref()
+    }
+
+    /// Returns true if both the running proxy and the files match the spec.
+    pub fn is_current(&self) -> bool {
+        let matches_spec = matches!(&self.facts.proxy, Process::Running(it) if it.matches_spec);
+        matches_spec && self.facts.on_disk == FileState::Desired
+    }
+
+    /// Returns true if the host holds the virtual IP.
+    pub fn holds(&self) -> bool {
+        self.holds
+    }
+
+    /// Returns the proxy's view of the backends, or `None` if the proxy does not respond.
+    pub fn status(&self) -> Option<&Status> {
+        self.status.as_ref()
+    }
+
+    /// Describes each difference on this host that an apply would repair.
+    pub fn drift(&self, layout: &HostLayout) -> Vec<String> {
+        let (key, facts) = (&layout.key, &self.facts);
+        if !facts.is_ours() {
+            return vec![format!("{key}: the host has no record of the load balancer")];
+        }
+        let mut found: Vec<_> = self.edited.iter().map(|it| format!("{key}: {it}")).collect();
+        let units = (layout.proxy_unit(), layout.keepalived_unit());
+        match &facts.proxy {
+            // The health check reports these.
+            Process::Absent | Process::Stopped | Process::Starting | Process::Stuck => {}
+            Process::Running(_) if self.is_checker_stopped => {}
+            Process::Running(running) if found.is_empty() && !running.matches_spec => {
+                found.push(format!("{key}: {} is running an outdated configuration", units.0));
+            }
+            Process::Running(running) => {
+                let drained = running.backends.iter().filter(|(_, it)| it.is_drained);
+                found.extend(
+                    drained.map(|(it, _)| format!("{key}: backend {it} was drained manually")),
+                );
+            }
+        }
+        let keepalived = match (facts.keepalived, &self.wanted.vrrp) {
+            (Keepalived::Running { is_current: false }, Some(_)) if found.is_empty() => {
+                Some("is running an outdated configuration")
+            }
+            (Keepalived::Stopped | Keepalived::Running { .. }, None) => {
+                Some("is still installed, although `virtual_ip` is not set")
+            }
+            _ => None,
+        };
+        found.extend(keepalived.map(|it| format!("{key}: {} {it}", units.1)));
+        if !matches!(facts.owner, Owner::Ours { is_current: true }) {
+            found.push(format!("{key}: the provider's record on the host is outdated"));
+        }
+        found
+    }
+}
+
+/// Observes one host.
+///
+/// # Errors
+/// Fails if the host did not answer every request. The host then counts as unobserved.
+pub(super) async fn observe(
+    host: &Host,
+    layout: &HostLayout,
+    run_config: &RunConfig,
+) -> Result<HostObservation, HostError> {
+    let files = layout.files();
+    let name = record_name(&run_config.own.claim);
+    let (facts, records) =
+        tokio::try_join!(host.facts(request(layout)), async { host.records(&[&name]).await })?;
+    let incomplete = |reason: String| HostError::Failed {
+        host: layout.host.clone(),
+        call: "inspect the load balancer".to_owned(),
+        reason,
+    };
+    let (desired, versions) = (&run_config.desired, versions(&facts));
+    let here = layout.with_selinux(facts.selinux == "enforcing");
+    let Some(wanted) = here.wanted(desired, &facts.addresses, versions) else {
+        let reason = "the settings cannot be written into a systemd unit file";
+        return Err(incomplete(reason.to_owned()));
+    };
+    let ca = match &wanted.ca {
+        Some(file) => {
+            let files = vec![file.path.clone().into()];
+            host.facts(FactsRequest { files, ..FactsRequest::default() }).await?.files.clone()
+        }
+        None => Vec::new(),
+    };
+    let all: BTreeMap<String, &messages::File> = facts
+        .files
+        .iter()
+        .chain(&ca)
+        .map(|it| (String::from_utf8_lossy(&it.path).into_owned(), it))
+        .collect();
+    if let Some((path, it)) = all.iter().find(|(_, it)| it.kind() == file::Kind::StateUnknown) {
+        return Err(incomplete(format!("{path}: {}", it.error)));
+    }
+    let host_facts = HostFacts { layout, facts: &facts, files: all };
+    let (mut proxy, status) = match host_facts.unit(&layout.proxy_unit()) {
+        State::Alive => ask(host, layout, &wanted).await,
+        State::Down => (Process::Stopped, None),
+        State::Absent => (Process::Absent, None),
+    };
+    let is_checker_stopped = host_facts.stopped_auxiliary_unit().is_some();
+    if let Process::Running(running) = &mut proxy {
+        if recorded_open_files(host, layout).await? < desired.open_files() {
+            running.restart_reason = Some(Reason::OpenFileLimit);
+        }
+        running.matches_spec &= !is_checker_stopped;
+    }
+    let recorded = Recorded::of(&records, &run_config.own.claim);
+    let (predecessor, stamp) =
+        (host_facts.predecessor(host).await, stamp_path(&layout.keepalived_unit()));
+    let good = File { path: files.good(layout.engine()), ..wanted.config.clone() };
+    let has = |own: IpAddr| facts.addresses.iter().any(|it| it.address == own.to_string());
+    let holds = desired.virtual_ip.as_ref().is_some_and(|it| has(it.address.address()));
+    let keepalived = match keepalived(&host_facts, &wanted) {
+        // An earlier run removed the unit, but was killed before it removed the other files.
+        Keepalived::Absent if host_facts.has(&files.vrrp()) || host_facts.has(&stamp) => {
+            Keepalived::Stopped
+        }
+        found => found,
+    };
+    // Until keepalived has loaded the new configuration, it still manages the previous address.
+    let manages_previous_address =
+        desired.virtual_ip.is_some() && keepalived == Keepalived::Running { is_current: false };
+    Ok(HostObservation {
+        facts: Facts {
+            machine: MachineId(facts.machine_id.clone()),
+            owner: run_config.own.owner(&recorded),
+            foreign: host_facts.foreign(recorded != Recorded::Absent, predecessor),
+            has_programs: host_facts.has_programs(desired),
+            versions,
+            max_open_files: facts.open_files,
+            has_network: desired.virtual_ip.is_none()
+                || wanted.vrrp.is_some() && has(layout.placement.address),
+            on_disk: on_disk(&wanted, &host_facts.files),
+            good: file_state(&good, &host_facts.files),
+            proxy,
+            predecessor,
+            keepalived,
+            holds: holds || manages_previous_address && applied_address(&recorded).is_some_and(has),
+        },
+        holds,
+        marker: Marker::of(&records, &run_config.own.claim),
+        edited: edited(&wanted, &host_facts.files),
+        is_checker_stopped,
+        wanted,
+        packages: host_facts.packages(desired),
+        has_nginx: host_facts.has_nginx(),
+        has_hook: host_facts.unit(&layout.hook_unit()) != State::Absent,
+        status,
+        links: facts.links.clone(),
+        host_key: host.key().map(str::to_owned),
+    })
+}
+
+/// Queries the running proxy for its state and status.
+pub(super) async fn ask(
+    host: &Host,
+    layout: &HostLayout,
+    wanted: &Wanted,
+) -> (Process, Option<Status>) {
+    let answer = answer(host, layout.engine(), layout.files()).await;
+    let Some((status, listens)) = answer else { return (Process::Starting, None) };
+    let backend = |(name, it): (&String, &clients::haproxy::Server)| {
+        let (endpoint, is_up, is_drained) = (it.endpoint, it.is_up, it.is_drained);
+        Some((name.parse().ok()?, Backend { endpoint, is_up, is_drained, sessions: it.sessions }))
+    };
+    let listens_elsewhere = wanted.listens.as_ref().is_some_and(|it| *it != listens);
+    let running = Running {
+        restart_reason: listens_elsewhere.then_some(Reason::ListenAddresses),
+        matches_spec: status.description.parse().is_ok_and(|it| wanted.proxy.digest == it),
+        backends: status.servers.iter().filter_map(backend).collect(),
+    };
+    (Process::Running(running), Some(status))
+}
+
+/// Returns the open-file limit that was recorded when the proxy was started, or 0 if there is no record.
+async fn recorded_open_files(host: &Host, layout: &HostLayout) -> Result<u64, HostError> {
+    let note = host.read(&stamp_path(&layout.proxy_unit()), 64).await?;
+    Ok(std::str::from_utf8(&note.content).ok().and_then(|it| it.parse().ok()).unwrap_or_default())
+}
+
+fn file_state(file: &File, all: &BTreeMap<String, &messages::File>) -> FileState {
+    let Some(found) = all.get(&file.path) else { return FileState::Nothing };
+    let digest: [u8; 32] = Sha256::digest(&file.content);
+    match found.kind() {
+        file::Kind::Absent => FileState::Nothing,
+        file::Kind::Regular if *found.digest == digest => FileState::Desired,
+        _ => FileState::Other,
+    }
+}
+
+fn on_disk(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> FileState {
+    let mut each = wanted.files().map(|it| file_state(it, all));
+    if each.all(|it| it == FileState::Desired) && !lacks_probe(wanted, all) {
+        return FileState::Desired;
+    }
+    let is_begun = file_state(&wanted.config, all) != FileState::Nothing;
+    if is_begun { FileState::Other } else { FileState::Nothing }
+}
+
+/// Returns true if the installed agent is needed but missing. Any version is accepted, so only its absence causes a rewrite.
+fn lacks_probe(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> bool {
+    wanted.needs_probe && all.get(&wanted.probe).is_none_or(|it| it.kind() == file::Kind::Absent)
+}
+
+fn edited(wanted: &Wanted, all: &BTreeMap<String, &messages::File>) -> Vec<String> {
+    let sentence = |it: &File| match file_state(it, all) {
+        FileState::Desired => None,
+        FileState::Nothing => Some(format!("{} is missing", it.path)),
+        FileState::Other => Some(format!("{} was edited", it.path)),
+    };
+    let probe = lacks_probe(wanted, all).then(|| format!("{} is missing", wanted.probe));
+    wanted.files().filter_map(sentence).chain(probe).collect()
+}
+
+/// Returns the state of keepalived. It counts as current only if the `on_change` unit is also in its desired state.
+fn keepalived(host_facts: &HostFacts<'_>, wanted: &Wanted) -> Keepalived {
+    let found =
+        Service::of(host_facts.facts, &host_facts.layout.keepalived_unit(), &wanted.stamp());
+    let hook = if wanted.hook.is_some() { State::Alive } else { State::Absent };
+    let is_current = found.is_current && host_facts.unit(&host_facts.layout.hook_unit()) == hook;
+    match (found.has_unit, found.runs) {
+        (_, true) => Keepalived::Running { is_current },
+        (true, false) => Keepalived::Stopped,
+        (false, false) => Keepalived::Absent,
+    }
+}

@@ -1,0 +1,160 @@
+//! Access to a pool's objects in the Kubernetes API: Node objects, and the other objects that nodes need.
+
+use std::collections::BTreeMap;
+
+use clients::kubernetes::Request;
+use futures_util::future::try_join_all;
+use host::HostError;
+use planner::node_pool::node::{Drainer, Node};
+use planner::node_pool::objects::{self, Change, Object};
+use planner::node_pool::{Cluster, ClusterSettings, HostSettings, NodeFacts, Progress, addons};
+use serde_json::{Value, json};
+
+use super::{HostObservation, RunConfig};
+use crate::actions::control_plane::Session;
+
+pub(super) const NODES: &str = "/api/v1/nodes";
+/// Maximum number of retries after an update conflict. Kubelets and controllers also write Node objects, especially new ones.
+const MAX_CONFLICTS: usize = 10;
+
+/// One observation of the cluster through the Kubernetes API.
+#[derive(Debug)]
+pub(super) struct ClusterView {
+    pub(super) settings: ClusterSettings,
+    pub(super) nodes: Vec<Node>,
+    pub(super) changes: Vec<(Object, Change)>,
+}
+
+impl ClusterView {
+    pub(super) async fn observe(config: &RunConfig, leaves: bool) -> Result<Self, HostError> {
+        let session = &config.session;
+        let settings = if leaves { session.settings().await?.0 } else { settings(session).await? };
+        let mut wanted = objects::for_kubelets();
+        wanted.extend(addons(
+            &settings,
+            &config.registration.pool,
+            &config.settings.registry,
+            config.has_proxy,
+            config.has_dns,
+        ));
+        Ok(Self {
+            nodes: nodes(session).await?,
+            changes: changes(session, wanted, leaves).await?,
+            settings,
+        })
+    }
+
+    pub(super) fn node(&self, name: &str) -> &Node {
+        self.nodes.iter().find(|it| it.name() == name).unwrap_or(&Node(Value::Null))
+    }
+
+    pub(super) fn facts(
+        &self,
+        config: &RunConfig,
+        layouts: &BTreeMap<String, HostSettings>,
+        hosts: &BTreeMap<String, HostObservation>,
+    ) -> Cluster {
+        let facts = |node: &Node| {
+            // A kubelet recreates a deleted Node object without the pool label, so also recognise nodes by their machine ID.
+            let is_on_own_host = || {
+                hosts.values().any(|it| {
+                    it.facts.owner.is_us() && Some(&it.facts.machine) == node.machine().as_ref()
+                })
+            };
+            NodeFacts {
+                is_ours: node
+                    .pool()
+                    .map_or_else(is_on_own_host, |it| it == config.registration.pool),
+                machine: node.machine(),
+                matches_spec: layouts
+                    .get(node.name())
+                    .is_some_and(|it| node.register(&config.registration, it.address).is_none()),
+                is_alive: node.is_alive(),
+                cordon: node.cordon(Drainer::Pool),
+            }
+        };
+        Cluster {
+            version: self.settings.version,
+            free_ranges: self.settings.max_nodes().saturating_sub(self.nodes.len()),
+            objects: if self.changes.is_empty() { Progress::Done } else { Progress::Pending },
+            nodes: self
+                .nodes
+                .iter()
+                .filter_map(|it| Some((it.name().parse().ok()?, facts(it))))
+                .collect(),
+        }
+    }
+}
+
+/// Returns the settings of the control plane. Fails if the control plane does not approve kubelet certificates.
+pub(super) async fn settings(session: &Session) -> Result<ClusterSettings, HostError> {
+    let (settings, approves) = session.settings().await?;
+    let reason = "the control plane has `certificates.auto_renew = false`, but its renewal service is needed to approve kubelet certificates. Set it to true";
+    if approves { Ok(settings) } else { Err(session.failed("accept nodes", reason.to_owned())) }
+}
+
+/// Lists all Node objects of the cluster.
+pub(in crate::actions) async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
+    Ok(session.list(NODES, "").await?.into_iter().map(Node).collect())
+}
+
+pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostError> {
+    Ok(Node(session.request(Request::Get, &format!("{NODES}/{name}")).await?.unwrap_or_default()))
+}
+
+/// Reads a Node object and applies the patch that `patch` computes from it, if any. Retries after a conflict.
+pub(in crate::actions) async fn update_node(
+    session: &Session,
+    name: &str,
+    patch: impl Fn(&Node) -> Option<Value>,
+) -> Result<(), HostError> {
+    let mut conflicts = 0;
+    loop {
+        let node = node(session, name).await?;
+        let Some(mut patch) = patch(&node) else { return Ok(()) };
+        patch["metadata"]["resourceVersion"] = node.0["metadata"]["resourceVersion"].clone();
+        match session.try_request(Request::Patch(&patch), &format!("{NODES}/{name}")).await {
+            Err(error) if error.status() == Some(409) && conflicts < MAX_CONFLICTS => {
+                conflicts += 1;
+            }
+            done => return done.map(drop).map_err(|it| session.explain(it)),
+        }
+    }
+}
+
+pub(super) async fn changes(
+    session: &Session,
+    wanted: Vec<Object>,
+    leaves: bool,
+) -> Result<Vec<(Object, Change)>, HostError> {
+    let found =
+        try_join_all(wanted.iter().map(|it| session.request(Request::Get, &it.path))).await?;
+    Ok(wanted
+        .into_iter()
+        .zip(found)
+        .filter_map(|(it, found)| {
+            let change = it.change(found.as_ref(), leaves)?;
+            Some((it.keeping_edits(&found.unwrap_or_default()), change))
+        })
+        .collect())
+}
+
+pub(super) async fn apply(
+    session: &Session,
+    changes: &[(Object, Change)],
+) -> Result<(), HostError> {
+    let (options, release) = (json!({}), objects::release());
+    for (object, change) in changes {
+        let request = match change {
+            Change::Apply => Request::Apply(&object.body),
+            Change::Delete => Request::Delete(&options),
+            Change::Release => Request::Patch(&release),
+        };
+        // Retry once: if two pools create the same Service at the same time, one is told that the cluster IP is taken.
+        if session.request(request, &object.path).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            session.request(request, &object.path).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,288 @@
+//! Execution of the node pool planner's steps.
+#![expect(clippy::disallowed_methods, reason = "records the time at which a kubelet was started")]
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use clients::kubernetes::Request;
+use futures_util::future::join_all;
+use host::messages::service_request::Action as Service;
+use host::messages::{Artifact, Member};
+use host::{File, HostError, Locked, Origin};
+use planner::artifacts::Release;
+use planner::name::Name;
+use planner::node_pool::node::{Drainer, Node, STARTED_WITH};
+use planner::node_pool::objects::kubeconfig;
+use planner::node_pool::{Action, ClusterSettings, Cordon, HostSettings, Step, paths};
+use serde_json::json;
+use sha256::{Sha256, hex};
+use tokio::time::Instant;
+
+use super::clean::{clean, ctr};
+use super::cluster::{NODES, apply, node};
+use super::{DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, update_node};
+use crate::actions::binaries::Binaries;
+use crate::actions::control_plane::issue;
+use crate::actions::{Act, former_key, run_service, stamp, write_record};
+use crate::engine::{Fleet, most_severe};
+
+/// Lifetime of the bootstrap certificate, with which a kubelet requests its own certificate.
+const BOOTSTRAP_LIFETIME: Duration = Duration::from_hours(1);
+
+impl Pool<'_> {
+    pub(super) async fn perform_step(
+        &mut self,
+        Step { action, nodes, .. }: &Step,
+    ) -> Result<(), HostError> {
+        let (config, layouts, seen) = (&self.config, &self.layouts, &self.observations);
+        let is_former = *action == Action::Clean && !self.leaves;
+        let keys: BTreeSet<_> = nodes
+            .iter()
+            .map(|it| if is_former { former_key(it) } else { it.to_string() })
+            .collect();
+        let answers = match (action, &self.cluster) {
+            (Action::TakeOwnership | Action::Record, _) => {
+                let record = config.own.record(*action == Action::Record);
+                self.fleet
+                    .some(&keys, async |_, host| {
+                        write_record(&host, &config.own.claim, &record).await
+                    })
+                    .await
+            }
+            (Action::Install, _) => {
+                self.fleet
+                    .some(&keys, async |key, host| install(&host, config, &seen[&key]).await)
+                    .await
+            }
+            (Action::ImportImages, _) => {
+                self.fleet
+                    .some(&keys, async |key, host| {
+                        import_images(&host, config, &layouts[&key]).await
+                    })
+                    .await
+            }
+            (Action::Clean, _) => {
+                self.fleet
+                    .some(&keys, async |key, host| clean(&host, config, &layouts[&key]).await)
+                    .await
+            }
+            (Action::Start, Some(cluster)) => {
+                replace_outdated_binaries(self.fleet, config, nodes).await?;
+                let answers = self
+                    .fleet
+                    .some(&keys, async |key, host| {
+                        start(&host, config, &cluster.settings, &layouts[&key], &seen[&key].files)
+                            .await
+                    })
+                    .await;
+                let started =
+                    nodes.iter().filter(|it| answers.get(it.as_str()).is_some_and(Result::is_ok));
+                self.started.extend(started.map(|it| (it.clone(), Instant::now())));
+                answers
+            }
+            (Action::ApplyObjects | Action::ReleaseObjects, Some(cluster)) => {
+                return apply(&config.session, &cluster.changes).await;
+            }
+            _ => {
+                let done = join_all(keys.iter().map(|it| self.change_node(*action, it))).await;
+                keys.into_iter().zip(done).collect()
+            }
+        };
+        most_severe(answers).map(drop)
+    }
+
+    /// Performs an action that needs only the Kubernetes API, not the node's host.
+    async fn change_node(&self, action: Action, name: &str) -> Result<(), HostError> {
+        let session = &self.config.session;
+        match action {
+            Action::Drain => drain(session, name, Drainer::Pool, self.config.drain, self.run).await,
+            Action::StopPods => {
+                drain(
+                    session,
+                    name,
+                    Drainer::Pool,
+                    DrainPolicy { timeout: Duration::ZERO, force: true },
+                    self.run,
+                )
+                .await
+            }
+            Action::Uncordon => {
+                update_node(session, name, |it| Some(it.set_cordon(Drainer::Pool, Cordon::None)))
+                    .await
+            }
+            Action::Delete => session
+                .request(Request::Delete(&json!({})), &format!("{NODES}/{name}"))
+                .await
+                .map(drop),
+            _ => {
+                if node(session, name).await?.0.is_null() {
+                    session.request(Request::Create(&self.new_node(name)), NODES).await?;
+                }
+                update_node(session, name, |it| {
+                    it.register(&self.config.registration, self.layouts[name].address)
+                })
+                .await
+            }
+        }
+    }
+
+    fn new_node(&self, name: &str) -> serde_json::Value {
+        let mut node = Node::default()
+            .register(&self.config.registration, self.layouts[name].address)
+            .unwrap_or_default();
+        node["metadata"]["name"] = name.into();
+        // Without a Ready condition, the node would lose its not-ready taint and receive pods too early.
+        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown", "message": "its kubelet has not started" }]);
+        node
+    }
+}
+
+async fn install(
+    host: &Locked,
+    config: &RunConfig,
+    seen: &HostObservation,
+) -> Result<(), HostError> {
+    let packages = async {
+        if !seen.packages.is_empty() {
+            host.ensure_packages(&seen.packages.iter().map(String::as_str).collect::<Vec<_>>())
+                .await?;
+        }
+        Ok(())
+    };
+    let binaries = async {
+        if let Some(version) = &config.settings.runtime.version {
+            config
+                .containerd
+                .install_version(host, version, seen.architecture, |version, on| {
+                    vec![Release::containerd(version, on)]
+                })
+                .await?;
+        }
+        let version = config.desired.version.to_string();
+        config
+            .kubernetes
+            .install_version(host, &version, seen.architecture, |version, on| {
+                vec![Release::kubernetes(version, on, "kubelet")]
+            })
+            .await
+    };
+    let (packages, binaries) = tokio::join!(packages, binaries);
+    packages.and(binaries)
+}
+
+/// Replaces the kubelet and containerd binaries before they are started, if their download source has been corrected.
+async fn replace_outdated_binaries(
+    fleet: &mut Fleet,
+    config: &RunConfig,
+    nodes: &[Name],
+) -> Result<(), HostError> {
+    if let Some(version) = &config.settings.runtime.version {
+        config.containerd.replace_outdated(fleet, nodes, Binaries::Containerd, version).await?;
+    }
+    config
+        .kubernetes
+        .replace_outdated(fleet, nodes, Binaries::Kubelet, &config.desired.version)
+        .await
+}
+
+/// Imports the missing image archives. Each archive is transferred like a release, which verifies its digest, and is deleted after the
+/// import.
+async fn import_images(
+    host: &Locked,
+    config: &RunConfig,
+    layout: &HostSettings,
+) -> Result<(), HostError> {
+    let imported = host.names(paths::IMAGES).await?;
+    for (path, digest) in &config.images {
+        let name = hex(&digest.bytes()[..]);
+        if imported.contains(&name) {
+            continue;
+        }
+        let (project, version, file) = ("images", &name[..16], "images.tar");
+        let artifact = Artifact {
+            project: project.to_owned(),
+            version: version.to_owned(),
+            file: file.to_owned(),
+            digest: digest.bytes().to_vec().into(),
+            members: vec![Member { path: String::new(), name: file.to_owned() }],
+        };
+        host.install(artifact, Origin::File(Path::new(path))).await?;
+        let archive = format!("{}/{project}/{version}/{file}", layout.binaries);
+        let done = ctr(host, config, layout, &["images", "import", &archive]).await;
+        host.uninstall(project, version).await?;
+        done?;
+        host.put(File {
+            path: format!("{}/{name}", paths::IMAGES),
+            mode: 0o600,
+            ..File::default()
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Writes the node's files and starts containerd and the kubelet. The kubelet gets bootstrap credentials that are valid only for its own
+/// node name, and replaces them with a key that it generates.
+async fn start(
+    host: &Locked,
+    config: &RunConfig,
+    cluster: &ClusterSettings,
+    layout: &HostSettings,
+    files: &[File],
+) -> Result<(), HostError> {
+    let (session, name) = (&config.session, layout.name.as_str());
+    let issued = issue(
+        &session.fleet,
+        &session.access,
+        (&format!("system:node:{name}"), "system:nodes"),
+        BOOTSTRAP_LIFETIME,
+    )
+    .await;
+    let issued = issued.map_err(|it| {
+        session.failed(
+            "issue a bootstrap certificate for the kubelet",
+            it.into_values().collect::<Vec<_>>().join("; "),
+        )
+    })?;
+    let [certificate, key] = [issued.certificate, issued.key].map(|it| BASE64_STANDARD.encode(it));
+    let user = json!({ "client-certificate-data": certificate, "client-key-data": key });
+    let content = kubeconfig(cluster, Some(&user)).to_string().into_bytes();
+    let bootstrap =
+        File { path: paths::BOOTSTRAP.to_owned(), content, mode: 0o600, ..File::default() };
+
+    if host.service(Service::Observe, KUBELET).await?.is_some_and(|it| it.load == "loaded") {
+        host.service(Service::Stop, KUBELET).await?;
+    }
+    // Delete the kubelet's certificates if the CA bundle has changed. It would otherwise use those of the old CA until they expire.
+    if host.read(paths::CA, 0).await?.content != cluster.ca.as_bytes() {
+        host.remove(&format!("{}/pki", paths::STATE), true).await?;
+    }
+    host.remove(paths::KUBECONFIG, false).await?;
+    for directory in [paths::IMAGES, "/etc/sysctl.d"] {
+        host.make_directory(directory, 0o755, ("", ""), true).await?;
+    }
+    for file in files.iter().chain([&bootstrap]) {
+        host.put(file.clone()).await?;
+    }
+    host.service(Service::ReadUnits, "").await?;
+    // The kubelet unit has `Wants=containerd.service`, so containerd does not need to be enabled.
+    match host.service(Service::Restart, RUNTIME).await {
+        Err(HostError::Failed { host: called, call, .. }) => {
+            return Err(HostError::Failed {
+                host: called,
+                call,
+                reason: host.logs(RUNTIME, 8).await?,
+            });
+        }
+        restarted => drop(restarted?),
+    }
+    import_images(host, config, layout).await?;
+
+    let mut patch = Node::clear_boot_id();
+    patch["metadata"]["annotations"][STARTED_WITH] = hex(&Sha256::digest(&cluster.ca)).into();
+    session.request(Request::Patch(&patch), &format!("{NODES}/{name}/status")).await?;
+    run_service(host, KUBELET, Act::Start, &stamp(files)).await
+}

@@ -1,0 +1,117 @@
+//! The identity and configuration of a resource during one run, and the ownership records that store both on its hosts.
+
+use std::collections::BTreeSet;
+
+use host::{HostError, Locked};
+use planner::host::Owner;
+use serde_json::{Map, Value as Json};
+
+use super::{Marker, Recorded, interrupted_creation_id, record_name, write_record};
+use crate::engine::record::{Claim, Record};
+
+/// The identity and configuration of a resource that owns hosts.
+#[derive(Clone, Debug)]
+pub struct OwnedResource {
+    /// The kind, name and ID by which the resource recognises its records.
+    pub claim: Claim,
+    /// The resource ID. A run that resumes an interrupted creation replaces it with the ID of that creation.
+    pub id: String,
+    /// The configuration for the record.
+    pub applied: Map<String, Json>,
+}
+
+impl OwnedResource {
+    /// Creates the identity of a resource. If `is_new` is true, the resource is not in the state yet, and may only adopt unfinished
+    /// records.
+    pub fn new(kind: &str, name: &str, id: &str, is_new: bool, applied: Map<String, Json>) -> Self {
+        let claim = Claim {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            id: (!is_new).then(|| id.to_owned()),
+            given: Some(id.to_owned()),
+        };
+        Self { claim, id: id.to_owned(), applied }
+    }
+
+    /// Builds the ownership record for a host, with an empty list of consumers.
+    pub fn record(&self, complete: bool) -> Record {
+        Record {
+            kind: self.claim.kind.clone(),
+            name: self.claim.name.clone(),
+            id: self.id.clone(),
+            complete,
+            applied: self.applied.clone(),
+            consumers: BTreeSet::new(),
+        }
+    }
+
+    /// Converts the record of a host to the planners' [`Owner`].
+    pub fn owner(&self, recorded: &Recorded) -> Owner {
+        match recorded {
+            Recorded::Absent => Owner::Unowned,
+            Recorded::OursUnfinished(_) => Owner::Unfinished,
+            Recorded::Ours(record) => {
+                Owner::Ours { is_current: is_same(&record.applied, &self.applied) }
+            }
+            Recorded::Other(other) => Owner::Foreign(other.clone()),
+            Recorded::Newer(format) => Owner::Newer(*format),
+        }
+    }
+
+    /// Adopts the ID of an interrupted creation, if the markers show one. Returns true if the ID has changed. The hosts must then be
+    /// observed again, because complete records with that ID now belong to this resource.
+    pub fn resumes<'a>(&mut self, markers: impl IntoIterator<Item = &'a Marker>) -> bool {
+        let begun =
+            interrupted_creation_id(markers).filter(|it| self.claim.id.is_none() && *it != self.id);
+        let Some(id) = begun.map(str::to_owned) else { return false };
+        self.claim.given = Some(id.clone());
+        self.id = id;
+        true
+    }
+
+    /// Updates the configuration in the host's record, if the record is complete and belongs to this resource.
+    pub async fn update_record(&self, host: &Locked) -> Result<(), HostError> {
+        let records = host.records(&[&record_name(&self.claim)]).await?;
+        let Recorded::Ours(found) = Recorded::of(&records, &self.claim) else { return Ok(()) };
+        if is_same(&found.applied, &self.applied) {
+            return Ok(());
+        }
+        let record = Record { consumers: found.consumers, ..self.record(true) };
+        write_record(host, &self.claim, &record).await
+    }
+}
+
+/// Returns true if two configurations are equal. A missing attribute equals null: it was added by a later provider version.
+fn is_same(one: &Map<String, Json>, other: &Map<String, Json>) -> bool {
+    let agree = |key: &String| {
+        let [one, other] = [one, other].map(|it| it.get(key).unwrap_or(&Json::Null));
+        match (one, other) {
+            (Json::Object(one), Json::Object(other)) => is_same(one, other),
+            _ => one == other,
+        }
+    };
+    one.keys().chain(other.keys()).all(agree)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn ignores_attributes_that_came_later() {
+        let check = |one: &Json, other: &Json, expected: bool| {
+            let [one, other] = [one, other].map(|it| it.as_object().unwrap());
+            assert_eq!((is_same(one, other), is_same(other, one)), (expected, expected));
+        };
+        let recorded = json!({"port": 1, "audit": {"age": 2}});
+        check(
+            &recorded,
+            &json!({"port": 1, "audit": {"age": 2, "size": null}, "disk": null}),
+            true,
+        );
+        check(&recorded, &json!({"port": 1, "audit": {"age": 2, "size": 3}}), false);
+        check(&recorded, &json!({"port": 1, "audit": null}), false);
+    }
+}

@@ -1,0 +1,4 @@
+//! Subcommands of the provider binary that an operator runs without Terraform.
+
+pub mod status;
+pub mod support;

@@ -1,0 +1,99 @@
+//! `terraform-provider-ha support`: an archive of the versions, units, logs and status of all hosts, for a bug report.
+//!
+//! The command covers the resources that this user has applied or refreshed on this machine, and connects with the settings saved from
+//! their provider block. Secrets are not saved, so the SSH key must be in a file, in an SSH agent, or in the environment.
+#![expect(clippy::disallowed_methods, reason = "reads logs, and names the archive after the time")]
+
+mod archive;
+mod report;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use serde_json::Value as Json;
+use tfplugin::diagnostics::Diagnostics;
+use tfplugin::serve::apply_logs;
+
+use self::report::{report, without_secrets};
+use crate::actions::local_file::create_file;
+use crate::provider::{Client, from_saved_settings};
+use crate::shared::inventory::{self, Known, PROVIDER, explained};
+
+/// Writes the archive into the current directory and prints its path.
+pub fn run() -> ExitCode {
+    let (printed, code) = match write_archive() {
+        Ok(path) => (io::stdout().write_all(path.as_bytes()), ExitCode::SUCCESS),
+        Err(error) => (io::stderr().write_all(format!("{error}\n").as_bytes()), ExitCode::FAILURE),
+    };
+    printed.map_or(ExitCode::FAILURE, |()| code)
+}
+
+fn write_archive() -> io::Result<String> {
+    let known = inventory::known()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut files = runtime.block_on(collect(&known, from_saved_settings));
+    // A hung agent must not keep the process from exiting.
+    runtime.shutdown_background();
+    files.extend(logs(apply_logs(PROVIDER)?));
+    let version = format!("terraform-provider-{PROVIDER} {}\n", env!("CARGO_PKG_VERSION"));
+    files.insert("version.txt".to_owned(), version);
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let path = format!("ha-support-{now}.tar");
+    create_file(Path::new(&path), &archive::pack(&files, now)?)?;
+    Ok(format!("{path}\n"))
+}
+
+/// Collects the report files of all resources, with one directory for each resource.
+async fn collect(
+    known: &[Known],
+    client: impl Fn(&Json) -> Result<Client, Diagnostics>,
+) -> BTreeMap<String, String> {
+    let reports = known.iter().map(|it| {
+        let client = client(&it.provider);
+        async move {
+            let files = match client {
+                Ok(client) => report(it, &client).await,
+                Err(errors) => BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
+            };
+            let directory = format!("{}-{}", it.resource, it.name().replace('/', "_"));
+            files.into_iter().map(move |(name, text)| (format!("{directory}/{name}"), text))
+        }
+    });
+    join_all(reports).await.into_iter().flatten().collect()
+}
+
+/// Reads this machine's apply logs, and redacts lines that may hold secrets.
+fn logs(paths: Vec<PathBuf>) -> impl Iterator<Item = (String, String)> {
+    paths.into_iter().filter_map(|path| {
+        let name = path.file_name()?.to_str()?;
+        Some((format!("applies/{name}"), without_secrets(&fs::read_to_string(&path).ok()?)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use tfplugin::diagnostics::Diagnostic;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn explains_missing_key() {
+        let known = Known {
+            resource: "ha_etcd_cluster".to_owned(),
+            provider: json!({}),
+            access: json!({"name": "prod"}),
+        };
+        let files = collect(&[known], |_| {
+            Err(Diagnostic::error("No key", "Set HA_SSH_PRIVATE_KEY.").into())
+        })
+        .await;
+        let expected = ("ha_etcd_cluster-prod/status.txt", "No key: Set HA_SSH_PRIVATE_KEY.\n");
+        assert!(files.iter().map(|(name, it)| (name.as_str(), it.as_str())).eq([expected]));
+    }
+}

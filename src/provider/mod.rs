@@ -1,0 +1,82 @@
+//! The provider block: its schema and its resolved form.
+//!
+//! [`Settings`] is the block as the user wrote it. [`Client`] is the resolved form, with defaults and environment variables applied. A
+//! value that is known only after apply makes only its own part of the client [`Unresolved`], so the other parts remain usable.
+
+mod artifacts;
+mod client;
+mod config_file;
+mod connections;
+mod dns;
+mod object_stores;
+mod reader;
+mod saved_login;
+mod settings;
+#[cfg(test)]
+#[allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
+pub(crate) mod tests;
+mod unresolved;
+
+use std::sync::Arc;
+
+use host::Hosts;
+use serde_json::Value as Json;
+use tfplugin::api::{Context, Provider};
+use tfplugin::diagnostics::Diagnostics;
+use tfplugin::model::configured;
+use tfplugin::serve::log_directory;
+
+pub use self::artifacts::{Artifacts, ArtifactsSettings, FetchFrom};
+pub use self::client::Client;
+pub(crate) use self::dns::server;
+pub use self::dns::{DnsSettings, Rfc2136, Rfc2136Settings, Tsig};
+pub use self::object_stores::{ObjectStoreSettings, S3Settings};
+use self::reader::{Environment, environment};
+pub use self::settings::{BastionSettings, ConnectionSettings, Settings};
+pub use self::unresolved::{Unknown, Unresolved};
+use crate::shared::inventory::{Inventory, PROVIDER};
+
+/// The provider `ha`.
+#[derive(Clone, Copy, Debug)]
+pub struct Ha;
+
+impl Provider for Ha {
+    type Config = Settings;
+    type Client = Client;
+
+    /// Validates the block as if every environment variable were set, because validation may run on another machine than the apply.
+    fn validate(&self, config: &Settings) -> Diagnostics {
+        let anything = |_: &str| Some("AAAA".to_owned());
+        read(config, &anything).err().unwrap_or_default()
+    }
+
+    async fn configure(&self, config: Settings, _: &Context) -> Result<Client, Diagnostics> {
+        let mut client = read(&config, &environment)?;
+        let logs = log_directory(PROVIDER).ok();
+        client.inventory = logs.map(|it| Inventory::new(&it, saved_login::note(&config)));
+        Ok(client)
+    }
+}
+
+/// Builds a client from a provider block that was saved in the inventory. The saved block has no secrets, so they are read from the
+/// environment.
+///
+/// # Errors
+/// The provider block is invalid, for example because a connection has no key.
+pub(crate) fn from_saved_settings(settings: &Json) -> Result<Client, Diagnostics> {
+    read(&configured(settings)?, &environment)
+}
+
+fn read(config: &Settings, environment: Environment<'_>) -> Result<Client, Diagnostics> {
+    let hosts = Hosts::new(caller(environment), None);
+    Client::read(config, environment, Arc::new(hosts))
+}
+
+/// Describes this user, machine and process. Another run shows this text when it finds a host locked.
+fn caller(environment: Environment<'_>) -> String {
+    let user =
+        environment("USER").unwrap_or_else(|| rustix::process::getuid().as_raw().to_string());
+    let system = rustix::system::uname();
+    let machine = system.nodename().to_string_lossy();
+    format!("{user}@{machine}, process {}", std::process::id())
+}

@@ -1,0 +1,88 @@
+//! The steps of an etcd cluster as a plan shows them.
+//!
+//! The planner knows only that a member's settings differ from the configuration. A plan also has the prior state, so it can name the
+//! attributes that cause each restart.
+
+use std::collections::BTreeSet;
+
+use planner::Step as _;
+use planner::etcd::{Desired, Name, Step, Version};
+use tfplugin::model::Model as _;
+use tfplugin::schema::Change;
+
+use super::model::{EtcdClusterModel, members};
+use super::spec::placement;
+use crate::shared::host::HostModel;
+
+/// Returns one line for each step, except for those that only update the provider's records.
+pub(super) fn describe(
+    steps: &[Step],
+    prior: Option<&EtcdClusterModel>,
+    planned: &EtcdClusterModel,
+    desired: &Desired,
+) -> Vec<String> {
+    // The members that an earlier step has given the planned settings. Only an upgrade can restart them again.
+    let mut configured: BTreeSet<&Name> = BTreeSet::new();
+    let mut lines = Vec::new();
+    for step in steps.iter().filter(|it| !it.is_bookkeeping()) {
+        if let Step::Prepare { hosts, .. } = step {
+            configured.extend(hosts);
+        }
+        let (Step::Reconfigure { host, version }, Some(prior)) = (step, prior) else {
+            lines.push(step.to_string());
+            continue;
+        };
+        let mut reasons: Vec<String> = upgrade(prior, *version).into_iter().collect();
+        if configured.insert(host) {
+            reasons.extend(changed_settings(prior, planned));
+            reasons.extend(member_changes(host, prior, planned, desired));
+        }
+        if reasons.is_empty() {
+            reasons.push("its unit differs from the configuration".to_owned());
+        }
+        lines.push(format!("restart etcd on {host}: {}", reasons.join("; ")));
+    }
+    lines
+}
+
+/// Describes the upgrade, if `version` differs from the version in the state.
+fn upgrade(prior: &EtcdClusterModel, version: Version) -> Option<String> {
+    let before: Version = prior.version.known()?.parse().ok()?;
+    (before != version).then(|| format!("upgrade to {version}"))
+}
+
+/// Names the changed attributes that restart every member, except for `version`.
+fn changed_settings(prior: &EtcdClusterModel, planned: &EtcdClusterModel) -> Option<String> {
+    let (before, after) = (prior.encode_object(), planned.encode_object());
+    let names: Vec<String> = EtcdClusterModel::attributes()
+        .iter()
+        .filter(|it| matches!(it.rules.change, Change::Restart(_)) && it.name != "version")
+        .filter(|it| before.get(it.name) != after.get(it.name))
+        .map(|it| format!("`{}`", it.name))
+        .collect();
+    (!names.is_empty()).then(|| format!("{} changed", names.join(", ")))
+}
+
+/// Describes the changes to this member's key and address. The member is matched to the state by its machine.
+fn member_changes(
+    name: &Name,
+    prior: &EtcdClusterModel,
+    planned: &EtcdClusterModel,
+    desired: &Desired,
+) -> Vec<String> {
+    let member = members(planned).find(|(key, _)| key.as_str() == name.as_str());
+    let machine = member.and_then(|(_, it)| it.host.known()).map(HostModel::machine);
+    let before = members(prior).find(|(_, it)| it.host.known().map(HostModel::machine) == machine);
+    let Some((key, before)) = before else { return Vec::new() };
+    let mut changes = Vec::new();
+    if key.as_str() != name.as_str() {
+        changes.push(format!("it was renamed from {key}"));
+    }
+    let old = before.host.known().and_then(|host| placement(key, host, &before.address).ok());
+    if let (Some(old), Some(new)) = (old, desired.members.get(name))
+        && old.address != new.address
+    {
+        changes.push(format!("its address changed to {}", new.address));
+    }
+    changes
+}

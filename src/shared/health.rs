@@ -1,0 +1,215 @@
+//! The results of a health check, as drift, warnings and errors.
+#![expect(clippy::disallowed_methods, reason = "limits the time of a check")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use planner::health::{Fault, Health, Problem};
+use planner::name::List;
+use tfplugin::api::Context;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::value::Value;
+use tokio::time::Instant;
+
+use super::fleet::unobserved;
+
+/// The environment variable that makes a refresh fail for everything that it would otherwise report as drift or as a warning.
+pub(crate) const REQUIRE_HEALTHY: &str = "HA_REQUIRE_HEALTHY";
+
+/// Timeout for a health check outside a refresh. The slowest check watches a unit for 8 s and then probes it for 10 s.
+const LIMIT: Duration = Duration::from_secs(25);
+
+/// The findings of a resource's own refresh, apart from the drift that it has put into the state.
+#[derive(Default)]
+pub(crate) struct Refreshed {
+    /// Warnings, whose titles [`report`] prefixes with the name of the resource.
+    pub(crate) warnings: Diagnostics,
+    /// The hosts that could not be checked, each with the reason.
+    pub(crate) unchecked: BTreeMap<String, String>,
+    /// Hosts whose service exits for a reason that `warnings` explains and that no apply repairs.
+    pub(crate) explained: BTreeSet<String>,
+    /// Drift by host that is reported only if the health check finds no cause on that host.
+    pub(crate) symptoms: BTreeMap<String, String>,
+}
+
+/// Returns the deadline of a health check during a refresh. It leaves a tenth of the time unused, because a refresh that times out
+/// fails.
+pub(crate) fn deadline(context: &Context) -> Instant {
+    Instant::now() + context.remaining() * 9 / 10
+}
+
+/// Returns the deadline of a health check that starts now, outside a refresh.
+pub(crate) fn soon() -> Instant {
+    Instant::now() + LIMIT
+}
+
+/// Adds the problems that an apply can repair to `drift`, and returns warnings for the rest. `object` names the resource in the
+/// titles, as in `etcd cluster "prod"`.
+pub(crate) fn report(
+    object: &str,
+    refreshed: Refreshed,
+    mut health: Health,
+    drift: &mut Vec<String>,
+) -> Diagnostics {
+    let Refreshed { warnings, mut unchecked, explained, mut symptoms } = refreshed;
+    health.problems.retain(|it| {
+        let is_explained = it.fault == Fault::RestartLoop && explained.contains(&it.host);
+        !is_explained && !unchecked.contains_key(&it.host)
+    });
+    for (host, checked) in health.hosts {
+        // Drift such as a missing record already says why the host has no services to check.
+        let has_drift = drift.iter().any(|it| it.starts_with(&format!("{host}: ")));
+        if let (Err(reason), false) = (checked, has_drift) {
+            unchecked.entry(host).or_insert(reason);
+        }
+    }
+    symptoms.retain(|host, _| {
+        !health.problems.iter().any(|it| it.host == *host && it.fault.is_outage())
+    });
+    drift.extend(symptoms.iter().map(|(host, symptom)| format!("{host}: {symptom}")));
+    let (repairable, others): (Vec<_>, Vec<_>) =
+        health.problems.iter().partition(|it| it.fault.advice(&it.service).is_none());
+    drift.extend(repairable.iter().map(ToString::to_string));
+
+    let expiries =
+        health.expiries.iter().map(|it| Diagnostic::warning(it.to_string(), it.advice()));
+    let all =
+        unobserved(&unchecked).chain(warnings).chain(problem_warnings(&others)).chain(expiries);
+    all.map(|it| retitled(&it, Diagnostic::warning, format!("{object}: {}", it.summary())))
+        .collect()
+}
+
+/// Returns one warning for each problem, with all hosts that have it.
+fn problem_warnings(problems: &[&Problem]) -> Vec<Diagnostic> {
+    let mut groups: BTreeMap<_, Vec<&Problem>> = BTreeMap::new();
+    for problem in problems {
+        groups.entry((&problem.service, problem.fault.headline())).or_default().push(problem);
+    }
+    let warning = |((service, headline), group): ((&String, String), Vec<&Problem>)| {
+        let mut hosts: Vec<_> = group.iter().map(|it| &it.host).collect();
+        hosts.dedup();
+        let title = format!("{service} on {} {headline}", List(&hosts));
+        let advice = group.first().and_then(|it| it.fault.advice(service)).unwrap_or_default();
+        Diagnostic::warning(title, lines(&group)).hint(&advice)
+    };
+    groups.into_iter().map(warning).collect()
+}
+
+/// Returns the error of a refresh under [`REQUIRE_HEALTHY`], or `None` if the refresh has found nothing.
+pub(crate) fn unhealthy(
+    object: &str,
+    drift: &[String],
+    warnings: &Diagnostics,
+) -> Option<Diagnostics> {
+    let hint = format!(
+        "This is an error because {REQUIRE_HEALTHY} is set. Without it, `terraform apply` shows the repairs and performs them."
+    );
+    let drift = (!drift.is_empty())
+        .then(|| Diagnostic::error(format!("{object}: drift detected"), lines(drift)).hint(&hint));
+    let warnings =
+        warnings.iter().map(|it| retitled(it, Diagnostic::error, it.summary().to_owned()));
+    Some(warnings.chain(drift).collect::<Diagnostics>()).filter(Diagnostics::has_errors)
+}
+
+/// Describes the services that are still down after an apply, with the next actions. Returns `None` if there is none.
+pub(crate) fn still_down(health: &Health) -> Option<String> {
+    let down: Vec<_> = health.problems.iter().filter(|it| it.fault.is_outage()).collect();
+    let advice = |it: &&Problem| {
+        let (service, host) = (&it.service, &it.host);
+        it.fault.advice(service).unwrap_or_else(|| {
+            format!("`journalctl -u {service}` on {host} shows the whole log. Correct the cause, and apply again.")
+        })
+    };
+    let advice: BTreeSet<_> = down.iter().map(advice).collect();
+    (!down.is_empty()).then(|| format!("{}\n\n{}", lines(&down), lines(&Vec::from_iter(advice))))
+}
+
+/// Returns the error of an apply whose steps succeeded, with the description from [`still_down`].
+pub(crate) fn stays_down(object: &str, description: String) -> Diagnostic {
+    Diagnostic::error(format!("{object}: a service does not keep running"), description)
+}
+
+/// Returns the attributes `tolerated_failures` and `problems` of a status data source.
+pub(crate) fn attributes(health: &Health) -> (Value<u64>, Value<Vec<String>>) {
+    (Value::Known(health.tolerated_failures as u64), Value::Known(health.sentences()))
+}
+
+fn lines(all: &[impl ToString]) -> String {
+    all.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+}
+
+fn retitled(
+    diagnostic: &Diagnostic,
+    new: fn(String, String) -> Diagnostic,
+    title: String,
+) -> Diagnostic {
+    new(title, diagnostic.detail().to_owned()).at(diagnostic.path().clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNIT: &str = "etcd-prod.service";
+
+    fn reported(refreshed: Refreshed, problems: &[(&str, Fault)]) -> (Vec<String>, Vec<String>) {
+        let health = Health {
+            hosts: [("a", Ok(())), ("b", Ok(())), ("c", Err("too slow".to_owned()))]
+                .map(|(host, checked)| (host.to_owned(), checked))
+                .into(),
+            problems: problems.iter().map(|it| Problem::new(it.0, UNIT, it.1.clone())).collect(),
+            ..Health::default()
+        };
+        let mut drift = Vec::new();
+        let warnings = report("etcd cluster \"prod\"", refreshed, health, &mut drift);
+        (drift, warnings.iter().map(|it| it.summary().to_owned()).collect())
+    }
+
+    #[test]
+    fn separates_drift_from_warnings() {
+        let problems = [
+            ("a", Fault::Disabled),
+            ("a", Fault::QuotaNearlyFull(81)),
+            ("b", Fault::QuotaNearlyFull(89)),
+        ];
+        let (drift, titles) = reported(Refreshed::default(), &problems);
+        assert_eq!(drift, ["a: etcd-prod.service is disabled and will not start at the next boot"]);
+        assert_eq!(
+            titles,
+            [
+                "etcd cluster \"prod\": c cannot be checked",
+                "etcd cluster \"prod\": etcd-prod.service on a, b is close to its quota",
+            ]
+        );
+    }
+
+    #[test]
+    fn reports_cause_instead_of_symptom() {
+        let not_ready = |host: &str| (host.to_owned(), "its node is not Ready".to_owned());
+        let symptoms = ["a", "b"].map(not_ready).into();
+        let (drift, _) =
+            reported(Refreshed { symptoms, ..Refreshed::default() }, &[("a", Fault::Frozen)]);
+        assert_eq!(drift, ["b: its node is not Ready", "a: etcd-prod.service is frozen"]);
+    }
+
+    #[test]
+    fn plans_no_repair_of_host_without_its_disk() {
+        let unchecked = [("a".to_owned(), "its disk is not mounted".to_owned())].into();
+        let refreshed = Refreshed { unchecked, ..Refreshed::default() };
+        let (drift, titles) = reported(refreshed, &[("a", Fault::RestartLoop)]);
+        assert!(
+            drift.is_empty() && titles[0].ends_with("a cannot be checked"),
+            "{drift:?} {titles:?}"
+        );
+    }
+
+    #[test]
+    fn fails_for_drift_and_for_warnings() {
+        let warning = Diagnostics::from(Diagnostic::warning("c is off", "It does not answer."));
+        assert!(unhealthy("x", &[], &Diagnostics::new()).is_none());
+        assert!(unhealthy("x", &[], &warning).unwrap().has_errors());
+        assert!(
+            unhealthy("x", &["a: stopped".to_owned()], &Diagnostics::new()).unwrap().has_errors()
+        );
+    }
+}

@@ -1,0 +1,296 @@
+//! The Terraform operations of a resource on hosts: create, read, update, delete and import.
+
+use std::collections::BTreeSet;
+
+use planner::health::Health;
+use tfplugin::api::{
+    Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
+    Wanted,
+};
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::value::Value;
+
+use super::refresh::{
+    check_after_apply, display_name, has_failed_process, refresh, update_inventory,
+};
+use super::{HostResource, InputsOf, Job, ResultOf, approve_for_all_hosts, protects};
+use crate::actions::health::{Layer, Repairs};
+use crate::actions::random_id;
+use crate::engine::{Run, Stopped, chain, converge};
+use crate::provider::{Client, Ha, Unresolved};
+use crate::shared::explain::explain;
+use crate::shared::explain::run;
+use crate::shared::fleet::{
+    RunInputs, RunResult, locked, new_members, untested_connection_warning, update_host_records,
+};
+use crate::shared::health::{stays_down, still_down};
+use crate::shared::import::{HostResourceIdentity, import_command};
+
+/// The adapter that implements Terraform's [`Resource`] for a [`HostResource`].
+pub(crate) struct OnHosts<R>(pub(crate) R);
+
+impl<R: HostResource> Resource for OnHosts<R> {
+    const NAME: &'static str = R::NAME;
+    type Provider = Ha;
+    type Model = R::Model;
+    type Identity = HostResourceIdentity;
+    type Private = R::Private;
+
+    fn validate(&self, config: &R::Model) -> Diagnostics {
+        R::validate(config)
+    }
+
+    async fn plan(&self, client: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
+        R::plan(client, change)
+    }
+
+    fn protects(&self, object: &Object<Self>) -> Diagnostics {
+        protects::<R>(&object.state)
+    }
+
+    async fn read(&self, client: &Client, object: Object<Self>, context: &Context) -> Read<Self> {
+        refresh::<R>(client, object.state, object.private, context).await
+    }
+
+    async fn create(
+        &self,
+        client: &Client,
+        wanted: Wanted<Self>,
+        context: &Context,
+    ) -> Created<Self> {
+        let summary = format!("The {} was not created", R::DISPLAY_NAME);
+        let id = match random_id() {
+            Ok(id) => id,
+            Err(reason) => return Created::Nothing(Diagnostic::error(summary, reason).into()),
+        };
+        let run_result = match apply_plan(client, None, &wanted, &id, context).await {
+            Ok(run_result) => run_result,
+            Err(unresolved) => return Created::Nothing(unresolved.into_error().into()),
+        };
+        if let Some(stopped) = &run_result.stopped {
+            let saved = alternative::<R>(stopped, &wanted.planned).unwrap_or_else(|| {
+                format!(
+                    "The resource is not in the Terraform state. Any progress is recorded on the hosts, and the next apply continues from there. To abandon it instead, stop and remove {}.",
+                    R::CREATE_LEFTOVERS
+                )
+            });
+            return Created::Nothing(explain(&summary, stopped, &saved).into());
+        }
+        let mut state = wanted.planned;
+        // A create that resumes an interrupted one keeps the ID that is already on the hosts.
+        *R::id(&mut state) = Value::Known(run_result.id.clone());
+        R::update_state(&run_result, &mut state);
+        R::fill_computed(&mut state);
+        update_inventory::<R>(client, &run_result.id, &state, &run_result.shown);
+        let private = R::private_state(&run_result, wanted.private, &[&state]);
+        Created::Made(Applied { state, private, diags: run_result.warnings })
+    }
+
+    async fn update(
+        &self,
+        client: &Client,
+        prior: Object<Self>,
+        wanted: Wanted<Self>,
+        context: &Context,
+    ) -> Applied<Self> {
+        let Object { state: mut before, private, .. } = prior;
+        let id = R::id(&mut before).or_default();
+        if R::with_recorded(&wanted.planned, before.clone()) == wanted.planned {
+            let (state, private) = (wanted.planned, wanted.private);
+            update_records::<R>(client, &state, &private, &id).await;
+            return Applied { state, private, diags: Diagnostics::new() };
+        }
+        if let Some(error) = R::check_before_apply(&before, &wanted.planned) {
+            return Applied { state: before, private, diags: error.into() };
+        }
+        let run_result = match apply_plan(client, Some(&before), &wanted, &id, context).await {
+            Ok(run_result) => run_result,
+            Err(unresolved) => {
+                return Applied { state: before, private, diags: unresolved.into_error().into() };
+            }
+        };
+        let had_drift = has_drift::<R>(&before);
+        let is_recorded = run_result.stopped.is_some()
+            && R::differs_only_in_transport(&wanted.planned, &before)
+            && R::stopped_by_unreachable_hosts(&run_result, &before);
+        let (state, private) = if run_result.stopped.is_some() && !is_recorded {
+            let mut state = R::with_recorded(&wanted.planned, before);
+            R::update_hosts(&mut state, &wanted.planned, run_result.observed.as_ref());
+            R::fill_computed(&mut state);
+            let private = R::private_state(&run_result, private, &[&state, &wanted.planned]);
+            (state, private)
+        } else {
+            let mut state = wanted.planned;
+            R::update_state(&run_result, &mut state);
+            R::fill_computed(&mut state);
+            update_inventory::<R>(client, &id, &state, &run_result.shown);
+            let private = R::private_state(&run_result, wanted.private, &[&state]);
+            (state, private)
+        };
+        if is_recorded {
+            update_records::<R>(client, &state, &private, &id).await;
+        }
+
+        // A planner is done once it has started a service. Only a check shows whether the service stays up.
+        let needs_check = match &run_result.stopped {
+            None | Some(Stopped::Refused(_) | Stopped::Host { .. }) => had_drift,
+            Some(Stopped::NoEffect { .. } | Stopped::TimedOut { .. }) => true,
+            Some(_) => false,
+        };
+        let health = if needs_check {
+            check_after_apply::<R>(client, &state, &private, &id).await
+        } else {
+            Health::default()
+        };
+        let summary = format!("The update of the {} did not complete", R::DISPLAY_NAME);
+        let mut diags = run_result.warnings;
+        diags.extend(match (&run_result.stopped, still_down(&health)) {
+            // With drift, the update must fail instead, because the drift was not repaired.
+            (Some(stopped), _) if is_recorded && !had_drift => {
+                Some(untested_connection_warning(stopped))
+            }
+            (None | Some(Stopped::NoEffect { .. }), Some(down)) if has_failed_process(&health) => {
+                Some(stays_down(&display_name::<R>(&state), down))
+            }
+            (Some(stopped), None) => Some(explain(&summary, stopped, R::PARTIAL_STATE_HINT)),
+            (Some(stopped), Some(down)) => {
+                Some(explain(&summary, stopped, R::PARTIAL_STATE_HINT).hint(&down))
+            }
+            (None, _) => None,
+        });
+        Applied { state, private, diags }
+    }
+
+    async fn delete(
+        &self,
+        client: &Client,
+        object: Object<Self>,
+        context: &Context,
+    ) -> Deleted<Self> {
+        let Object { mut state, private, .. } = object;
+        let remains = |state, private, diags| Deleted::Remains(Applied { state, private, diags });
+        let id = R::id(&mut state).or_default();
+        let inputs = match R::resolve(client, &state, None, &private, &id) {
+            Ok(inputs) => inputs,
+            Err(unresolved) => return remains(state, private, unresolved.into_error().into()),
+        };
+        let approved = approve_for_all_hosts::<R>(&[R::REMOVAL_KIND], Some(&state));
+        let run = run(context, approved);
+        let run_result =
+            run_locked::<R>(client, inputs, Some(&state), None, &BTreeSet::new(), &run).await;
+        if let Some(stopped) = &run_result.stopped {
+            let summary = format!("The {} was not destroyed", R::DISPLAY_NAME);
+            let diag = explain(
+                &summary,
+                stopped,
+                "The resource remains in the state, so you can destroy it again.",
+            );
+            return remains(state, private, diag.into());
+        }
+        if let Some(inventory) = &client.inventory {
+            inventory.forget(R::NAME, &id);
+        }
+        Deleted::Gone(R::destroy_warnings(&state, run_result.observed.as_ref()))
+    }
+
+    fn identify(
+        &self,
+        state: &R::Model,
+        known: Option<&HostResourceIdentity>,
+    ) -> Option<HostResourceIdentity> {
+        let hosts = R::hosts(state).filter_map(|it| it.host.known());
+        HostResourceIdentity::of(&R::name(state), hosts, known)
+    }
+
+    async fn import(
+        &self,
+        client: &Client,
+        key: ImportKey<HostResourceIdentity>,
+        _: &Context,
+    ) -> Result<Imported<Self>, Diagnostics> {
+        let import_target = R::import_target(key)?;
+        let record = import_target.record(R::KIND, &R::record_name(&import_target), client).await?;
+        let state = R::state_from_record(&record, &import_target)?;
+        let (private, identity) = (R::Private::default(), Some(import_target.identity()));
+        let object = Object { state, private, identity };
+        Ok(Imported { object, diags: Diagnostics::new() })
+    }
+}
+
+async fn apply_plan<R: HostResource>(
+    client: &Client,
+    prior: Option<&R::Model>,
+    wanted: &Wanted<OnHosts<R>>,
+    id: &str,
+    context: &Context,
+) -> Result<ResultOf<R>, Unresolved> {
+    let Wanted { planned, private, config } = wanted;
+    let inputs = R::resolve(client, &R::with_secrets(planned, config), prior, private, id)?;
+    let keys = |model| R::hosts(model).map(|it| it.key);
+    let awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
+    let run = run(context, R::approved(private, prior, planned));
+    let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
+    Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
+}
+
+fn has_drift<R: HostResource>(state: &R::Model) -> bool {
+    R::drift(&mut state.clone()).known().is_none_or(|it| !it.is_empty())
+}
+
+/// Locks the hosts and performs one run. The frozen and disabled services of `repairs` are repaired first.
+async fn run_locked<R: HostResource>(
+    client: &Client,
+    inputs: InputsOf<R>,
+    destroyed: Option<&R::Model>,
+    repairs: Option<Layer>,
+    awaited: &BTreeSet<String>,
+    run: &Run,
+) -> ResultOf<R> {
+    let RunInputs { run_config, layouts, targets, locations, extra } = inputs;
+    let id = R::owner(&run_config).id.clone();
+    let mut fleet = match locked(client, targets, R::owner(&run_config), awaited, run).await {
+        Ok(fleet) => fleet,
+        Err(stopped) => return ResultOf::<R>::nothing(id, stopped),
+    };
+    if let Some(layer) = repairs {
+        let mut repairs = Repairs::new(&mut fleet, &R::owner(&run_config).claim, &layer);
+        // The planner of the resource may still repair the service, for example by rewriting its unit.
+        if let Some(stopped) = converge(&mut repairs, run).await.stopped {
+            tracing::warn!(reason = %chain(&stopped), "could not resume or enable a service");
+        }
+    }
+    let job = Job { client, run_config, layouts, extra, destroyed, awaited, run };
+    let done = R::converge(&mut fleet, job).await;
+    let shown = fleet.host_keys();
+    fleet.release().await;
+    match done {
+        Ok(run_result) => RunResult { locations, shown, ..run_result },
+        Err(stopped) => ResultOf::<R>::nothing(id, stopped),
+    }
+}
+
+/// Writes changes of state-only attributes to the records on the hosts. Failures are ignored.
+async fn update_records<R: HostResource>(
+    client: &Client,
+    state: &R::Model,
+    private: &R::Private,
+    id: &str,
+) {
+    if let Ok(inputs) = R::resolve(client, state, None, private, id) {
+        update_host_records(client, inputs.targets, R::owner(&inputs.run_config)).await;
+    }
+}
+
+/// Returns a hint with the import command, if a create stopped because the resource already exists on a host.
+pub(crate) fn alternative<R: HostResource>(
+    stopped: &Stopped,
+    planned: &R::Model,
+) -> Option<String> {
+    let found = R::existing_host(stopped)?;
+    let host = R::hosts(planned).find(|it| it.key == found)?.host;
+    let command = import_command(R::NAME, R::name(planned).known()?, host.known()?);
+    let what = R::DISPLAY_NAME;
+    Some(format!(
+        "If this is the same {what} and it is only missing from the Terraform state, import it with {command}."
+    ))
+}

@@ -1,0 +1,225 @@
+//! The local inventory: the resources that were applied or refreshed on this machine, and how to reach their hosts. The commands
+//! `status` and `support` read it. Each resource is one file below the log directory. The files hold no secrets; those come from the
+//! environment.
+#![expect(clippy::disallowed_methods, reason = "reads the inventory directory")]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::model::configured;
+use tfplugin::serve::log_directory;
+use tfplugin::value::Value;
+
+use super::host::{HostModel, target};
+use super::{control_plane_access, etcd_access};
+use crate::actions::backup;
+use crate::actions::health::Layer;
+use crate::actions::local_file::{create_file, remove_file, replace_file};
+use crate::engine::Fleet;
+use crate::provider::{Client, Unresolved};
+
+/// The short name of the provider, as in `terraform-provider-ha`.
+pub(crate) const PROVIDER: &str = "ha";
+
+/// The inventory entry of one resource.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Known {
+    /// The Terraform type, such as `ha_etcd_cluster`.
+    pub(crate) resource: String,
+    /// The login settings from the provider block, without secrets.
+    pub(crate) provider: Json,
+    /// The resource's attribute `access`. For a resource without that attribute, an object with `name` and `hosts` in the same form, and
+    /// with `cluster`.
+    pub(crate) access: Json,
+}
+
+impl Known {
+    /// Returns the name of the resource.
+    pub(crate) fn name(&self) -> &str {
+        self.access["name"].as_str().unwrap_or_default()
+    }
+
+    /// Returns the name of the etcd cluster of a backup, or of the control plane of a node pool.
+    pub(crate) fn cluster(&self) -> Option<&str> {
+        self.access["cluster"].as_str()
+    }
+
+    /// Returns the services of the resource and a fleet of its hosts. Contacts no host.
+    pub(crate) fn open(&self, client: &Client) -> Result<(Layer, Fleet), Diagnostics> {
+        let at = tfplugin::path::Path::root("access");
+        let error = |unresolved: Unresolved| Diagnostics::from(unresolved.into_error());
+        let name = self.name();
+        let layer = match self.resource.as_str() {
+            "ha_etcd_cluster" => {
+                let access = Value::Known(configured(&self.access)?);
+                Some(Layer::Etcd(etcd_access::open(&access, &at, client).map_err(error)?.0))
+            }
+            "ha_control_plane" => {
+                let access = Value::Known(configured(&self.access)?);
+                let (access, _) =
+                    control_plane_access::open(&access, &at, client).map_err(error)?;
+                Some(Layer::ControlPlane(access))
+            }
+            "ha_load_balancer" => name.parse().ok().map(Layer::LoadBalancer),
+            "ha_etcd_backup" => name
+                .split_once('/')
+                .map(|(cluster, name)| Layer::Backup(backup::RunConfig::called(cluster, name))),
+            "ha_node_pool" => Some(Layer::NodePool(name.to_owned())),
+            _ => None,
+        };
+        let layer = layer.ok_or_else(|| {
+            let detail = format!(
+                "This version of the provider cannot report the status of {}.",
+                self.resource
+            );
+            Diagnostic::error("Unknown resource type", detail)
+        })?;
+        let mut targets = BTreeMap::new();
+        for (key, host) in self.access["hosts"].as_object().into_iter().flatten() {
+            let host: HostModel = configured(&host["host"])?;
+            targets.insert(key.clone(), target(&host, key, &at, client, None).map_err(error)?);
+        }
+        // The commands never lock a host, so the lock needs no name.
+        Ok((layer, Fleet::new(Arc::clone(&client.hosts), targets, "")))
+    }
+}
+
+/// Reads the inventory of the current user.
+///
+/// # Errors
+/// Fails if the directory cannot be read or the inventory is empty.
+pub(crate) fn known() -> io::Result<Vec<Known>> {
+    let known = Inventory::new(&log_directory(PROVIDER)?, Json::Null).all()?;
+    let text = "No resources are known for this user on this machine. Run `terraform plan` first.";
+    if known.is_empty() { Err(io::Error::other(text)) } else { Ok(known) }
+}
+
+/// Formats the errors of [`Known::open`], one line for each.
+pub(crate) fn explained(errors: &Diagnostics) -> String {
+    let lines = errors.iter().map(|it| format!("{}: {}\n", it.summary(), it.detail()));
+    lines.collect::<Vec<_>>().concat()
+}
+
+/// The directory of inventory entries, and the login settings to store in new entries.
+#[derive(Clone, Debug)]
+pub(crate) struct Inventory {
+    directory: PathBuf,
+    provider: Json,
+}
+
+impl Inventory {
+    /// Creates an inventory below the log directory `logs`. `provider` holds the settings of the provider block, without secrets.
+    pub(crate) fn new(logs: &Path, provider: Json) -> Self {
+        Self { directory: logs.join("objects"), provider }
+    }
+
+    /// Saves the entry of a resource, with the SSH keys that its hosts presented. A host that did not answer keeps its earlier key. No
+    /// apply depends on the entry, so a failure is only logged.
+    pub(crate) fn keep(
+        &self,
+        resource: &str,
+        id: &str,
+        mut access: Json,
+        host_keys: &BTreeMap<String, String>,
+    ) {
+        let path = self.path(resource, id);
+        let before = read(&path);
+        let noted_key = |key: &str, transport: &Json| {
+            let noted = &before.as_ref()?.access["hosts"][key]["host"];
+            noted["host_key"].as_str().filter(|_| noted["address"] == transport["address"])
+        };
+        for (key, host) in access["hosts"].as_object_mut().into_iter().flatten() {
+            let shown = host_keys.get(key).map(String::as_str).or(noted_key(key, &host["host"]));
+            if let (Some(shown), true) = (shown, host["host"]["host_key"].is_null()) {
+                host["host"]["host_key"] = shown.into();
+            }
+        }
+        let known =
+            Known { resource: resource.to_owned(), provider: self.provider.clone(), access };
+        if before.as_ref() != Some(&known)
+            && let Err(error) = write(&path, &known)
+        {
+            tracing::warn!(%error, "could not save the resource in the local inventory, which `status` and `support` read");
+        }
+    }
+
+    /// Removes the entry of a destroyed resource.
+    pub(crate) fn forget(&self, resource: &str, id: &str) {
+        if let Err(error) = remove_file(&self.path(resource, id)) {
+            tracing::warn!(%error, "could not remove the destroyed resource from the local inventory");
+        }
+    }
+
+    /// Returns all entries, sorted by resource type. Unreadable entries are skipped.
+    pub(crate) fn all(&self) -> io::Result<Vec<Known>> {
+        let entries = match fs::read_dir(&self.directory) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(error),
+        };
+        let mut paths = entries.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
+        paths.sort();
+        Ok(paths.iter().filter_map(|it| read(it)).collect())
+    }
+
+    fn path(&self, resource: &str, id: &str) -> PathBuf {
+        let id: String = id.chars().filter(char::is_ascii_alphanumeric).collect();
+        self.directory.join(format!("{resource}-{id}.json"))
+    }
+}
+
+fn read(path: &Path) -> Option<Known> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+fn write(path: &Path, known: &Known) -> io::Result<()> {
+    let text = serde_json::to_vec_pretty(known)?;
+    match create_file(path, &text) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => replace_file(path, &text),
+        created => created,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use serde_json::json;
+
+    use super::*;
+
+    const PIN: &str =
+        "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f";
+
+    #[test]
+    fn keeps_access_until_destroy() {
+        let home = tempfile::tempdir().unwrap();
+        let inventory = Inventory::new(home.path(), json!({"ssh": {"user": "ops"}}));
+        assert!(inventory.all().unwrap().is_empty());
+        let access = json!({
+            "id": "1", "name": "prod", "ca_certificate": "x", "endpoints": ["https://10.0.0.1:2379"],
+            "hosts": {"a": {"host": {"address": "10.0.0.1", "port": 2222}, "address": "10.0.0.1"}},
+        });
+        let shown = BTreeMap::from([("a".to_owned(), PIN.to_owned())]);
+        // The second time, the host does not answer.
+        for shown in [shown, BTreeMap::new()] {
+            inventory.keep("ha_etcd_cluster", "1-a", access.clone(), &shown);
+        }
+        let all = inventory.all().unwrap();
+        let [known] = all.as_slice() else { panic!("{all:?}") };
+        assert_eq!((known.resource.as_str(), known.name()), ("ha_etcd_cluster", "prod"));
+        assert_eq!(known.provider["ssh"]["user"], "ops");
+        let host: HostModel = configured(&known.access["hosts"]["a"]["host"]).unwrap();
+        assert_eq!((host.port, host.host_key), (Value::Known(2222), Value::Known(PIN.to_owned())));
+        let path = home.path().join("objects/ha_etcd_cluster-1a.json");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        inventory.forget("ha_etcd_cluster", "1-a");
+        assert!(inventory.all().unwrap().is_empty());
+    }
+}

@@ -1,0 +1,84 @@
+//! Samples of the diagnostics about unhealthy services.
+
+use planner::etcd::{HealthIssue, Obstacle, Refusal};
+use planner::health::{Expiring, Expiry, Fault, Health, Problem};
+use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
+use tfplugin::diagnostics::Diagnostics;
+
+use super::{listed, s};
+use crate::resources::etcd_cluster::refresh::warning;
+use crate::shared::health::{Refreshed, report, stays_down, still_down, unhealthy};
+
+const OBJECT: &str = "etcd cluster \"prod\"";
+
+pub(super) fn all() -> Vec<String> {
+    let address = [10, 0, 0, 100].into();
+    let cut_off =
+        Fault::CutOff { from: s("the etcd member b"), detail: s("10.0.0.12:2380: timed out") };
+    let unresolved = Fault::CutOff {
+        from: s("the object store"),
+        detail: s("s3.example.test cannot be resolved: Name or service not known"),
+    };
+    let faults = [
+        ("etcd", Fault::Stopped),
+        ("etcd", Fault::RestartLoop),
+        ("etcd", Fault::Frozen),
+        ("etcd", Fault::Disabled),
+        ("etcd", Fault::NoAnswer),
+        ("kube-apiserver", Fault::NotReady(vec![s("informer-sync")])),
+        ("etcd", Fault::OutOfDisk),
+        ("etcd", Fault::OutOfMemory),
+        ("etcd", cut_off),
+        ("etcd-backup", unresolved),
+        ("etcd", Fault::NoQuorum),
+        ("containerd", Fault::NoRunc),
+        ("keepalived", Fault::SharedAddress(address)),
+        ("keepalived", Fault::UnheldAddress(address)),
+        ("keepalived", Fault::VrrpFault),
+        ("etcd", Fault::QuotaNearlyFull(89)),
+        ("etcd", Fault::DiskNearlyFull { path: s("/var/lib/etcd/prod"), percent: 93 }),
+        ("kube-apiserver", Fault::LoopbackExpires(1010)),
+    ];
+    let mut problems: Vec<_> = faults
+        .into_iter()
+        .map(|(it, fault)| Problem::new("c", &format!("{it}.service"), fault))
+        .collect();
+    problems[1].log = Some(s("walpb: crc mismatch"));
+    let looping = Health { problems: vec![problems[1].clone()], ..Health::default() };
+    let health = Health { problems, expiries: expiries(), ..Health::default() };
+
+    let mut drift = Vec::new();
+    let refreshed = Refreshed { warnings: damaged(), ..Refreshed::default() };
+    let mut found = report(OBJECT, refreshed, health, &mut drift);
+    found.extend(unhealthy(OBJECT, &drift, &Diagnostics::new()).unwrap());
+    found.push(stays_down(OBJECT, still_down(&looping).unwrap()));
+    let exits = Refusal::KeepsExiting { name: "c".parse().unwrap(), line: s("unknown flag: -x") };
+    [listed(found), vec![exits.to_string()]].concat()
+}
+
+fn expiries() -> Vec<Expiry> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "example");
+    (params.not_before, params.not_after) = (date_time_ymd(2027, 1, 1), date_time_ymd(2037, 1, 1));
+    let pem = params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
+    let find = |it| Expiry::find(it, pem.as_bytes(), date_time_ymd(2036, 12, 1));
+    [Expiring::Ca, Expiring::FrontProxyCa, Expiring::Serving(0)]
+        .into_iter()
+        .flat_map(find)
+        .collect()
+}
+
+fn damaged() -> Diagnostics {
+    let no_room = Obstacle::NoRoom { free: 100 << 20, needed: 900 << 20 };
+    let issue = |obstacle| {
+        let name = || "c".parse().unwrap();
+        HealthIssue::Damaged(
+            name(),
+            Refusal::Damaged { name: name(), line: s("walpb: crc mismatch"), obstacle },
+        )
+    };
+    [Obstacle::NoQuorum, Obstacle::HashesDiffer, no_room]
+        .map(|it| warning(&issue(it)))
+        .into_iter()
+        .collect()
+}

@@ -1,0 +1,13 @@
+//! Tests of load balancers on real hosts, through Terraform and OpenTofu. They cover what local hosts lack: systemd, keepalived and a
+//! virtual IP. The backends are small TLS servers that answer `/readyz`, not API servers.
+
+mod fault_injection;
+pub(crate) mod faults;
+mod floating_ip;
+pub(crate) mod front;
+mod ipv6;
+mod lifecycle;
+pub(crate) mod moves;
+mod nginx;
+mod refusals;
+mod servers;

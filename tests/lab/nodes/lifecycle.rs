@@ -1,0 +1,201 @@
+//! The lifecycle of node pools, from bare hosts to their destroy.
+
+use std::fs;
+use std::time::Instant;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use harness::engine::Engine;
+use serde_json::json;
+
+use super::{IMAGE, LIMIT, NodesEnv, archives, hosts, join};
+use crate::running_apply::{during_command, kill_provider};
+
+const WORKERS: &str = r#"module.control_plane.ha_node_pool.this["workers"]"#;
+const NEXT: &str = "1.35.4";
+
+#[test]
+fn runs_cluster_example() {
+    let Some(on) = hosts(Engine::Tofu, 3) else { return };
+    let (lab, mut env) = (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]));
+    let began = Instant::now();
+    env.example().apply_until_clean();
+    eprintln!("from bare hosts: {:?}", began.elapsed());
+    env.run_client("w1");
+    asks_webhook_in_pod(&env);
+
+    // This drift needs a drain, which a pod without a controller blocks.
+    lab.ssh(1, "echo >>/etc/kubelet/config.json");
+    env.apply_fails("cannot evict default/client from w1: these pods have no controller that would recreate them");
+    env.pool["drain"] = json!({ "force": true });
+    env.pool["labels"] = json!({ "node-role.kubernetes.io/web": "" });
+    env.nodes(&[("w1", 1)]);
+    lose_shim(&env, 2, "containerd-lost");
+    env.serves_during(0, |example| {
+        drop(example.apply_until_clean().prints("drain w1").prints("drain w2"));
+    });
+    assert_eq!(env.kubectl("get nodes -l node-role.kubernetes.io/web -o name"), "node/w1\n");
+    is_clean(&env, 2);
+
+    lab.reboot(2);
+    join::joins_by_kubeadm(&mut env, 2);
+    lab.ssh(1, "ctr namespaces create moby");
+    lose_shim(&env, 1, "shim-of-docker");
+    env.example().run_on_state("destroy", &["-auto-approve"]).succeeds();
+    is_clean(&env, 0);
+    // Docker's shim must survive the destroy. On such a host, the shims of pods may remain too.
+    lab.ssh(1, "pkill -x shim-of-docker && (pkill -KILL -x containerd-shim || true)");
+    is_clean(&env, 1);
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn upgrades_and_replaces_nodes() {
+    let Some(on) = hosts(Engine::Terraform, 5) else { return };
+    let (lab, mut env) =
+        (on.lab(), NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2), ("w3", 3)]));
+    env.pool["kubelet"]["config"]["failCgroupV1"] = false.into();
+    lab.ssh(3, "echo '/swap file 1 0 -2' >>/run/swaps");
+    env.apply_fails("w3 cannot be a node: swap is enabled");
+    lab.ssh(3, "echo Filename >/run/swaps");
+    env.example().apply_until_clean();
+    imports(&mut env);
+
+    env.pool["version"] = NEXT.into();
+    env.apply_fails("kubelet 1.35.4 is not compatible with control plane version 1.34.4");
+    on.control_plane.offer(NEXT);
+    on.control_plane.offer_of("node", NEXT);
+    env.example.variables.insert("kubernetes_version", NEXT.to_owned());
+    env.pool["image_archives"] = archives(NEXT);
+    env.pool["container_runtime"]["version"] = offer_containerd(&env).into();
+    env.serves_during(0, |example| {
+        let running = during_command(
+            &on.control_plane.on.at,
+            example.command_on_state("apply", &["-auto-approve"]),
+            "drain w1",
+        );
+        kill_provider(&running);
+        assert!(!running.end_within(LIMIT).status.success());
+        example.apply_until_clean();
+    });
+    assert_eq!(env.kubectl("get nodes").matches(NEXT).count(), 4);
+    lab.ssh(1, "pgrep -f '^/usr/local/lib/ha/containerd/'");
+
+    let dead = env.kubectl("get pods -l app=hello -o jsonpath={.items[0].spec.nodeName}");
+    let mut nodes = [("w1", 1), ("w2", 2), ("w3", 3)];
+    let host = std::mem::replace(&mut nodes.iter_mut().find(|it| it.0 == dead).unwrap().1, 4);
+    lab.cut_power(host);
+    env.until("get pods -l app=hello", "Terminating");
+    env.until("get deployment hello", "2/2");
+    env.example()
+        .run_on_state("plan", &[])
+        .succeeds()
+        .prints("is not Ready, so Kubernetes reschedules its pods");
+    env.nodes(&nodes);
+    env.example().apply_until_clean().prints("still has its kubelet");
+    env.until(&format!("get node {dead} -o wide"), lab.address(4));
+
+    lab.rebuild(host);
+    join::joins_by_kubeadm(&mut env, host);
+    env.nodes(&[&nodes[..], &[("w4", host)]].concat());
+    env.apply_fails("w4 cannot be a node: the host already has a kubelet.service");
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn maintains_one_host_at_a_time() {
+    let Some(on) = hosts(Engine::Tofu, 5) else { return };
+    let (lab, all) = (on.lab(), [0, 1, 2, 3, 4]);
+    let mut env = NodesEnv::new(&on, &[("a", 0), ("b", 1), ("c", 2)], &[("w1", 3), ("w2", 4)]);
+    let script =
+        "! pgrep -x 'etcd|kube-apiserver|sample' &&\n! cat /broken && date +%s >>\"/root/$0\"";
+    let maintenance = |round: &str| {
+        json!({ "triggers": { "round": round }, "command": ["sh", "-c", script, "ran"], "reboot": true }).to_string()
+    };
+    env.example.variables.insert("maintenance", maintenance("1"));
+    env.example().apply_until_clean();
+    let before = all.map(|it| lab.boot_id(it));
+
+    lab.ssh(1, "echo disk is full >/broken");
+    env.example.variables.insert("maintenance", maintenance("2"));
+    env.apply_fails("disk is full");
+    lab.ssh(1, "rm /broken && systemctl is-active etcd-cluster");
+    env.serves_during(0, |example| drop(example.apply_until_clean()));
+    let ran =
+        all.map(|it| lab.ssh(it, "cat /root/ran").trim().parse::<u64>().expect("it has run once"));
+    assert!(ran.is_sorted() && all.iter().all(|it| lab.boot_id(*it) != before[*it]), "{ran:?}");
+    assert!(!env.kubectl("get nodes").contains("SchedulingDisabled"));
+}
+
+#[test]
+#[ignore = "the end of `make demo`"]
+fn shows_pod() {
+    let Some(on) = hosts(Engine::Tofu, 3) else { return };
+    let mut env = NodesEnv::new(&on, &[("a", 0)], &[("w1", 1), ("w2", 2)]);
+    eprintln!("$ tofu -chdir=examples/cluster apply");
+    env.example().apply_until_clean();
+    env.run_client("w1");
+    for line in ["get nodes", "get pods", "exec client -- wget -qO- http://hello/hostname"] {
+        eprintln!("$ kubectl {line}\n{}", env.kubectl(line));
+    }
+}
+
+fn imports(env: &mut NodesEnv<'_>) {
+    let (at, id) = (&env.on.control_plane.on.at, format!("workers@{}", env.on.lab().address(1)));
+    let mut state = at.state();
+    for resource in state["resources"].as_array_mut().unwrap() {
+        resource["instances"].as_array_mut().unwrap().retain(|it| it["index_key"] != "workers");
+    }
+    fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
+    env.apply_fails("terraform import");
+    env.example().run_on_state("import", &[WORKERS, &id]).succeeds();
+    env.example().plan_is_empty();
+}
+
+/// Packs Debian's containerd binaries as a release, and returns its version.
+fn offer_containerd(env: &NodesEnv<'_>) -> &'static str {
+    let script = "cd $1; file=containerd-static-1.6.20-linux-$(dpkg --print-architecture).tar.gz
+        tar -I 'gzip -1' -cf $file -C $2/usr bin/containerd bin/containerd-shim-runc-v2 bin/ctr; sha256sum $file >$file.sha256sum";
+    let [artifacts, root] = [env.on.control_plane.on.artifacts(), env.on.lab().hosts[1].root()]
+        .map(|it| it.display().to_string());
+    harness::lab::program::run("sh", &["-ec", script, "sh", &artifacts, &root]).unwrap();
+    "1.6.20"
+}
+
+fn asks_webhook_in_pod(env: &NodesEnv<'_>) {
+    let pair = rcgen::generate_simple_self_signed(["webhook.default.svc".to_owned()]).unwrap();
+    let [certificate, key] =
+        [pair.cert.pem(), pair.signing_key.serialize_pem()].map(|it| BASE64_STANDARD.encode(it));
+    let file = env.on.control_plane.on.at.path("webhook.yaml");
+    fs::write(
+        &file,
+        include_str!("webhook.yaml")
+            .replace("$IMAGE", IMAGE)
+            .replace("$CERTIFICATE", &certificate)
+            .replace("$KEY", &key),
+    )
+    .unwrap();
+    env.kubectl(&format!("apply -f {}", file.display()));
+    env.until("create quota asked --dry-run=server", "denied by a pod");
+}
+
+/// Simulates a shim that containerd does not list, by starting a process with this name in containerd's control group.
+fn lose_shim(env: &NodesEnv<'_>, host: usize, name: &str) {
+    let script = format!(
+        "cp /bin/sleep /root/{name} && (/root/{name} infinity <&- >&- 2>&- &
+         find /sys/fs/cgroup -path '*/containerd.service/cgroup.procs' | while read -r group; do echo $! >$group; done)"
+    );
+    env.on.lab().ssh(host, &script);
+    let members = env.on.lab().ssh(host, "systemctl status --lines=0 containerd");
+    assert!(members.contains(name), "{members}");
+}
+
+#[track_caller]
+fn is_clean(env: &NodesEnv<'_>, host: usize) {
+    let left = "pgrep -l 'kube|containerd|flanneld|coredns|sample|sleep'; ls /var/lib/kubelet /etc/kubelet/* 2>/dev/null | grep -v :; true";
+    harness::processes::until("nothing of the node is left", || {
+        let left = env.on.lab().ssh(host, left);
+        eprint!("{left}");
+        left.is_empty().then_some(())
+    });
+}
