@@ -17,6 +17,9 @@ fail() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
+# conda_install PACKAGE=VERSION DIRECTORY: installs one package of conda-forge, without its dependencies. Fails without micromamba.
+conda_install() { have micromamba && micromamba create -y -q --no-deps --override-channels -c conda-forge -p "$2" "$1" >&2; }
+
 # at_least WANTED FOUND: succeeds if version FOUND is WANTED or newer.
 at_least() { [[ $(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1) == "$1" ]]; }
 
