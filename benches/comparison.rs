@@ -98,3 +98,13 @@ pub(crate) fn load() -> Result<String> {
     let load = std::fs::read_to_string("/proc/loadavg")?;
     Ok(load.split(' ').next().unwrap_or_default().to_owned())
 }
+
+/// Returns the numbers in an environment variable, separated by commas, in ascending order. Uses `default` if it is not set.
+pub(crate) fn numbers(variable: &str, default: &str) -> Result<Vec<u32>> {
+    let text = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
+    let parsed: Result<Vec<u32>, _> = text.split(',').map(|it| it.trim().parse()).collect();
+    let mut all = parsed.map_err(|err| format!("{variable}={text}: {err}"))?;
+    all.sort_unstable();
+    all.dedup();
+    Ok(all)
+}

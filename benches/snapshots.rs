@@ -113,7 +113,7 @@ impl Taker {
     /// Takes a snapshot as the backup service does, and returns the milliseconds.
     fn back_up(&mut self) -> Result<f64> {
         let settings = "/etc/etcd-backup/store_x.json";
-        let taken = self.fleet.one(NODES[0], async |_, host| host.back_up(settings).await);
+        let taken = self.fleet.one(NODES[0], async |_, host| host.back_up(settings, false).await);
         timed(|| Ok(self.runtime.block_on(taken)?))
     }
 

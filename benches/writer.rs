@@ -16,12 +16,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::report::Result;
 
-/// Timeout of a write, after which the client switches to the next member.
+/// Default timeout of a write, after which the client switches to the next member.
 const WAIT_LIMIT: Duration = Duration::from_millis(200);
 /// Pause between two writes of one client.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Number of concurrent writes in [`fill`].
 const FILLERS: usize = 32;
+/// Number of concurrent writes in [`fill_mib`]. More would make etcd refuse requests on a slow disk.
+const LARGE_FILLERS: usize = 4;
 
 /// Clients that write until this value is dropped.
 pub(crate) struct Writers {
@@ -35,19 +37,28 @@ struct Shared {
     last: Vec<Instant>,
     longest: Duration,
     writes: u64,
+    /// Number of writes that returned an error or timed out.
+    failures: u64,
 }
 
 impl Writers {
     /// Starts one client for each member. A client switches to the next member when its own does not answer. `keys` is a directory with
     /// `ca.crt`, `server.crt` and `server.key`.
     pub(crate) fn start(members: &[IpAddr], keys: &Path) -> Result<Self> {
+        Self::with_timeout(members, keys, WAIT_LIMIT)
+    }
+
+    /// Like [`Self::start`], with clients that wait up to `limit` for each write.
+    pub(crate) fn with_timeout(members: &[IpAddr], keys: &Path, limit: Duration) -> Result<Self> {
         let credentials = credentials(keys)?;
         let last = vec![Instant::now(); members.len()];
-        let shared = Shared { is_ended: false, last, longest: Duration::ZERO, writes: 0 };
+        let shared =
+            Shared { is_ended: false, last, longest: Duration::ZERO, writes: 0, failures: 0 };
         let shared = Arc::new(Mutex::new(shared));
         let worker = |number: usize| {
             let worker = Worker {
                 number,
+                limit,
                 members: members.to_vec(),
                 credentials: credentials.clone(),
                 shared: Arc::clone(&shared),
@@ -66,8 +77,14 @@ impl Writers {
         Ok(writers)
     }
 
-    fn writes(&self) -> u64 {
+    /// Returns the number of acknowledged writes.
+    pub(crate) fn writes(&self) -> u64 {
         self.shared.lock().unwrap().writes
+    }
+
+    /// Returns the number of writes that returned an error or timed out.
+    pub(crate) fn failures(&self) -> u64 {
+        self.shared.lock().unwrap().failures
     }
 
     /// Returns the longest time since the last call in which a client had no write acknowledged, in milliseconds.
@@ -98,6 +115,7 @@ fn credentials(keys: &Path) -> Result<Credentials> {
 
 struct Worker {
     number: usize,
+    limit: Duration,
     members: Vec<IpAddr>,
     credentials: Credentials,
     shared: Arc<Mutex<Shared>>,
@@ -123,7 +141,7 @@ impl Worker {
         for round in self.number.. {
             let member = self.members[round % self.members.len()];
             while let Ok(Ok(open)) =
-                timeout(WAIT_LIMIT, self.write(connection.take(), member)).await
+                timeout(self.limit, self.write(connection.take(), member)).await
             {
                 connection = Some(open);
                 if self.is_ended_after_a_write() {
@@ -131,6 +149,7 @@ impl Worker {
                 }
                 sleep(PAUSE).await;
             }
+            self.shared.lock().unwrap().failures += 1;
             if self.shared.lock().unwrap().is_ended {
                 return;
             }
@@ -150,18 +169,34 @@ impl Worker {
 
 /// Writes `count` keys below `dir` through a member, each with 8 KiB of incompressible data.
 pub(crate) fn fill(member: IpAddr, keys: &Path, dir: &str, count: usize) -> Result<()> {
+    put_random(member, keys, dir, (count, 8 << 10), FILLERS)
+}
+
+/// Writes `mib` MiB of incompressible data below `dir` through a member, in values of 1 MiB. This is much faster than [`fill`].
+pub(crate) fn fill_mib(member: IpAddr, keys: &Path, dir: &str, mib: u32) -> Result<()> {
+    put_random(member, keys, dir, (usize::try_from(mib)?, 1 << 20), LARGE_FILLERS)
+}
+
+/// Writes `count` random values of `size` bytes, with `clients` concurrent clients.
+fn put_random(
+    member: IpAddr,
+    keys: &Path,
+    dir: &str,
+    (count, size): (usize, usize),
+    clients: usize,
+) -> Result<()> {
     let credentials = credentials(keys)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let filler = async |first: usize| {
         let mut client = open(&credentials, member).await?;
-        for number in (first..count).step_by(FILLERS) {
-            let mut value = vec![0; 8 << 10];
+        for number in (first..count).step_by(clients) {
+            let mut value = vec![0; size];
             aws_lc_rs::rand::fill(&mut value)?;
             client.put(format!("{dir}/{number:08}"), value, None).await?;
         }
         Ok::<_, Box<dyn Error>>(())
     };
-    let done = runtime.block_on(join_all((0..FILLERS).map(filler)));
+    let done = runtime.block_on(join_all((0..clients).map(filler)));
     done.into_iter().collect()
 }
 

@@ -60,7 +60,16 @@ module "control_plane" {
     [for rule in aws_vpc_security_group_ingress_rule.api_from_machines : rule.id],
   )
 
-  backup              = { schedule = "0 * * * *", store = "backups", retention = { hourly = 24, daily = 14 } }
+  etcd_defragmentation = { schedule = "0 3 * * 0" }
+
+  backup = {
+    schedule      = "0 * * * *"
+    store         = "backups"
+    retention     = { hourly = 24, daily = 14 }
+    restore_drill = { schedule = "30 4 * * 1" }
+    encryption    = length(var.recovery_recipients) == 0 ? null : { recipients = var.recovery_recipients }
+  }
+
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }

@@ -62,7 +62,7 @@ variable "ssh_public_key" {
 }
 
 variable "recovery_recipients" {
-  description = "age public keys to which the output `recovery_bundle` is encrypted. Without that bundle, the Secrets in a snapshot cannot be read once all control plane machines are lost."
+  description = "age public keys to which the snapshots and the output `recovery_bundle` are encrypted. Without that bundle, the Secrets in a snapshot cannot be read once all control plane machines are lost."
   type        = list(string)
   default     = []
 }

@@ -49,6 +49,8 @@ module "control_plane" {
   load_balancer_nodes = local.is_single ? [] : keys(var.hosts)
   virtual_ip          = local.is_single ? null : { address = var.virtual_ip, router_id = var.router_id }
 
+  etcd_defragmentation = { schedule = "0 3 * * 0" }
+
   nodes                  = { for name, address in var.nodes : name => { address = address } }
   control_plane_as_nodes = true
   node_pool              = var.node_pool

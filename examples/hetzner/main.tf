@@ -62,7 +62,16 @@ module "control_plane" {
   endpoint            = local.endpoint
   endpoint_depends_on = [hcloud_load_balancer_service.api.id, hcloud_load_balancer_target.api.id]
 
-  backup              = { schedule = "0 * * * *", store = "backups", retention = { hourly = 24, daily = 14 } }
+  etcd_defragmentation = { schedule = "0 3 * * 0" }
+
+  backup = {
+    schedule      = "0 * * * *"
+    store         = "backups"
+    retention     = { hourly = 24, daily = 14 }
+    restore_drill = { schedule = "30 4 * * 1" }
+    encryption    = length(var.recovery_recipients) == 0 ? null : { recipients = var.recovery_recipients }
+  }
+
   recovery_recipients = var.recovery_recipients
   deletion_protection = var.deletion_protection
 }

@@ -23,6 +23,13 @@ tests:
       # The certificate expires in 91 days at first, then in 89 days.
       - { series: 'probe_ssl_last_chain_expiry_timestamp_seconds', values: 7862400x19 7689600x20 }
       - { series: 'probe_success{job="certificates"}', values: 1x19 0x20 }
+      - { series: 'ha_etcd_backup_failed', values: 0x19 1x20 }
+      # Host b has an old value throughout, which does not matter while host a knows of a newer snapshot.
+      - { series: 'ha_etcd_backup_next_due_timestamp_seconds{cluster="p",backup="n",instance="a"}', values: 0x40 }
+      - { series: 'ha_etcd_backup_next_due_timestamp_seconds{cluster="p",backup="n",instance="b"}', values: -86400x40 }
+      - { series: 'ha_etcd_backup_drill_failed', values: 0x19 1x20 }
+      # The drill is three hours late after 20 minutes.
+      - { series: 'ha_etcd_backup_drill_next_due_timestamp_seconds', values: -9600x40 }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 19m, exp_samples: [] }
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -39,3 +46,7 @@ tests:
           - { labels: '{alertname="CertificateExpires"}', value: 1 }
           - { labels: '{alertname="CertificateNotVerified"}', value: 1 }
           - { labels: '{alertname="ApiServerLoopbackExpires"}', value: 1 }
+          - { labels: '{alertname="EtcdBackupFailed"}', value: 1 }
+          - { labels: '{alertname="EtcdBackupOverdue"}', value: 1 }
+          - { labels: '{alertname="EtcdRestoreDrillFailed"}', value: 1 }
+          - { labels: '{alertname="EtcdRestoreDrillOverdue"}', value: 1 }

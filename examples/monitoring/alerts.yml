@@ -79,3 +79,33 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The API server on {{ $labels.instance }} has a loopback certificate that expires within 90 days. Restart the API servers one at a time to renew it."
+
+  # These rules need `metrics_directory` in `ha_etcd_backup`, and node-exporter on each etcd host.
+  - name: etcd-backup
+    rules:
+      # A host retries after 10 seconds, so short failures do not fire.
+      - alert: EtcdBackupFailed
+        expr: ha_etcd_backup_failed == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Backup {{ $labels.backup }} of etcd {{ $labels.cluster }} fails on {{ $labels.instance }}. The journal of its service on that host has the cause."
+
+      # One snapshot from any host is enough. The last host takes its turn 11 minutes after the scheduled time.
+      - alert: EtcdBackupOverdue
+        expr: time() - max by (cluster, backup) (ha_etcd_backup_next_due_timestamp_seconds) > 30 * 60
+        labels: { severity: critical }
+        annotations:
+          summary: "No host has stored the scheduled snapshot of backup {{ $labels.backup }} of etcd {{ $labels.cluster }}. Run `terraform plan` to see the cause."
+
+      - alert: EtcdRestoreDrillFailed
+        expr: ha_etcd_backup_drill_failed == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The restore drill of backup {{ $labels.backup }} of etcd {{ $labels.cluster }} failed on {{ $labels.instance }}. Run `terraform plan` to see the cause."
+
+      - alert: EtcdRestoreDrillOverdue
+        expr: time() - ha_etcd_backup_drill_next_due_timestamp_seconds > 3 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "The restore drill of backup {{ $labels.backup }} of etcd {{ $labels.cluster }} is overdue on {{ $labels.instance }}. Check that the backup service and etcd run there."

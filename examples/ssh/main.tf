@@ -56,6 +56,8 @@ module "control_plane" {
   # Add the virtual IP to the certificates, for clients that connect by address instead of by DNS name.
   extra_sans = [local.virtual_address]
 
+  etcd_defragmentation = { schedule = "0 3 * * 0" }
+
   backup = {
     schedule  = "0 2 * * *"
     directory = "/srv/etcd-backups"

@@ -37,6 +37,7 @@ resource "ha_etcd_cluster" "this" {
   wal_dir                   = var.etcd_wal_dir
   quota_backend_bytes       = var.etcd_quota_backend_bytes
   auto_compaction_retention = var.etcd_auto_compaction_retention
+  defragmentation           = var.etcd_defragmentation
   heartbeat_interval        = var.etcd_heartbeat_interval
   election_timeout          = var.etcd_election_timeout
 
@@ -274,9 +275,17 @@ resource "ha_etcd_backup" "this" {
   retention   = var.backup.retention
   triggers    = var.backup.triggers
 
+  encryption        = var.backup.encryption
+  restore_drill     = var.backup.restore_drill
+  metrics_directory = var.backup.metrics_directory
+  on_failure        = var.backup.on_failure
+
   lost_hosts = var.lost_hosts
   on_destroy = var.on_destroy
   timeouts   = var.backup.timeouts
+
+  # The first snapshot must contain the data that the API servers write when they first start.
+  depends_on = [ha_control_plane.this]
 }
 
 # Nodes, and the maintenance of all hosts.

@@ -126,6 +126,16 @@ variable "etcd_auto_compaction_retention" {
   default     = null
 }
 
+variable "etcd_defragmentation" {
+  description = "Scheduled defragmentation of etcd, one member at a time, such as `{ schedule = \"0 3 * * 0\" }`. A member is left alone if less than `min_free_percent` of its database file is free. Default: no scheduled defragmentation."
+  type = object({
+    schedule         = string
+    time_zone        = optional(string)
+    min_free_percent = optional(number)
+  })
+  default = null
+}
+
 variable "etcd_extra_args" {
   description = "Additional command-line arguments for etcd, each in the form `--flag=value`."
   type        = list(string)
@@ -838,7 +848,7 @@ variable "maintenance" {
 ## Backup, recovery and deletion
 
 variable "backup" {
-  description = "Scheduled etcd snapshots. The etcd hosts take them on the cron `schedule` and save them in a `store` from the provider's `object_stores`, or in a `directory` on each host. `retention` sets how many are kept. Any change to `triggers` takes a snapshot immediately. Default: no snapshots."
+  description = "Scheduled etcd snapshots. The etcd hosts take them on the cron `schedule` and save them in a `store` from the provider's `object_stores`, or in a `directory` on each host. `retention` sets how many are kept. Any change to `triggers` takes a snapshot immediately. `encryption`, `restore_drill`, `metrics_directory` and `on_failure` are those of `ha_etcd_backup`. Default: no snapshots."
   type = object({
     name        = optional(string, "backup")
     schedule    = string
@@ -854,7 +864,11 @@ variable "backup" {
       weekly  = optional(number)
       monthly = optional(number)
     })
-    timeouts = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
+    encryption        = optional(object({ recipients = list(string) }))
+    restore_drill     = optional(object({ schedule = string }))
+    metrics_directory = optional(string)
+    on_failure        = optional(object({ command = list(string) }))
+    timeouts          = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
   })
   default = null
 }
@@ -862,15 +876,17 @@ variable "backup" {
 variable "restore" {
   description = "Restores etcd from a snapshot or a surviving member, once for each `generation`; see `restore` of `ha_etcd_cluster`. The API servers are stopped during the restore. The variable can stay set afterwards."
   type = object({
-    generation           = number
-    from                 = optional(string)
-    store                = optional(string)
-    file                 = optional(string)
-    directory            = optional(string)
-    snapshot             = optional(string)
-    cluster_resource     = optional(string)
-    discard_current_data = optional(bool)
-    clients_stopped      = optional(bool)
+    generation               = number
+    from                     = optional(string)
+    store                    = optional(string)
+    file                     = optional(string)
+    directory                = optional(string)
+    snapshot                 = optional(string)
+    cluster_resource         = optional(string)
+    allow_missing_checksum   = optional(bool)
+    allow_unreadable_secrets = optional(bool)
+    discard_current_data     = optional(bool)
+    clients_stopped          = optional(bool)
   })
   default = null
 }

@@ -1,6 +1,7 @@
 //! The actions layer, which observes hosts and performs the planners' steps on them. Each resource kind has a folder, and the files next
 //! to these folders hold shared code.
 
+mod agent_service;
 pub mod backup;
 mod binaries;
 pub mod ca_rotation;

@@ -126,7 +126,7 @@ impl Client {
         })
     }
 
-    /// Returns the age identity that decrypts recovery bundles.
+    /// Returns the age identity that decrypts recovery bundles and snapshots.
     ///
     /// # Errors
     /// The identity is not set, or is not known yet.

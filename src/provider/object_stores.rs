@@ -36,7 +36,7 @@ model! {
         /// Puts the bucket name into the URL path instead of the host name. Default: `false`. Path style is always used if `endpoint` is
         /// an IP address.
         path_style: Value<bool> = optional(),
-        /// Prefix of all object names.
+        /// Prefix of all object names. It is used as written: `prod/` is a folder, and `prod` is only the beginning of each name.
         prefix: Value<String> = optional().check(text("printable ASCII without spaces or `%`, and without path segments that are empty, `.` or `..`", is_prefix)),
         /// CA certificates in PEM format that are trusted in addition to the system's CA certificates.
         ca_certificate: Value<String> = optional().check(checks::ca_bundle()).check(checks::document_size()),

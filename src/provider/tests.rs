@@ -58,6 +58,13 @@ pub(crate) fn client(config: Json, environment: &[(&str, &str)]) -> Client {
     configure(&config, environment).unwrap()
 }
 
+/// Returns a client that has no agent binary, and therefore fails to connect before it opens a socket.
+pub(crate) fn offline_client(config: Json) -> Client {
+    let mut client = client(config, USUAL);
+    client.hosts = Arc::new(Hosts::new(String::new(), Some("/nonexistent".into())));
+    client
+}
+
 fn usual(client: &Client) -> Arc<Connection> {
     client.connection(None, &Path::default()).unwrap()
 }

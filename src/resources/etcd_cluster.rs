@@ -1,5 +1,6 @@
 //! `ha_etcd_cluster`: an etcd cluster on existing hosts.
 
+mod defragmentation;
 mod degraded;
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test has a clock of its own")]

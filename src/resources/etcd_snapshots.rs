@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use formats::backup::{Compression, Manifest, ObjectStore, Selection, UnixSeconds};
+use formats::backup::{Compression, Manifest, ObjectStore, Selection, UnixSeconds, object};
 use planner::name::DirPath;
 use tfplugin::api::{self, Context, DataSource};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
@@ -72,6 +72,13 @@ model! {
         etcd_version: Value<String> = computed(),
         /// Compression of the file: `zstd` or `none`.
         compression: Value<String> = computed(),
+        /// True if the file is encrypted with age.
+        encrypted: Value<bool> = computed(),
+        /// The age public keys to which the file is encrypted. Empty if it is not encrypted.
+        recipients: Value<Vec<String>> = computed(),
+        /// Name of the file in the directory, such as `prod.nightly.20270203T020000Z.db.zst.age`, or of the object below the store's
+        /// prefix, which also contains the digest.
+        file: Value<String> = computed(),
         /// Size of the file, in bytes.
         size: Value<u64> = computed(),
         /// SHA-256 digest of the file, in hexadecimal.
@@ -199,7 +206,11 @@ fn snapshot(key: Option<String>, it: Manifest) -> EtcdSnapshotModel {
         Compression::Zstd => "zstd",
         Compression::None => "none",
     };
+    let file = if key.is_some() { it.file() } else { object(&it) };
     EtcdSnapshotModel {
+        file: file.into(),
+        encrypted: Value::Known(it.is_encrypted()),
+        recipients: Value::Known(it.recipients),
         name: it.name.into(),
         host: key.into(),
         cluster: it.cluster.into(),
@@ -216,6 +227,25 @@ fn snapshot(key: Option<String>, it: Manifest) -> EtcdSnapshotModel {
     }
 }
 
-fn rfc3339(at: UnixSeconds) -> Option<String> {
+/// Formats a Unix time as RFC 3339. Returns `None` if it is out of range.
+pub(crate) fn rfc3339(at: UnixSeconds) -> Option<String> {
     OffsetDateTime::from_unix_timestamp(at).ok().map(timestamp)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shows_encryption_and_file() {
+        let plain = Manifest { name: "p.n.1".to_owned(), ..Manifest::empty() };
+        let shown = |it: Manifest| {
+            let it = snapshot(Some("a".to_owned()), it);
+            (it.encrypted, it.recipients.or_default(), it.file.or_default())
+        };
+        let file = "p.n.1.db.zst".to_owned();
+        assert_eq!(shown(plain.clone()), (Value::Known(false), Vec::new(), file));
+        let (keys, file) = (vec!["age1x".to_owned()], "p.n.1.db.zst.age".to_owned());
+        assert_eq!(shown(plain.encrypted_to(keys.clone())), (Value::Known(true), keys, file));
+    }
 }

@@ -21,6 +21,7 @@ pub(crate) mod network;
 pub(crate) mod pem;
 pub(crate) mod placeholders;
 pub(crate) mod programs;
+pub(crate) mod recipient;
 pub(crate) mod recorded_config;
 pub(crate) mod secret_environment;
 pub(crate) mod timestamp;

@@ -4,6 +4,7 @@ mod planned_steps;
 mod scenario;
 mod sequences;
 mod unknown_values;
+mod warnings;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -64,6 +65,8 @@ pub(crate) struct Terraform {
     pub(crate) stored: Option<Saved>,
     /// The configuration of the last apply.
     configured: Option<Json>,
+    /// The warnings of the last create or update.
+    pub(crate) warnings: String,
 }
 
 /// The result of an operation, with its errors as text.
@@ -71,7 +74,8 @@ pub(crate) type Outcome = Result<(), String>;
 
 impl Terraform {
     pub(crate) fn new(resource: Arc<dyn AnyResource<Client>>, provider: Json) -> Self {
-        Self { resource, provider, agents: None, stored: None, configured: None }
+        let warnings = String::new();
+        Self { resource, provider, agents: None, stored: None, configured: None, warnings }
     }
 
     /// Returns a copy that has lost its state.
@@ -82,6 +86,10 @@ impl Terraform {
     /// Sets an entry of `artifacts.checksums` to a digest that consists of one digit.
     pub(crate) fn pin(&mut self, file: &str, digit: &str) {
         self.provider["artifacts"]["checksums"][file] = digit.repeat(64).into();
+    }
+
+    pub(crate) fn set_identity(&mut self, identity: &str) {
+        self.provider["recovery_identity"] = identity.into();
     }
 
     /// Sets the directory from which agents are installed on hosts.
@@ -174,6 +182,7 @@ impl Terraform {
             let violations = gate::outcome_breaks(&planned.state, &saved.state);
             assert!(violations.is_empty(), "{}", reported(&gate::explain(&violations)));
         }
+        self.warnings = warnings::warnings(&result.diags);
         self.stored = result.saved;
         done
     }

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::engine::record::Record;
 use crate::provider::Ha;
-use crate::provider::tests::{USUAL, client};
+use crate::provider::tests::offline_client;
 use crate::shared::host_resource::HostResource;
 
 /// Returns `object` with the attributes of `edit` added or replaced.
@@ -71,7 +71,7 @@ pub(crate) async fn planned<R: Resource<Provider = Ha>>(
         replace: Vec::new(),
         steps: Vec::new(),
     };
-    let client = client(json!({}), USUAL);
+    let client = offline_client(json!({}));
     let context = Context::new(CancellationToken::new(), Duration::from_secs(30));
     found.extend(resource.plan(&client, &mut change, &context).await);
     (found, Some(change))

@@ -7,6 +7,7 @@ mod account_issuers;
 mod ca_rotation;
 mod company;
 mod credentials;
+mod foreign_snapshot;
 mod lifecycle;
 mod lockouts;
 mod login;

@@ -145,6 +145,14 @@ fn gives_worker_its_address_and_keeps_others_known() {
     assert_eq!(["a", "b", "c"].map(is_unknown), [false, false, true]);
 }
 
+/// A snapshot that is taken before the API servers have started contains nothing.
+#[test]
+fn takes_first_snapshot_after_control_plane() {
+    let on = directory(Engine::Terraform);
+    let plan = on.run(&["plan", "-target=module.it.ha_etcd_backup.this"]).succeeds();
+    plan.prints("module.it.ha_control_plane.this will be created").prints("3 to add");
+}
+
 /// A targeted plan contains exactly the targets and the resources that they wait for.
 #[test]
 fn makes_only_nodes_wait_for_endpoint() {

@@ -82,6 +82,8 @@ pub(super) fn scrapes_every_component(on: &ControlPlaneEnv) {
     let expressions = ALERTS.lines().filter_map(|it| it.trim().strip_prefix("expr: "));
     let words = expressions.flat_map(|it| it.split([' ', '(', ')', '{', '[']));
     let metrics = words.filter(|it| it.contains('_') && *it != "histogram_quantile");
+    // This cluster has no backup. `tests/etcd/drills.rs` scrapes the metrics of one.
+    let metrics = metrics.filter(|it| !it.starts_with("ha_etcd_backup_"));
     for query in ["sum(up) == 7", "sum(probe_success) == 2"].into_iter().chain(metrics) {
         until_within(LIMIT, query, || {
             let arguments = ["query", "instant", &format!("http://{address}"), query];

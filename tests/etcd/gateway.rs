@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::thread;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use agent_api::ObjectStore;
@@ -31,6 +31,9 @@ pub(crate) struct Gateway {
     running: Mutex<Option<Child>>,
     /// The number of bytes that the proxy still forwards to the store.
     left: Arc<AtomicI64>,
+    proxy: Option<JoinHandle<()>>,
+    /// Tells the proxy to end at its next connection.
+    is_dropped: Arc<AtomicBool>,
 }
 
 impl Gateway {
@@ -46,7 +49,8 @@ impl Gateway {
         let dir = on.path("store");
         fs::create_dir_all(dir.join(BUCKET)).unwrap();
         let left = Arc::new(AtomicI64::new(i64::MAX));
-        let found = Self {
+        let is_dropped = Arc::new(AtomicBool::new(false));
+        let mut found = Self {
             program: home.join("versitygw"),
             dir,
             behind,
@@ -55,13 +59,16 @@ impl Gateway {
             key,
             running: Mutex::new(None),
             left: Arc::clone(&left),
+            proxy: None,
+            is_dropped: Arc::clone(&is_dropped),
         };
         let listener = TcpListener::bind(front).unwrap();
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
+        found.proxy = Some(thread::spawn(move || {
+            let clients = listener.incoming().flatten();
+            for client in clients.take_while(|_| !is_dropped.load(Ordering::SeqCst)) {
                 forward(&client, behind, &left);
             }
-        });
+        }));
         found.start();
         Some(found)
     }
@@ -146,6 +153,11 @@ impl Gateway {
 impl Drop for Gateway {
     fn drop(&mut self) {
         self.kill();
+        // Free the proxy's port for the next store of the same test.
+        self.is_dropped.store(true, Ordering::SeqCst);
+        if let (Ok(_), Some(proxy)) = (TcpStream::connect(self.front), self.proxy.take()) {
+            let _ = proxy.join();
+        }
     }
 }
 

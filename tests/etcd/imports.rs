@@ -18,7 +18,7 @@ fn id(on: &Local, name: &str, node: &str) -> String {
 fn imports_from_any_host(on: &Local) {
     // These durations are spelled differently in the hosts' record.
     let settings = "deletion_protection = false\n  on_destroy = \"purge\"\n  heartbeat_interval = \"0.1s\"\n  \
-                    timeouts = { update = \"60m\" }";
+                    timeouts = { update = \"60m\" }\n  defragmentation = { schedule = \"@yearly\" }";
     on.spec(&ABC, settings);
     on.apply_until_clean();
     on.etcdctl("a", &["put", "fruit", "apple"]);

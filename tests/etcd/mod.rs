@@ -4,11 +4,16 @@
 //! variable CI is set.
 
 mod backups;
+mod defragmentation;
+mod drills;
+mod encrypted_snapshots;
+mod foreign_snapshots;
 mod gateway;
 mod imports;
 mod interrupted;
 mod lifecycle;
 mod mirror;
+mod one_member;
 mod reads;
 mod regressions;
 mod release;

@@ -116,15 +116,21 @@ fn restores_deleted_keys(on: &Local) {
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;
     fs::write(&newest, damaged).unwrap();
-    spec(on, "1", &restore(1, &source));
+    // The snapshot is named, because `latest` would fall back to an older one.
+    let file = newest.file_name().unwrap().to_str().unwrap();
+    spec(on, "1", &restore(1, &format!("{source}, snapshot = \"{file}\"")));
     let units = ABC.map(|it| unit(on, it));
     on.apply_fails().prints("cannot be restored: ");
     assert_eq!(ABC.map(|it| unit(on, it)), units);
     assert_eq!(get(on, "c", "later"), "pear");
     fs::write(&newest, &whole).unwrap();
+    spec(on, "1", &restore(1, &source));
 
     // The provider is killed once members have stopped. The next apply continues the restore.
-    on.plan().prints("stop etcd on a, b, c").prints("keep the previous data next to it");
+    on.plan()
+        .prints("stop etcd on a, b, c")
+        .prints("keep the previous data next to it")
+        .prints("`latest` stands for the snapshot prod.x.");
     let mut command = on.command(&["apply", "-auto-approve"]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let running = Running::new(command.spawn().unwrap());
@@ -169,11 +175,10 @@ fn restores_deleted_keys(on: &Local) {
 
     // Restore the same snapshot again, from a local file. Revisions are never reused.
     let before = revision(on, "b");
-    let retained = on.path(newest.file_name().unwrap().to_str().unwrap());
+    let retained = on.path(file);
     fs::write(&retained, &whole).unwrap();
     let source = format!("file = \"{}\", discard_current_data = true", retained.display());
     spec(on, "1", &restore(2, &source));
-    on.apply_fails().prints("cannot read its manifest");
     let manifest = newest.with_extension("").with_extension("json");
     let manifest_file = retained.with_extension("").with_extension("json");
     let text = fs::read_to_string(&manifest).unwrap();

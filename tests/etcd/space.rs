@@ -1,5 +1,10 @@
-//! A test of recovery from an exhausted storage quota.
+//! Tests of recovery from an exhausted storage quota.
 
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use harness::engine::Engine;
 use harness::local_etcd::Local;
 
 use crate::support::engines::for_each_engine_with_etcd;
@@ -34,15 +39,20 @@ fn accepts_writes_after_quota_is_raised(on: &Local) {
     on.spec(&ABC, &quota(16));
     on.plan()
         .prints("the storage quota is exhausted, so the cluster refuses writes (NOSPACE)")
-        .prints("compact the history of all keys")
-        .prints("defragment b to free space, which pauses that member")
+        .never_prints("compact the history of all keys")
+        .never_prints("to free space, which pauses that member")
         .prints("clear the NOSPACE alarm");
     on.apply_until_clean();
+    // The first revision of a key is still there, so nothing was compacted.
+    on.etcdctl("a", &["get", "key-0", "--rev=2", "--keys-only"]);
     on.etcdctl("b", &["put", "fruit", "apple"]);
     assert_eq!(on.etcdctl("a", &["alarm", "list"]), "");
 
     // Compacting the history frees enough space, so the configuration needs no change.
     fill(on);
+    on.plan()
+        .prints("compact the history of all keys")
+        .prints("defragment b to free space, which pauses that member");
     on.apply_until_clean();
     on.etcdctl("c", &["put", "fruit", "pear"]);
 
@@ -57,5 +67,61 @@ fn accepts_writes_after_quota_is_raised(on: &Local) {
     on.spec(&ABC, &quota(64));
     on.apply_until_clean();
     on.etcdctl("c", &["put", "fruit", "plum"]);
+    on.destroy();
+}
+
+/// A tmpfs that is unmounted when it is dropped.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    /// Mounts 512 MiB, which is enough for the preflight check. Returns `None` without the privilege to mount.
+    fn mount(at: PathBuf) -> Option<Self> {
+        fs::create_dir_all(&at).unwrap();
+        let mut mount = Command::new("mount");
+        let output = mount.args(["-t", "tmpfs", "-o", "size=512m", "tmpfs"]).arg(&at).output();
+        output.is_ok_and(|it| it.status.success()).then(|| Self(at))
+    }
+
+    /// Creates a file that takes all space except for 2 MiB.
+    fn fill(&self, name: &str) -> PathBuf {
+        let (path, space) = (self.0.join(name), rustix::fs::statvfs(&self.0).unwrap());
+        let size = space.f_bavail * space.f_frsize - (2 << 20);
+        let file = fs::File::create(&path).unwrap();
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size).unwrap();
+        path
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // After a failed assertion etcd still uses the disk, so it is only detached.
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn refuses_to_defragment_on_full_disk() {
+    let Some(on) = Local::new(Engine::Terraform) else { return };
+    let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd")) else {
+        eprintln!("skipped: mounting a tmpfs needs root");
+        return;
+    };
+    on.spec(&["a"], &quota(4));
+    on.apply();
+    fill(&on);
+    let other = disk.fill("other");
+    on.apply_fails()
+        .prints("a must be defragmented to clear the NOSPACE alarm")
+        .prints("/var/lib/etcd/prod has no room for a copy of its live data")
+        .prints("are missing. Free that space or enlarge the disk, or raise `quota_backend_bytes`");
+    let log = fs::read_to_string(on.root("a").join("var/log/ha/etcd-prod.log")).unwrap();
+    assert!(!log.contains("starting defragment"), "{log}");
+
+    // The apply itself frees the space that an earlier defragmentation has left occupied.
+    let copy = disk.0.join("prod/member/snap/db.tmp.123");
+    fs::rename(other, &copy).unwrap();
+    on.apply_until_clean();
+    assert!(!copy.exists());
+    on.etcdctl("a", &["put", "fruit", "apple"]);
     on.destroy();
 }

@@ -163,6 +163,7 @@ impl<'a> Backed<'a> {
                 store: Some(self.store.message()),
                 name: name.to_owned(),
                 directory: b"/restored".to_vec().into(),
+                foreign: false,
             };
             let whole = fs::read(&data).unwrap();
             let mut changed = whole.clone();

@@ -142,6 +142,7 @@ impl Local {
             quota: 2 << 30,
             metrics: Metrics::Loopback,
             auto_compaction: None,
+            defragmentation: None,
             arguments: etcd_domain::Arguments::default(),
             environment: etcd_domain::Environment::default(),
             secrets: formats::service::Secrets::default(),

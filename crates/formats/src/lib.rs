@@ -6,6 +6,7 @@
 
 pub mod backup;
 pub mod consumers;
+pub mod defragmentation;
 pub mod disk;
 pub mod nginx;
 pub mod node;

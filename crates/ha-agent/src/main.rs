@@ -11,6 +11,7 @@
 mod artifacts;
 mod backup;
 mod daemon;
+mod defragmentation;
 mod error;
 mod facts;
 mod files;

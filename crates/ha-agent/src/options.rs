@@ -22,6 +22,7 @@ usage: ha-agent serve --nonce TEXT [--root DIRECTORY] [--binaries DIRECTORY] [--
        ha-agent check-backends --config PATH --run DIRECTORY
        ha-agent backup --settings PATH [--root DIRECTORY]
        ha-agent renew-certificates SETTINGS [ROOT]
+       ha-agent defragment SETTINGS [ROOT]
        ha-agent --version
 
 The provider starts this program. It is not meant to be run by hand.
@@ -43,6 +44,8 @@ pub(super) enum Subcommand {
     Backup(BackupDaemon),
     /// Renew certificates, optionally below the root directory of a local host.
     Renew(Box<formats::renewal::Settings>, Option<PathBuf>),
+    /// Defragment the etcd member on a schedule, optionally below the root directory of a local host.
+    Defragment(Box<formats::defragmentation::Settings>, Option<PathBuf>),
     Version,
 }
 
@@ -133,9 +136,11 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
         "backup" => return backup_daemon(arguments).map(Subcommand::Backup),
         "renew-certificates" => {
             let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
-            let root = arguments.next().map(PathBuf::from);
-            let is_valid = is_root(root.as_ref()) && arguments.next().is_none();
-            return is_valid.then_some(Subcommand::Renew(Box::new(settings), root));
+            return with_root(arguments, |root| Subcommand::Renew(Box::new(settings), root));
+        }
+        "defragment" => {
+            let settings = serde_json::from_str(arguments.next()?.to_str()?).ok()?;
+            return with_root(arguments, |root| Subcommand::Defragment(Box::new(settings), root));
         }
         "launch" => {
             let mut number = || arguments.next()?.into_string().ok();
@@ -162,6 +167,15 @@ pub(super) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Option<Sub
     let is_nonce = (8..=64).contains(&options.nonce.len())
         && options.nonce.bytes().all(|it| it.is_ascii_alphanumeric());
     (is_nonce && is_root(options.root.as_ref())).then_some(Subcommand::Serve(options))
+}
+
+/// Completes a subcommand whose last, optional argument is the root directory of a local host.
+fn with_root(
+    mut arguments: impl Iterator<Item = OsString>,
+    subcommand: impl FnOnce(Option<PathBuf>) -> Subcommand,
+) -> Option<Subcommand> {
+    let root = arguments.next().map(PathBuf::from);
+    (is_root(root.as_ref()) && arguments.next().is_none()).then(|| subcommand(root))
 }
 
 fn supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Supervised> {
@@ -285,6 +299,16 @@ mod tests {
         assert_eq!(given("check-backends --run /run/x --config /etc/x"), Some(watched));
         let awaited = Subcommand::AwaitAddress([10, 0, 0, 11].into());
         assert_eq!(given("await-address 10.0.0.11"), Some(awaited));
+    }
+
+    #[test]
+    fn parses_defragmentation_settings() {
+        let settings = r#"{"policy":{"schedule":"@daily","time_zone":"UTC","min_free_percent":40},"locks":["x"],"endpoint":"10.0.0.1:2379","credentials":["/a","/b","/c"],"data_dir":"/d"}"#;
+        let with = |rest: &str| given(&format!("defragment {settings} {rest}"));
+        let Some(Subcommand::Defragment(found, root)) = with("/r") else { panic!() };
+        assert_eq!((found.policy.min_free_percent, root), (40, Some("/r".into())));
+        assert!(matches!(with(""), Some(Subcommand::Defragment(_, None))));
+        assert_eq!((with("r"), with("/r /s"), given("defragment {}")), (None, None, None));
     }
 
     #[test]

@@ -50,6 +50,9 @@ pub(super) fn run() -> ExitCode {
         Some(Subcommand::Renew(settings, root)) => {
             crate::pki::renew_certificates(&settings, root.as_deref())
         }
+        Some(Subcommand::Defragment(settings, root)) => {
+            crate::defragmentation::run(&settings, root.as_deref())
+        }
         Some(Subcommand::Version) => {
             writeln!(io::stdout(), "ha-agent {} format {FORMAT}", env!("CARGO_PKG_VERSION"))
         }

@@ -33,6 +33,7 @@ pub enum Feed {
 
 impl Locked {
     /// Verifies a stored snapshot, against its manifest if the request names one, and decompresses it. Fills in the request's claim.
+    /// For an encrypted file and a request without its key, the reply has only the age header.
     ///
     /// # Errors
     /// Fails if the snapshot does not pass verification. In that case no file is kept.
@@ -126,6 +127,17 @@ pub async fn local_file_digest(path: &Path) -> io::Result<([u8; 32], u64)> {
         }
         digest.update(&part[..read]);
         size += read as u64;
+    }
+}
+
+/// Checks that a file on this machine can be read and is not empty.
+///
+/// # Errors
+/// Fails if it is missing, unreadable, a directory or empty.
+pub async fn check_local_file(path: &Path) -> io::Result<()> {
+    match File::open(path).await?.read(&mut [0]).await? {
+        0 => Err(io::Error::other("the file is empty")),
+        _ => Ok(()),
     }
 }
 

@@ -74,16 +74,20 @@ impl Locked {
         Ok(self.call(call, async |mut it| it.install_agent(request).await).await?.changed)
     }
 
-    /// Takes a snapshot now, as the backup settings file at the path `settings` specifies. Returns the snapshot's manifest.
+    /// Takes a snapshot now, as the backup settings file at the path `settings` specifies. With `drill`, the host also runs a restore
+    /// drill with that snapshot. Returns the snapshot's manifest.
     ///
     /// # Errors
-    /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In those cases no file is kept.
-    pub async fn back_up(&self, settings: &str) -> Result<Vec<u8>, HostError> {
-        let request = BackUpRequest { claim: self.claim(), settings: settings.to_owned().into() };
+    /// Fails if the member returns no snapshot, the snapshot is damaged, or the disk is full. In those cases no file is kept. Also
+    /// fails if the drill fails.
+    pub async fn back_up(&self, settings: &str, drill: bool) -> Result<Vec<u8>, HostError> {
+        let request =
+            BackUpRequest { claim: self.claim(), settings: settings.to_owned().into(), drill };
         let call = format!("take a snapshot with {settings}");
         let reply = self.call(call, async |mut it| it.back_up(request).await).await?;
         Ok(reply.manifest.to_vec())
     }
+
     /// Downloads the snapshot `name` and its manifest from an object store into `directory`. Returns the manifest, and true unless the
     /// snapshot was already there.
     ///
@@ -100,10 +104,33 @@ impl Locked {
             store: Some(store),
             name: name.to_owned(),
             directory: directory.to_owned().into(),
+            foreign: false,
         };
         let call = format!("download the snapshot {name} from the backup store");
         let reply = self.call(call, async |mut it| it.fetch_backup(request).await).await?;
         Ok((reply.manifest.to_vec(), reply.changed))
+    }
+
+    /// Downloads another tool's object, whose `name` is relative to the store's prefix, into `directory`. Returns the path of the file.
+    ///
+    /// # Errors
+    /// Fails if the store has no such object, or if the disk is full. In that case no file is kept.
+    pub async fn fetch_object(
+        &self,
+        store: ObjectStore,
+        name: &str,
+        directory: &str,
+    ) -> Result<String, HostError> {
+        let request = FetchBackupRequest {
+            claim: self.claim(),
+            store: Some(store),
+            name: name.to_owned(),
+            directory: directory.to_owned().into(),
+            foreign: true,
+        };
+        let call = format!("download the object {name} from the backup store");
+        self.call(call, async |mut it| it.fetch_backup(request).await).await?;
+        Ok(format!("{directory}/snapshot"))
     }
 
     /// Removes all snapshots of a backup from an object store, and returns their number.

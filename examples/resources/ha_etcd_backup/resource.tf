@@ -5,6 +5,15 @@ resource "ha_etcd_backup" "nightly" {
   time_zone = "Europe/Berlin"
   store     = "nightly"
   retention = { last = 7, daily = 14, weekly = 8 }
+
+  # Replace this with your own public key from `age-keygen`. A restore needs the private key.
+  encryption = { recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"] }
+
+  # On Mondays, each host checks that a snapshot can be restored.
+  restore_drill = { schedule = "0 4 * * 1" }
+
+  metrics_directory = "/var/lib/prometheus/node-exporter"
+  on_failure        = { command = ["/usr/local/bin/page", "{message}"] }
 }
 
 # Additional snapshots on the etcd hosts themselves. They need no download, but are lost with the hosts.

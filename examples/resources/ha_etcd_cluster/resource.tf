@@ -7,4 +7,7 @@ resource "ha_etcd_cluster" "this" {
     b = { host = { address = "10.0.0.12" } }
     c = { host = { address = "10.0.0.13" } }
   }
+
+  # On Sundays at 03:00 UTC, defragment each member whose database file is at least 40 % free pages.
+  defragmentation = { schedule = "0 3 * * 0", min_free_percent = 40 }
 }

@@ -56,8 +56,20 @@ run "passes_etcd_settings" {
     etcd_certificates   = { validity = "720h" }
     etcd_data_dir       = "/data/etcd"
     etcd_wal_dir        = "/log/etcd"
-    backup              = { schedule = "0 2 * * *", directory = "/srv/etcd", retention = { last = 3 }, triggers = { now = "1" } }
     restore             = { generation = 2, directory = "/srv/etcd", snapshot = "test.backup.20261129T020000Z" }
+
+    etcd_defragmentation = { schedule = "0 3 * * 0" }
+
+    backup = {
+      schedule          = "0 2 * * *"
+      directory         = "/srv/etcd"
+      retention         = { last = 3 }
+      triggers          = { now = "1" }
+      encryption        = { recipients = ["age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"] }
+      restore_drill     = { schedule = "0 4 * * 1" }
+      metrics_directory = "/var/lib/metrics"
+      on_failure        = { command = ["/bin/page", "{message}"] }
+    }
   }
 
   assert {
@@ -83,6 +95,21 @@ run "passes_etcd_settings" {
   assert {
     condition     = ha_etcd_backup.this[0].triggers == tomap({ now = "1" })
     error_message = "`backup.triggers` is not passed on."
+  }
+
+  assert {
+    condition     = length(ha_etcd_backup.this[0].encryption.recipients) == 1 && ha_etcd_backup.this[0].restore_drill.schedule == "0 4 * * 1"
+    error_message = "`backup.encryption` or `backup.restore_drill` is not passed on."
+  }
+
+  assert {
+    condition     = ha_etcd_backup.this[0].metrics_directory == "/var/lib/metrics" && ha_etcd_backup.this[0].on_failure.command[1] == "{message}"
+    error_message = "`backup.metrics_directory` or `backup.on_failure` is not passed on."
+  }
+
+  assert {
+    condition     = ha_etcd_cluster.this.defragmentation.schedule == "0 3 * * 0" && ha_etcd_cluster.this.defragmentation.min_free_percent == 40
+    error_message = "`etcd_defragmentation` is not passed on, or replaces defaults of the provider."
   }
 
   assert {

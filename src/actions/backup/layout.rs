@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use formats::backup::{
-    Cluster, Compression, Member, ObjectStore, Retention, Selection, Settings, Store,
+    Cluster, Compression, Drill, Member, ObjectStore, Retention, Selection, Settings, Store,
+    activity_path,
 };
 use formats::service::{self, Definition, Hardening, Service};
 use host::{File, HostName, Hosts};
@@ -47,6 +48,16 @@ pub struct RunConfig {
     pub compression: Compression,
     /// Retention policy.
     pub retention: Retention,
+    /// Public age keys to which snapshots are encrypted. Empty if snapshots are not encrypted.
+    pub recipients: Vec<String>,
+    /// Cron expression of the restore drills, if there are any.
+    pub drill_schedule: Option<String>,
+    /// Directory for the metrics file.
+    pub metrics_directory: Option<String>,
+    /// Directory for the metrics file according to the Terraform state.
+    pub prior_metrics_directory: Option<String>,
+    /// Program and arguments to run after a failure. Empty if there is no such command.
+    pub on_failure: Vec<String>,
     /// Identity of the resource, as the host records store it.
     pub own: OwnedResource,
     /// Hosts whose machines are gone permanently.
@@ -55,6 +66,8 @@ pub struct RunConfig {
     pub is_known: bool,
     /// True if a snapshot must be taken in this run.
     pub needs_snapshot: bool,
+    /// True if a restore drill must pass in this run.
+    pub needs_drill: bool,
     /// Connections to the hosts, which also provide the agent binaries.
     pub hosts: Arc<Hosts>,
 }
@@ -109,6 +122,10 @@ impl RunConfig {
         format!("{DIRECTORY}/{}.keys", self.title())
     }
 
+    pub(super) fn activity_path(&self) -> String {
+        activity_path(self.cluster.as_str(), self.name.as_str())
+    }
+
     fn title(&self) -> String {
         Self::called(self.cluster.as_str(), self.name.as_str())
     }
@@ -158,10 +175,9 @@ impl HostLayout {
         format!("{}/backup/ha-agent", self.binaries)
     }
 
-    /// Returns the desired settings file and unit, or `None` if the configuration cannot be expressed as a unit.
-    pub(super) fn files(&self, run_config: &RunConfig) -> Option<[File; 2]> {
+    fn settings(&self, run_config: &RunConfig) -> Settings {
         let at = etcd::client_files(run_config.cluster.as_str());
-        let settings = Settings::new(
+        let mut settings = Settings::new(
             run_config.name.to_string(),
             Cluster {
                 name: run_config.cluster.to_string(),
@@ -180,6 +196,18 @@ impl HostLayout {
             run_config.compression,
             run_config.retention,
         );
+        settings.recipients.clone_from(&run_config.recipients);
+        // The agent chooses the subdirectory of its member's version, so an upgrade of etcd does not change these settings.
+        let programs = format!("{}/etcd", self.binaries);
+        settings.drill =
+            run_config.drill_schedule.clone().map(|schedule| Drill { schedule, programs });
+        settings.metrics_directory.clone_from(&run_config.metrics_directory);
+        settings.on_failure.clone_from(&run_config.on_failure);
+        settings
+    }
+
+    /// Returns the desired settings file and unit, or `None` if the configuration cannot be expressed as a unit.
+    pub(super) fn files(&self, run_config: &RunConfig) -> Option<[File; 2]> {
         let file = |path: String, content: String, mode| {
             let content = content.into_bytes();
             File { path, content, mode, ..File::default() }
@@ -196,7 +224,12 @@ impl HostLayout {
             it.after = vec!["network-online.target".to_owned(), run_config.member_unit()];
             it.wants = vec!["network-online.target".to_owned()];
             // No path is hidden or read-only, because the snapshot directory may be anywhere, even on a disk that is mounted later.
-            it.hardening = [Hardening::Privileges, Hardening::Memory].into();
+            // The etcd of a drill inherits these restrictions, which are a subset of those of a member.
+            it.hardening = [Hardening::Privileges].into();
+            // The user's command inherits them too, and may need a runtime that compiles code, such as Node.js.
+            if run_config.on_failure.is_empty() {
+                it.hardening.insert(Hardening::Memory);
+            }
             // These allow reading the member's key, and writing to a directory that another user owns.
             let capabilities = ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER"];
             it.capabilities = Some(capabilities.map(str::to_owned).to_vec());
@@ -206,7 +239,7 @@ impl HostLayout {
         // The inline unit has no `LimitCORE`, but the agent disables core dumps itself.
         let unit = service::render_inline(&Definition::new(it).ok()?);
         Some([
-            file(run_config.settings_path(), settings.print().ok()?, 0o600),
+            file(run_config.settings_path(), self.settings(run_config).print().ok()?, 0o600),
             file(run_config.unit_path(), unit, 0o644),
         ])
     }
@@ -223,11 +256,10 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn renders_service() {
+    fn run_config() -> RunConfig {
         let own =
             OwnedResource::new("etcd_backup", "prod_nightly", "1", false, serde_json::Map::new());
-        let run_config = RunConfig {
+        RunConfig {
             name: "nightly".parse().unwrap(),
             cluster: "prod".parse().unwrap(),
             cluster_id: "7".to_owned(),
@@ -235,20 +267,62 @@ mod tests {
             into: Destination::Directory("/srv/etcd".to_owned()),
             compression: Compression::Zstd,
             retention: Retention { last: 7, ..Retention::default() },
+            recipients: Vec::new(),
+            drill_schedule: None,
+            metrics_directory: None,
+            prior_metrics_directory: None,
+            on_failure: Vec::new(),
             own,
             lost_hosts: BTreeSet::new(),
             is_known: true,
             needs_snapshot: false,
+            needs_drill: false,
             hosts: Arc::new(Hosts::new("test".to_owned(), None)),
-        };
-        let layout = |root: &str| HostLayout {
+        }
+    }
+
+    fn layout(root: &str) -> HostLayout {
+        HostLayout {
             key: "a".parse().unwrap(),
             host: "a".parse().unwrap(),
             endpoint: "10.0.0.1:2379".parse().unwrap(),
             rank: 0,
             root: root.to_owned(),
             binaries: planner::host::BINARIES.to_owned(),
+        }
+    }
+
+    #[test]
+    fn renders_optional_settings_only_if_configured() {
+        let texts = |run_config: &RunConfig| {
+            layout("").files(run_config).unwrap().map(|it| String::from_utf8(it.content).unwrap())
         };
+        let [settings, plain_unit] = texts(&run_config());
+        for name in ["recipients", "drill", "metrics_directory", "on_failure"] {
+            assert!(!settings.contains(name), "{settings}");
+        }
+        let mut all = RunConfig {
+            recipients: vec!["age1x".to_owned()],
+            drill_schedule: Some("0 4 * * 1".to_owned()),
+            metrics_directory: Some("/var/lib/metrics".to_owned()),
+            ..run_config()
+        };
+        assert_eq!(texts(&all)[1], plain_unit);
+        all.on_failure = ["/bin/page", "\"$HOME\" %n {message}"].map(str::to_owned).to_vec();
+        let [settings, unit] = texts(&all);
+        assert_eq!(unit, plain_unit.replace("MemoryDenyWriteExecute=yes\n", ""));
+        assert_ne!(unit, plain_unit);
+        let settings = Settings::parse(settings.as_bytes()).unwrap().0;
+        assert_eq!(settings.recipients, all.recipients);
+        assert_eq!(settings.metrics_directory, all.metrics_directory);
+        assert_eq!(settings.on_failure, all.on_failure);
+        let Drill { schedule, programs } = settings.drill.unwrap();
+        assert_eq!([schedule, programs], ["0 4 * * 1", "/usr/local/lib/ha/etcd"]);
+    }
+
+    #[test]
+    fn renders_service() {
+        let run_config = run_config();
         let [settings, unit] = layout("").files(&run_config).unwrap();
         let (settings, _) = (Settings::parse(&settings.content).unwrap().0, settings.mode);
         assert_eq!(settings.member.key, "/etc/etcd-prod/server.key");

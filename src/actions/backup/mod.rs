@@ -5,6 +5,7 @@
 mod check;
 mod layout;
 mod listing;
+mod metrics;
 mod observation;
 mod perform;
 
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use host::HostError;
 use planner::Next;
-use planner::backup::{Leave, Observed, Refusal, Step, leave, next};
+use planner::backup::{Drills, Leave, Observed, Refusal, Step, leave, next};
 use planner::name::Name;
 
 pub(super) use self::check::check;
@@ -39,6 +40,8 @@ pub struct Backups<'a> {
     observations: BTreeMap<String, HostObservation>,
     /// True once this run has taken the requested snapshot.
     is_taken: bool,
+    /// True once a restore drill has passed in this run.
+    is_drilled: bool,
 }
 
 impl<'a> Backups<'a> {
@@ -50,7 +53,15 @@ impl<'a> Backups<'a> {
         leaves: Option<Leave>,
     ) -> Self {
         let observations = BTreeMap::new();
-        Self { fleet, run_config, layouts, leaves, observations, is_taken: false }
+        Self {
+            fleet,
+            run_config,
+            layouts,
+            leaves,
+            observations,
+            is_taken: false,
+            is_drilled: false,
+        }
     }
 
     /// Returns the latest observation of each host that answered, by its key in the fleet.
@@ -81,13 +92,20 @@ impl<'a> Backups<'a> {
 
     fn assemble(&self) -> Observed {
         let facts = |key: &str| self.observations.get(key).map(|it| it.facts.clone());
-        let (mut hosts, mut former) = (BTreeMap::new(), BTreeMap::new());
+        let (mut hosts, mut former) = (BTreeMap::<Name, _>::new(), BTreeMap::new());
         for (key, layout) in &self.layouts {
             let map = if is_former(key) { &mut former } else { &mut hosts };
             map.insert(layout.key.clone(), facts(key));
         }
         let needs_snapshot = self.run_config.needs_snapshot && !self.is_taken;
-        Observed { hosts, former, is_known: self.run_config.is_known, needs_snapshot }
+        let has_failed = |key: &&Name| {
+            self.observations.get(key.as_str()).is_some_and(|it| it.drill_failure().is_some())
+        };
+        let drills = Drills {
+            is_requested: self.run_config.needs_drill && !self.is_drilled,
+            failed: hosts.keys().filter(has_failed).cloned().collect(),
+        };
+        Observed { hosts, former, is_known: self.run_config.is_known, needs_snapshot, drills }
     }
 
     /// Returns the fleet keys of these hosts. Uses the key of the former host if `is_former` is set or the host has no current entry.

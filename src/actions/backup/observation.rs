@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use formats::backup::{MissingDisk, disk_record};
+use formats::backup::{Activity, Failure, MissingDisk, disk_record};
 use host::messages::{self, FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::backup::{Agent, Facts};
@@ -29,6 +29,7 @@ pub struct HostObservation {
     program: Option<Vec<u8>>,
     keys: Keys,
     edited: Vec<String>,
+    drill_failure: Option<Failure>,
     has_unit: bool,
     is_up: bool,
     host_key: Option<String>,
@@ -76,6 +77,11 @@ impl HostObservation {
     /// Returns true if the host's record names this backup as its owner.
     pub fn is_ours(&self) -> bool {
         self.facts.owner.is_us()
+    }
+
+    /// Returns the failure of the host's last restore drill. Returns `None` if the backup has no drills configured.
+    pub fn drill_failure(&self) -> Option<&Failure> {
+        self.drill_failure.as_ref()
     }
 
     /// Returns a message for each difference on this host that an apply would repair.
@@ -152,6 +158,15 @@ fn missing_disk(
     MissingDisk::find(directory, &noted.content, &String::from_utf8_lossy(&disk.mount))
 }
 
+/// Reads the failure of the last drill from the host's activity file. Ignores the results of an earlier cluster with the same name, and
+/// a malformed file, which the next snapshot replaces.
+async fn drill_failure(host: &Host, run_config: &RunConfig) -> Result<Option<Failure>, HostError> {
+    let file = host.read(&run_config.activity_path(), 0).await?;
+    let activity = serde_json::from_slice::<Activity>(&file.content).ok();
+    let activity = activity.filter(|it| it.cluster_resource == run_config.cluster_id);
+    Ok(activity.and_then(|it| it.drill_failure))
+}
+
 /// Observes the backup on one host.
 ///
 /// # Errors
@@ -173,6 +188,7 @@ pub(super) async fn observe(
     let (unit, member) = (run_config.unit(), run_config.member_unit());
     let mut paths: Vec<_> = files.iter().map(|it| it.path.clone()).collect();
     paths.extend([layout.program(), stamp_path(&unit), run_config.keys_path()]);
+    paths.extend(run_config.drill_schedule.is_some().then(|| run_config.activity_path()));
     let directory = run_config.directory();
     let request = FactsRequest {
         disks: vec![directory.clone().into()],
@@ -211,6 +227,9 @@ pub(super) async fn observe(
     let recorded = Recorded::of(&records, &run_config.own.claim);
     let own = [&files[0].path, &files[1].path, &run_config.keys_path()].map(Clone::clone);
     let foreign = own.into_iter().find(|it| is_there(it));
+    let has_activity =
+        all.get(&run_config.activity_path()).is_some_and(|it| it.kind() == file::Kind::Regular);
+    let drill_failure = if has_activity { drill_failure(host, run_config).await? } else { None };
     Ok(HostObservation {
         facts: Facts {
             machine: MachineId(facts.machine_id.clone()),
@@ -228,6 +247,7 @@ pub(super) async fn observe(
         program,
         keys,
         edited,
+        drill_failure,
         has_unit: running.has_unit,
         is_up: running.runs,
         host_key: host.key().map(str::to_owned),

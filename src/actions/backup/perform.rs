@@ -10,7 +10,7 @@ use planner::name::Name;
 
 use super::layout::KEYS_MODE;
 use super::listing::message;
-use super::{Backups, HostObservation, RunConfig};
+use super::{Backups, HostObservation, RunConfig, metrics};
 use crate::actions::{
     Act, former_key, record_name, remove_own_files, remove_service, run_service, write_record,
 };
@@ -22,7 +22,8 @@ impl Backups<'_> {
             Step::TakeOwnership(hosts) => self.record(hosts, false).await,
             Step::Record(hosts) => self.record(hosts, true).await,
             Step::Write(hosts) => self.write(hosts).await,
-            Step::Take(host) => self.take(host).await,
+            Step::Take(host) => self.take(host, false).await,
+            Step::Drill { host, .. } => self.take(host, true).await.map_err(with_drill_advice),
             Step::UpdateAgent(host) => self.start(std::slice::from_ref(host)).await,
             Step::Start(hosts) => self.start(hosts).await,
             Step::Decommission(hosts) => {
@@ -43,7 +44,15 @@ impl Backups<'_> {
     async fn record(&mut self, hosts: &[Name], is_complete: bool) -> Result<(), HostError> {
         let keys = self.keys(hosts, false);
         let (claim, record) = (&self.run_config.own.claim, self.run_config.own.record(is_complete));
-        let written = async |_, host: Locked| write_record(&host, claim, &record).await;
+        let run_config = &self.run_config;
+        let written = async |_, host: Locked| {
+            if is_complete {
+                // Until its restart, the service may have written to the previous directory again.
+                let prior = run_config.prior_metrics_directory.as_deref();
+                metrics::remove_if_moved(&host, run_config, prior).await?;
+            }
+            write_record(&host, claim, &record).await
+        };
         most_severe(self.fleet.some(&keys, written).await).map(drop)
     }
 
@@ -57,6 +66,8 @@ impl Backups<'_> {
             if !observation.has_program() {
                 host.install_agent(&layouts[&key].program()).await?;
             }
+            let previous = metrics::directory_on_host(&host, run_config).await?;
+            metrics::remove_if_moved(&host, run_config, previous.as_deref()).await?;
             for file in &observation.files {
                 create_parent_directory(&host, &file.path, 0o755).await?;
                 host.put(file.clone()).await?;
@@ -67,15 +78,16 @@ impl Backups<'_> {
         most_severe(self.fleet.some(&keys, written).await).map(drop)
     }
 
-    async fn take(&mut self, host: &Name) -> Result<(), HostError> {
+    async fn take(&mut self, host: &Name, drill: bool) -> Result<(), HostError> {
         let path = self.run_config.settings_path();
-        let taken = async |_, host: Locked| host.back_up(&path).await;
+        let taken = async |_, host: Locked| host.back_up(&path, drill).await;
         let taken = self.fleet.some(&self.keys(std::slice::from_ref(host), false), taken).await;
         for (key, text) in most_severe(taken)? {
             let text = String::from_utf8_lossy(&text).into_owned();
             tracing::info!(host = key, manifest = text, "stored a verified snapshot");
         }
         self.is_taken = true;
+        self.is_drilled |= drill;
         Ok(())
     }
 
@@ -116,6 +128,12 @@ impl Backups<'_> {
         let observations = &self.observations;
         let done = self.fleet.some(keys, async |key, host| {
             remove_snapshots(&host, run_config, purges).await?;
+            let on_host = metrics::directory_on_host(&host, run_config).await?;
+            let prior = run_config.prior_metrics_directory.clone();
+            for directory in BTreeSet::from([on_host, prior]) {
+                metrics::remove(&host, run_config, directory.as_deref()).await?;
+            }
+            host.remove(&run_config.activity_path(), false).await?;
             host.remove(&run_config.settings_path(), false).await?;
             host.remove(&run_config.keys_path(), false).await?;
             // Keep the disk record while the disk is missing: another backup with this directory can record the disk again only while it
@@ -129,6 +147,16 @@ impl Backups<'_> {
         });
         most_severe(done.await).map(drop)
     }
+}
+
+/// Adds the consequence and the way out to the error of a drill that ran and failed.
+fn with_drill_advice(error: HostError) -> HostError {
+    let HostError::Failed { host, reason, .. } = error else { return error };
+    let reason = format!(
+        "{}. Until a drill passes, do not rely on the snapshots of this backup. To apply without a drill, remove `restore_drill`",
+        reason.trim_end_matches('.')
+    );
+    HostError::Failed { host, call: "verify a new snapshot".to_owned(), reason }
 }
 
 /// Writes the store's credentials file. If no credentials are configured, deletes the file so that nobody can find the old ones.

@@ -10,6 +10,7 @@ use planner::control_plane::{Data, EncryptionKey, Keyring};
 use planner::name::Name;
 use serde_json::Value as Json;
 
+use super::adoption::take_offer;
 use super::{ControlPlane, RunConfig};
 use crate::actions::etcd::{self, Consumer, Consumers, issue};
 use crate::actions::host_state::Journal as _;
@@ -63,7 +64,9 @@ impl ControlPlane<'_> {
             let api = Api::open(stream, client.ip(), credentials).await.map_err(unreachable)?;
             api.has_below(prefix).await.map_err(unreachable)
         });
-        match asked.await {
+        let has_objects = asked.await;
+        match has_objects {
+            Ok(true) if self.may_adopt().await => Data::Adoptable,
             Ok(true) => Data::Present,
             Ok(false) => Data::Absent,
             Err(why) => {
@@ -142,8 +145,11 @@ impl ControlPlane<'_> {
         let all = self.etcd.keys().map(str::to_owned).collect();
         let own = self.as_consumer(secret);
         let own = Some((&own, &self.run_config.desired.lost_hosts));
-        let noted =
-            self.etcd.some(&all, async |_, host| update_consumers(&host, &claim, &id, own).await);
+        let cluster = &self.run_config.etcd.name;
+        let noted = self.etcd.some(&all, async |_, host| {
+            take_offer(&host, cluster, &id).await?;
+            update_consumers(&host, &claim, &id, own).await
+        });
         // An unreachable host is tolerated, because the other hosts have the same record.
         for (key, error) in noted.await.into_iter().filter_map(|(key, it)| Some((key, it.err()?))) {
             tracing::warn!(host = key, error = %chain(&error), "cannot register the control plane on this etcd host");

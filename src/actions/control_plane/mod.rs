@@ -5,6 +5,7 @@
 //! etcd hosts.
 
 mod access;
+mod adoption;
 mod certificates;
 mod check;
 mod discovery;
@@ -45,6 +46,7 @@ use planner::control_plane::{
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
+pub(in crate::actions) use self::adoption::offer_adoption;
 pub use self::certificates::ca_statuses;
 pub(super) use self::check::{check, units};
 pub use self::discovery::{Discovered, discover};

@@ -157,7 +157,7 @@ impl ControlPlane<'_> {
     async fn begin(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         if !self.run_config.is_known
             && self.run_config.recovery.is_none()
-            && self.data == Data::Absent
+            && matches!(self.data, Data::Absent | Data::Adoptable)
         {
             // Another control plane may have written to etcd since the last check.
             self.data = self.find_data().await;

@@ -40,9 +40,10 @@ struct Member {
     quota: u64,
 }
 
-/// Returns the unit of the member and the unit that renews its certificates.
-pub(in crate::actions) fn units(cluster: &ClusterName) -> [String; 2] {
-    [format!("etcd-{cluster}.service"), renewal::unit(&format!("etcd-{cluster}"))]
+/// Returns the unit of the member, and the units that renew its certificates and defragment it.
+pub(in crate::actions) fn units(cluster: &ClusterName) -> [String; 3] {
+    let member = format!("etcd-{cluster}");
+    [format!("{member}.service"), renewal::unit(&member), super::space::unit(cluster)]
 }
 
 /// Checks each member, its connections to the others, and its space.
@@ -59,7 +60,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
     health.alarms = alarms(answers());
     health.expiries = expiries(Expiring::Ca, &access.ca);
 
-    let [unit, _] = units(&access.name);
+    let [unit, ..] = units(&access.name);
     let mut reliable_voters = 0;
     for (key, member) in &members {
         health.problems.extend(member.problems.iter().cloned());
@@ -113,9 +114,10 @@ async fn check_member(
     let directory = certificates(access.name.as_str());
     let files = ["ca.crt", &format!("{PEER}.crt"), &format!("{PEER}.key")]
         .map(|it| format!("{directory}/{it}"));
-    let (member, renewal, peers) = tokio::join!(
+    let (member, renewal, defragmentation, peers) = tokio::join!(
         services.check(&units[0], probe),
         services.check_if_installed(&units[1]),
+        services.check_if_installed(&units[2]),
         Links::dial(host, &peers, files)
     );
 
@@ -127,5 +129,6 @@ async fn check_member(
         .filter_map(|it| Fault::of_disk(&String::from_utf8_lossy(&it.path), it.used, it.available));
     problems.extend(full.map(|it| Problem::new(key, &units[0], it)));
     problems.extend(renewal?.problems);
+    problems.extend(defragmentation?.problems);
     Ok(Member { answer: answer.flatten(), problems, peers, quota: applied.quota_backend_bytes })
 }

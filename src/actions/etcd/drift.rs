@@ -46,6 +46,7 @@ fn of_host(layout: &HostLayout, seen: &HostObservation) -> Vec<String> {
     found.extend(misowned.map(|path| format!("{name}: {path} is not owned by the user etcd")));
     found.extend((!seen.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
     found.extend(seen.renewal.drift().map(|it| format!("{name}: {it}")));
+    found.extend(seen.defragmentation.drift().map(|it| format!("{name}: {it}")));
     if !matches!(facts.owner, Owner::Ours { is_current: true }) {
         found.push(format!("{name}: the provider's record on the host is outdated"));
     }

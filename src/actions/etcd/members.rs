@@ -190,6 +190,7 @@ pub(super) async fn ask(api: Api, process: u32, was_leaderless: bool) -> Option<
             raft_index: reported.raft_index,
             revision: u64::try_from(header.revision).unwrap_or_default(),
             db_size: u64::try_from(reported.db_size).unwrap_or_default(),
+            db_size_in_use: u64::try_from(reported.db_size_in_use).unwrap_or_default(),
         },
         has_leader: reported.leader != 0,
         // A learner answers no linearizable read.

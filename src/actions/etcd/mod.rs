@@ -22,11 +22,13 @@ mod perform;
 mod preflight;
 mod raft_snapshot;
 mod removal;
+mod reply;
 mod restore;
 mod routes;
 mod run_config;
 mod shared_ca;
 mod snapshot;
+mod space;
 mod start_stop;
 mod status;
 #[cfg(test)]
@@ -80,6 +82,8 @@ pub struct EtcdCluster<'a> {
     credentials: Option<Credentials>,
     round: Round,
     done: Done,
+    /// The process of each member when this run last asked it to defragment.
+    defragmenting: BTreeMap<MemberId, u32>,
     connector: Connector<'a>,
 }
 
@@ -101,6 +105,7 @@ impl<'a> EtcdCluster<'a> {
             credentials: None,
             round: Round::default(),
             done: Done::default(),
+            defragmenting: BTreeMap::new(),
             connector: Connector(&|_| None),
         }
     }

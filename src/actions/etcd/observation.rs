@@ -12,7 +12,7 @@ use planner::etcd::restore::{Progress, mark};
 use planner::etcd::{
     Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, Unit, Version,
 };
-use planner::pki::{self, Certificate, Found, Pair, Seen};
+use planner::pki::{Certificate, Found, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
@@ -21,14 +21,15 @@ use super::consumers::Consumers;
 use super::failure::{last_exit, runs_with_data};
 use super::host_state::{HostState, Restoring};
 use super::layout::{HostLayout, Initial, USER, UnitOnDisk};
+use super::reply::{disks, is_gone, marks, pairs, unknown_state};
 use super::run_config::{PEER, RunConfig, SERVER};
+use super::space::{copies, database_directory};
+use crate::actions::agent_service::Change;
 use crate::actions::ca_rotation::Rotation;
 use crate::actions::health::service;
 use crate::actions::host_state::Journal as _;
 use crate::actions::installed_versions::actual;
-use crate::actions::renewal::Change;
 use crate::actions::services::state;
-use crate::actions::signing::found_key;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
 
 /// The facts of a host that answered all requests.
@@ -39,6 +40,7 @@ pub struct HostObservation {
     pub(super) pki: Seen,
     pub(super) host_state: HostState,
     pub(super) renewal: Change,
+    pub(super) defragmentation: Change,
     /// The progress of the CA rotation on this host.
     pub ca_rotation: Rotation,
     pub(super) initial: Initial,
@@ -207,10 +209,10 @@ pub(super) async fn observe(
     let claim = &run_config.own.claim;
     let names = [record_name(claim), HostState::name(claim), Consumers::name(claim)];
     let certificate = |path| read_certificate(host, path);
-    let (facts, ca_rotation, renewal, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
+    let (facts, ca_rotation, services, records, unit, environment, ca, copy, server, peer) = tokio::try_join!(
         host.facts(request(layout)),
         async { run_config.cas().observe(host).await },
-        async { run_config.renewal(layout).observe(host, &run_config.hosts).await },
+        Box::pin(observe_services(host, layout, run_config)),
         async { host.records(&[&names[0], &names[1], &names[2]]).await },
         async { host.read(&layout.unit_path(), 1 << 20).await },
         async { host.read(&layout.environment_path(), 1 << 20).await },
@@ -219,17 +221,8 @@ pub(super) async fn observe(
         certificate(layout.certificate(SERVER)),
         certificate(layout.certificate(PEER)),
     )?;
-    let incomplete = |reason: String| HostError::Failed {
-        host: layout.host.clone(),
-        call: "inspect the host".to_owned(),
-        reason,
-    };
-    if let Some(error) = unknown_state(&facts) {
-        return Err(incomplete(error));
-    }
-    let Some(host_state) = HostState::of(&records, &run_config.own.claim) else {
-        return Err(incomplete("the journal of its etcd member is unreadable".to_owned()));
-    };
+    let (renewal, defragmentation) = services;
+    let host_state = read_journal(layout, &facts, HostState::of(&records, claim))?;
     let pki = pairs(&facts.keys, [ca, server, peer]);
     let has_copy = matches!((&copy, &pki.ca.certificate), (Found::Is(a), Found::Is(b)) if a == b);
     let is_there = environment.file.is_some_and(|it| it.kind() == file::Kind::Regular);
@@ -280,6 +273,9 @@ pub(super) async fn observe(
         exit: last_exit(host, layout, &service).await,
         misowned: facts.misowned.first().map(|it| String::from_utf8_lossy(it).into_owned()),
         free_space: facts.disks.iter().map(|it| it.available).min(),
+        data_free_space: facts.disks.first().map(|it| it.available),
+        database_copies: copies(layout, &facts),
+        is_schedule_outdated: defragmentation.is_needed(),
     };
     Ok(HostObservation {
         is_looping: service.keeps_exiting(&service),
@@ -292,6 +288,7 @@ pub(super) async fn observe(
         facts: facts_of,
         ca_rotation,
         renewal,
+        defragmentation,
         pki,
         host_state,
         initial,
@@ -304,6 +301,36 @@ pub(super) async fn observe(
         disks,
         missing_disk,
         host_key: host.key().map(str::to_owned),
+    })
+}
+
+/// Returns the changes that the renewal service and the defragmentation service need.
+async fn observe_services(
+    host: &Host,
+    layout: &HostLayout,
+    run_config: &RunConfig,
+) -> Result<(Change, Change), HostError> {
+    let (renewal, defragmentation) =
+        (run_config.renewal(layout), run_config.defragmentation(layout));
+    let hosts = &run_config.hosts;
+    tokio::try_join!(renewal.observe(host, hosts), defragmentation.observe(host, hosts))
+}
+
+/// Returns the host's journal, or an error if the journal or the facts are incomplete.
+fn read_journal(
+    layout: &HostLayout,
+    facts: &FactsReply,
+    journal: Option<HostState>,
+) -> Result<HostState, HostError> {
+    let reason = match (unknown_state(facts), journal) {
+        (None, Some(journal)) => return Ok(journal),
+        (Some(error), _) => error,
+        (None, None) => "the journal of its etcd member is unreadable".to_owned(),
+    };
+    Err(HostError::Failed {
+        host: layout.host.clone(),
+        call: "inspect the host".to_owned(),
+        reason,
     })
 }
 
@@ -326,6 +353,7 @@ fn request(layout: &HostLayout) -> FactsRequest {
         files: files.to_vec(),
         keys: keys.to_vec(),
         projects: vec!["etcd".to_owned()],
+        directories: vec![database_directory(layout).into()],
         owned_trees: layout.data_dirs().map(tree).collect(),
         ..FactsRequest::default()
     }
@@ -338,46 +366,6 @@ fn judge_unit(read: Option<&UnitOnDisk>, facts: &FactsReply) -> (Option<Settings
     let installed = read.settings.version.to_string();
     let settings = read.settings.with_actual(actual(&facts.projects, &installed, "etcd"));
     (Some(settings), read.is_legacy && settings.is_current)
-}
-
-/// Pairs each certificate with its key. Both lists are in the order CA, server, peer.
-fn pairs(keys: &[messages::Key], certificates: [Found<pki::Certificate>; 3]) -> Seen {
-    let mut keys = keys.iter().map(found_key);
-    let [ca, server, peer] =
-        certificates.map(|certificate| Pair { key: keys.next().unwrap_or_default(), certificate });
-    let leaves = BTreeMap::from([(SERVER.to_owned(), server), (PEER.to_owned(), peer)]);
-    Seen { ca, leaves }
-}
-
-/// Returns the error of the first file or disk that the agent could not inspect.
-fn unknown_state(facts: &messages::FactsReply) -> Option<String> {
-    let file = facts.files.iter().find(|it| it.kind() == file::Kind::StateUnknown);
-    let file = file.map(|it| format!("{}: {}", String::from_utf8_lossy(&it.path), it.error));
-    let disk = || facts.disks.iter().find(|it| !it.error.is_empty());
-    file.or_else(|| disk().map(|it| it.error.clone()))
-}
-
-/// Returns the digests of the restore markers of the data in use and of the prepared data. The files of [`HostLayout::marks`] have the
-/// indices 2 to 4 in the reply.
-fn marks(facts: &messages::FactsReply) -> [Vec<u8>; 2] {
-    let is_mount_point = facts.disks.first().is_some_and(|it| it.is_mount_point);
-    let prepared = if is_mount_point { 4 } else { 3 };
-    [2, prepared].map(|it| facts.files[it].digest.to_vec())
-}
-
-/// Returns true if the host does not have this address. Loopback addresses always exist, even if no interface lists them.
-fn is_gone(address: IpAddr, own: &[messages::Address]) -> bool {
-    let is_it = |it: &messages::Address| it.address.parse() == Ok(address);
-    !own.is_empty() && !address.is_loopback() && !own.iter().any(is_it)
-}
-
-/// Returns the disk of each data directory that is not on the root file system, by path.
-fn disks(facts: &messages::FactsReply) -> BTreeMap<String, Disk> {
-    let text = |it: &[u8]| String::from_utf8_lossy(it).into_owned();
-    let seen = facts.disks.iter().filter(|it| it.error.is_empty());
-    let apart =
-        |it: &messages::Disk| Some((text(&it.path), Disk::apart(&text(&it.mount), &it.device)?));
-    seen.filter_map(apart).collect()
 }
 
 /// Returns the settings of the running process: those in the journal, with the version that its binary reports, if known. A process that

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clients::etcd::{AlarmType, CallError, Members};
+use clients::etcd::{AlarmType, Members};
 use host::messages::service_request::Action;
 use host::{HostError, Locked};
 use planner::etcd::{MemberId, Name, PeerUrl, Step, Token, Version};
@@ -92,14 +92,10 @@ impl EtcdCluster<'_> {
                 let done = api.disarm(member.0, AlarmType::Corrupt).await;
                 done.map_err(request_error(host, "clear etcd's CORRUPT alarm"))
             }
-            Step::Compact { revision } => {
-                let (api, host) = self.voter(MemberId(0))?;
-                api.compact(*revision).await.map_err(request_error(host, "compact etcd's history"))
-            }
-            Step::Defragment { member, .. } => {
-                let (api, host) = self.member(*member)?;
-                api.defragment().await.map_err(request_error(host, "defragment the etcd database"))
-            }
+            Step::RemoveCopies { hosts } => self.remove_copies(&Self::keys(hosts)).await,
+            Step::Compact { revision } => self.compact(*revision).await,
+            Step::Defragment { member, .. } => self.defragment(*member).await,
+            Step::Schedule { hosts, .. } => self.schedule(&Self::keys(hosts)).await,
             Step::AcceptWrites => self.accept_writes().await,
             Step::Record { hosts } => self.record(&Self::keys(hosts)).await,
             Step::Destroy { hosts, is_purged } => {
@@ -113,19 +109,6 @@ impl EtcdCluster<'_> {
                 self.clean(&keys, data).await
             }
         }
-    }
-
-    /// Clears the NOSPACE alarm of every member that has raised it.
-    async fn accept_writes(&self) -> Result<(), HostError> {
-        let (api, host) = self.voter(MemberId(0))?;
-        let disarmed = async {
-            let alarms = api.alarms().await?.into_iter();
-            for full in alarms.filter(|it| it.alarm() == AlarmType::Nospace) {
-                api.disarm(full.member_id, AlarmType::Nospace).await?;
-            }
-            Ok::<_, CallError>(())
-        };
-        disarmed.await.map_err(request_error(host, "clear etcd's NOSPACE alarm"))
     }
 
     /// Returns the fleet key for each name: that of the configured host, or that of the former host if the name is no longer configured.

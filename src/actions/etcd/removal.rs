@@ -81,6 +81,7 @@ impl EtcdCluster<'_> {
             let cleaned = self.fleet.some(&batch, async |key, host| {
                 let layout = &layouts[&key];
                 remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
+                remove_service(&host, &super::space::unit(name)).await?;
                 // No graceful shutdown is needed: clients have no requests to finish, and etcd's data is always consistent.
                 remove_service_by(&host, &layout.unit(), Action::End).await?;
                 let member =

@@ -38,6 +38,7 @@ pub(super) fn desired() -> Desired {
         quota: 2 << 30,
         metrics: Metrics::Loopback,
         auto_compaction: None,
+        defragmentation: None,
         arguments: Arguments::default(),
         environment: Environment::default(),
         secrets: formats::service::Secrets::default(),

@@ -59,6 +59,7 @@ model! {
         /// was restored from a snapshot.
         etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server if the endpoints change, and all components if the generation changes"),
         /// Prefix of all keys in etcd. A create is refused if etcd has objects below the prefix and no host has their encryption keys.
+        /// The exception is another tool's snapshot with unencrypted Secrets: after its restore, the first control plane adopts the objects.
         etcd_prefix: Value<String> = optional().default("/registry").refuses_change().check(text("a path of letters, digits, `-`, `_`, `.` and `/`, such as `/registry`", |it| it.parse::<Prefix>().is_ok())),
         /// Nodes, each under a stable name. Nodes can be added, removed and replaced in place.
         nodes: Value<BTreeMap<String, NodeModel>> = required().changes("nodes join and leave in place, one at a time"),

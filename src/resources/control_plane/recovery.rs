@@ -64,9 +64,7 @@ pub(super) fn refuse_key_loss(
         Diagnostic::error("Replacing these machines would lose the control plane's keys", detail);
     Some(error.at(Path::root("nodes")).hint(
         "Keep one healthy node until the others are replaced, or set `recover_from` to the latest `recovery_bundle`.",
-    ).hint(
-        "If the old machines are already gone, name them in `lost_hosts`. If the machines stay and only their IDs change, remove `instance_id`, apply, and set it again.",
-    ))
+    ).hint(Tolerance::HINT))
 }
 
 /// Marks the CAs as unknown for a recovery: a bundle may be from another phase of a CA rotation than the state.

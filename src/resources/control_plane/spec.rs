@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 
+use formats::recovery::Recipient;
 use planner::control_plane::{
     Arguments, Audit, Component, Desired, Encryption, Environment, Etcd, Extras, Issuer, Refusal,
     Spec, Subject, TlsVersion, Word,
@@ -25,6 +26,7 @@ use crate::shared::certificates;
 use crate::shared::explain::refused;
 use crate::shared::host::HostModel;
 use crate::shared::hosts::cluster_address;
+use crate::shared::recipient::parse_recipient;
 use crate::shared::secret_environment::{WriteOnly, secrets};
 
 /// Returns the desired state or the validation errors. Returns `None` if a value is unknown and the known values are valid.
@@ -79,9 +81,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
     let serving_certificates = serving::certificates(model, &mut errors);
     let authorizers = webhooks::authorizers(&model.authorization, &mut errors);
     let admission = webhooks::admission(&model.admission, (enabled, disabled), &mut errors);
-    let recipients = model.recovery_recipients.known()?;
-    let recipients =
-        each(recipients, "Invalid age recipient", at("recovery_recipients"), &mut errors);
+    let recipients = recipients(model.recovery_recipients.known()?, &mut errors);
     let feature_gates = feature_gates(model.feature_gates.known()?, &mut errors);
     let api_server = extras(Component::ApiServer, &model.api_server, &mut errors)?;
     let controller_manager =
@@ -131,7 +131,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         tls_cipher_suites: suites,
         metrics: Metrics::named(model.metrics.known()),
         shutdown_delay: *model.shutdown_delay.known()?,
-        recipients: recipients.into_iter().collect(),
+        recipients,
         lost_hosts: model.lost_hosts.known()?.iter().filter_map(|it| name(it)).collect(),
         is_protected: *model.deletion_protection.known()?,
         on_destroy: match model.on_destroy.known()?.as_str() {
@@ -145,6 +145,15 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
 fn additional_issuers(model: &ControlPlaneModel) -> Option<BTreeSet<Issuer>> {
     let written = model.additional_service_account_issuers.known().into_iter().flatten();
     written.map(|it| it.parse().ok()).collect()
+}
+
+/// Returns the valid elements of `recovery_recipients`, and adds an error for each invalid one.
+fn recipients(texts: &[String], errors: &mut Diagnostics) -> BTreeSet<Recipient> {
+    let parse = |(index, text): (usize, &String)| {
+        let at = Path::root("recovery_recipients").index(index);
+        parse_recipient(text, at).map_err(|it| errors.push(it)).ok()
+    };
+    texts.iter().enumerate().filter_map(parse).collect()
 }
 
 /// Parses each string. Returns the valid values, and adds an error with this `title` for each invalid one.

@@ -1,22 +1,38 @@
-//! Drift messages about missing, overdue and unusable snapshots.
+//! Drift messages about missing, overdue and unusable snapshots, and about failed restore drills.
 
-use formats::backup::{Missed, UnixSeconds};
+use formats::backup::{Failure, Missed, UnixSeconds};
 
 use super::model::EtcdBackupModel;
 use super::spec;
 use crate::actions::backup::{OTHER_AGENT, Stored};
+use crate::resources::etcd_snapshots::rfc3339;
 
 const NO_SNAPSHOT: &str = "there is no verified snapshot";
 const MISSED_ONE: &str = "one scheduled snapshot was missed";
 const MISSED_SEVERAL: &str = "two or more scheduled snapshots were missed";
 const UNVERIFIED: &str = "is not a usable snapshot";
 const AWAITING_UPLOAD: &str = "snapshots are waiting for upload to the object store";
+const DRILL_FAILED: &str = "the restore drill failed at";
 
 /// Returns true if taking a snapshot repairs the drift that this message reports.
 pub(super) fn wants_snapshot(sentence: &str) -> bool {
-    [NO_SNAPSHOT, MISSED_ONE, MISSED_SEVERAL].contains(&sentence)
+    let is_about_snapshots = [NO_SNAPSHOT, MISSED_ONE, MISSED_SEVERAL].contains(&sentence)
         || sentence.contains(UNVERIFIED)
-        || sentence.contains(AWAITING_UPLOAD)
+        || sentence.contains(AWAITING_UPLOAD);
+    // The reason for a failed drill can contain the same words.
+    is_about_snapshots && failed_drill(sentence).is_none()
+}
+
+/// Returns the drift message for the failed drill of a host.
+pub(super) fn drill_failure(key: &str, failure: &Failure) -> String {
+    let at = rfc3339(failure.at).unwrap_or_else(|| failure.at.to_string());
+    format!("{key}: {DRILL_FAILED} {at}: {}", failure.reason)
+}
+
+/// Returns the host that a drift message names, if the message reports a failed drill.
+pub(super) fn failed_drill(sentence: &str) -> Option<&str> {
+    let (key, rest) = sentence.split_once(": ")?;
+    rest.starts_with(DRILL_FAILED).then_some(key)
 }
 
 /// Returns the host that a drift message names, if the message reports an outdated agent.

@@ -11,7 +11,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{EtcdBackupModel, hosts, needs_snapshot};
+use super::model::{EtcdBackupModel, hosts};
 use super::{
     EtcdBackup, PrivateState, cluster_change_error, drift, list_snapshots, local_only_warning, now,
     spec, step_plan, temporary_keys_warning,
@@ -144,6 +144,8 @@ impl HostResource for EtcdBackup {
             layouts.iter().filter_map(|(key, layout)| Some((layout, observations.get(key)?)));
         let mut found: Vec<_> =
             seen.flat_map(|(layout, observation)| observation.drift(layout, &run_config)).collect();
+        let failures = observations.iter().filter_map(|(key, it)| Some((key, it.drill_failure()?)));
+        found.extend(failures.map(|(key, failure)| drift::drill_failure(key, failure)));
         found.extend(drift::drift(state, &stored, now()));
         state.drift = Value::Known(found);
         pin_host_keys(private, &observations, &locations);
@@ -166,8 +168,7 @@ impl HostResource for EtcdBackup {
         let is_new = prior.is_none() && wanted.id.known().is_none();
         // Without a prior state, compare an existing backup with itself, so that it does not count as new.
         let before = prior.or((!is_new).then_some(wanted));
-        let run_config =
-            spec::run_config(wanted, client, id, (is_new, needs_snapshot(before, wanted)))?;
+        let run_config = spec::run_config(wanted, client, id, before)?;
         let map = Path::root("cluster").attribute("hosts");
         let wanted_keys: BTreeSet<_> = hosts(wanted).map(|(key, _)| key.as_str()).collect();
         let HostSet { layouts, targets, locations } = HostSet::out(
@@ -313,13 +314,20 @@ fn leftovers(state: &EtcdBackupModel, host: &Name) -> String {
     )
 }
 
-/// Returns warnings about hosts that missed the update because they are unreachable, or whose snapshot disk is not mounted.
+/// Returns warnings about hosts that missed the update because they are unreachable, whose snapshot disk is not mounted, or that could
+/// not repeat a failed drill.
 pub(super) fn notices(observed: &Observed, lost_hosts: &BTreeSet<Name>) -> Diagnostics {
     let missing = observed.hosts.iter().filter_map(|(key, it)| {
         let disk = it.as_ref()?.missing_disk.as_ref()?;
         let detail = format!("{key} takes no snapshots: {disk}.");
         let warning = Diagnostic::warning("The snapshot disk is not mounted", detail);
         Some(warning.hint("Mount the disk, or choose another `directory`."))
+    });
+    let undrilled = observed.drills.failed.iter().filter_map(|key| {
+        observed.hosts.get(key)?.as_ref().filter(|it| !it.has_member)?;
+        let detail = format!("The last drill on {key} failed. A new drill needs a snapshot from the etcd member on that host, which is not running.");
+        let warning = Diagnostic::warning("A failed restore drill was not repeated", detail);
+        Some(warning.hint("Apply again when the member is running."))
     });
     let unobserved = |it: &(&Name, &Option<Facts>)| it.1.is_none();
     let stays: Vec<_> = observed.hosts.iter().filter(unobserved).map(|it| it.0).collect();
@@ -336,5 +344,9 @@ pub(super) fn notices(observed: &Observed, lost_hosts: &BTreeSet<Name>) -> Diagn
     let destroyed = destroyed.map(|key| {
         format!("{key} does not answer, so the backup service may still be running on that host")
     });
-    stays.chain(uncleaned_host_warnings::<EtcdBackup>(destroyed)).chain(missing).collect()
+    stays
+        .chain(uncleaned_host_warnings::<EtcdBackup>(destroyed))
+        .chain(missing)
+        .chain(undrilled)
+        .collect()
 }

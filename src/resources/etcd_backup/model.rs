@@ -54,6 +54,20 @@ model! {
         retention: Value<RetentionModel> = required().changes_online(),
         /// Compression of the snapshots: `zstd` or `none`.
         compression: Value<String> = optional().default("zstd").changes_online().check(one_of(&["zstd", "none"])),
+        /// Encryption of the snapshots with [age](https://age-encryption.org). The hosts get only public keys. Setting, changing or
+        /// removing it takes one snapshot during the apply. Older snapshots stay as they are until `retention` deletes them: unencrypted,
+        /// or encrypted to the previous recipients, so keep the previous private keys until then. Default: no encryption.
+        encryption: Value<SnapshotEncryptionModel> = optional().changes("takes one snapshot"),
+        /// Restore drills, in which each host restores a snapshot into a temporary etcd and compares its revision and hash. The cluster
+        /// is not changed. The apply that turns drills on runs one, and fails if it fails. A later failure is drift: the apply takes a
+        /// new snapshot on that host and repeats the drill with it. Default: no drills.
+        restore_drill: Value<RestoreDrillModel> = optional().changes_online(),
+        /// Absolute path of the directory that the textfile collector of node-exporter reads on each host, such as
+        /// `/var/lib/prometheus/node-exporter`. Each host writes the results of its snapshots and drills to
+        /// `ha_etcd_backup_<cluster>_<name>.prom` there. The file is removed with this attribute, the host or the backup.
+        metrics_directory: Value<String> = optional().changes_online().check(text("an absolute path of letters, digits, `-`, `_`, `.` and `/`", |it| it.parse::<DirPath>().is_ok())),
+        /// Command to run on a host on which a snapshot, an upload or a restore drill has failed.
+        on_failure: Value<OnFailureModel> = optional().changes_online(),
         /// Arbitrary values. Any change takes one snapshot during the apply.
         triggers: Value<BTreeMap<String, String>> = optional().default(Datum::Map(BTreeMap::new())).changes("takes one snapshot"),
         /// Effect of a destroy on the snapshots: `keep` leaves them, and `purge` deletes them from the hosts and the store.
@@ -83,6 +97,34 @@ model! {
         weekly: Value<i64> = optional().changes_online().check(between(0, 100_000)),
         /// Number of months for which the newest snapshot of each month is kept. Months without a snapshot do not count.
         monthly: Value<i64> = optional().changes_online().check(between(0, 100_000)),
+    }
+}
+
+model! {
+    /// Keys to which snapshots are encrypted.
+    pub(crate) struct SnapshotEncryptionModel {
+        /// age public keys (`age1…`), at least one. The private key of any of them decrypts a snapshot: with the `age` command, or in a
+        /// restore as `recovery_identity` of the provider. Without such a key, the snapshots cannot be restored.
+        recipients: Value<Vec<String>> = required().changes("takes one snapshot").check(not_empty()),
+    }
+}
+
+model! {
+    /// Schedule of restore drills.
+    pub(crate) struct RestoreDrillModel {
+        /// Schedule of the drills, in the same notation and time zone as the backup's `schedule`.
+        schedule: Value<String> = required().changes_online(),
+    }
+}
+
+model! {
+    /// Command that reports a failure of the backup.
+    pub(crate) struct OnFailureModel {
+        /// Absolute path of a binary or script on each host, followed by its arguments. No shell is involved. `{message}` in an argument
+        /// is replaced with the reason for the failure; pass it as an argument of its own, never inside a script for `sh -c`. The command
+        /// runs as root in the sandbox of the backup service, where it can use files and the network but cannot switch to another user.
+        /// Arguments are visible to all users of the host, so do not put secrets in them.
+        command: Value<Vec<String>> = required().changes_online(),
     }
 }
 
@@ -119,8 +161,14 @@ pub(super) fn needs_snapshot(before: Option<&EtcdBackupModel>, planned: &EtcdBac
         before.triggers != planned.triggers
             || before.directory != planned.directory
             || before.store != planned.store
+            || before.encryption != planned.encryption
             || generation(before) != generation(planned)
             || loses_hosts(before, planned)
             || drift.map(String::as_str).any(super::drift::wants_snapshot)
     })
+}
+
+/// Returns true if the apply turns restore drills on, and must therefore run one.
+pub(super) fn needs_drill(before: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> bool {
+    !planned.restore_drill.is_null() && before.is_none_or(|it| it.restore_drill.is_null())
 }

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 
 use formats::backup::{Compression, Retention, Schedule, ScheduleError};
 use planner::backup::{Leave, Refusal};
+use planner::load_balancer::Command;
 use planner::name::{Name, OnDestroy};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-use super::model::{EtcdBackupModel, RetentionModel};
+use super::model::{EtcdBackupModel, RetentionModel, needs_drill, needs_snapshot};
 use crate::actions::OwnedResource;
 use crate::actions::backup::{Destination, KIND, RunConfig};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::host::known;
+use crate::shared::recipient::parse_recipient;
 use crate::shared::recorded_config::applied;
 
 /// Parses `schedule` and `time_zone`. A valid placeholder stands in for an unknown value, so that the other value is still checked.
@@ -58,7 +60,39 @@ pub(super) fn check(model: &EtcdBackupModel) -> Diagnostics {
             found.push(error.at(Path::root("retention")).hint(hint));
         }
     }
+    let keys = model.encryption.known().and_then(|it| it.recipients.known());
+    found.extend(keys.into_iter().flatten().enumerate().filter_map(|it| recipient(it).err()));
+    if let Some(cron) = model.restore_drill.known().and_then(|it| it.schedule.known())
+        && let Err(error) = Schedule::new(cron, "UTC")
+    {
+        let at = Path::root("restore_drill").attribute("schedule");
+        found.push(Diagnostic::error("Invalid restore drill schedule", &error).at(at));
+    }
+    if let Some(words) = model.on_failure.known().and_then(|it| it.command.known())
+        && let Err(error) = Command::new(words)
+    {
+        let at = Path::root("on_failure").attribute("command");
+        found.push(Diagnostic::error("Invalid `on_failure` command", &error).at(at));
+    }
     found
+}
+
+/// Parses an element of `encryption.recipients`, and returns its canonical text.
+fn recipient((index, text): (usize, &String)) -> Result<String, Diagnostic> {
+    let at = Path::root("encryption").attribute("recipients").index(index);
+    parse_recipient(text, at).map(|it| it.to_string())
+}
+
+/// Returns the field `name` of the optional object `parent`, or `None` if the object is null.
+fn field<'a, M, T>(
+    object: &'a Value<M>,
+    (parent, name): (&str, &str),
+    get: impl FnOnce(&'a M) -> &'a Value<T>,
+) -> Result<Option<&'a T>, Unresolved> {
+    match known(object, &Path::default(), parent)? {
+        Some(object) => known(get(object), &Path::root(parent), name),
+        None => Ok(None),
+    }
 }
 
 fn retention(model: &RetentionModel) -> Retention {
@@ -69,13 +103,14 @@ fn retention(model: &RetentionModel) -> Retention {
     Retention { last, hourly, daily, weekly, monthly }
 }
 
-/// Builds the configuration of a run.
+/// Builds the configuration of a run. `before` is `None` if the run creates the backup.
 pub(super) fn run_config(
     model: &EtcdBackupModel,
     client: &Client,
     id: &str,
-    (is_new, needs_snapshot): (bool, bool),
+    before: Option<&EtcdBackupModel>,
 ) -> Result<RunConfig, Unresolved> {
+    let is_new = before.is_none();
     let missing = |name: &str| {
         let detail = format!("`{name}` has no value, or its value cannot be used.");
         let error = Diagnostic::error("Missing or invalid backup attribute", detail);
@@ -95,6 +130,11 @@ pub(super) fn run_config(
         None => Destination::Directory(text(&model.directory, "directory")?),
     };
     let title = RunConfig::called(cluster_name, &name);
+    let keys = field(&model.encryption, ("encryption", "recipients"), |it| &it.recipients)?;
+    let recipients = keys.into_iter().flatten().enumerate().map(recipient);
+    let drill = field(&model.restore_drill, ("restore_drill", "schedule"), |it| &it.schedule)?;
+    let metrics = known(&model.metrics_directory, &Path::default(), "metrics_directory")?;
+    let command = field(&model.on_failure, ("on_failure", "command"), |it| &it.command)?;
     Ok(RunConfig {
         name: name.parse().map_err(|_| missing("name"))?,
         cluster: cluster_name.parse().map_err(|_| missing("cluster"))?,
@@ -106,10 +146,16 @@ pub(super) fn run_config(
             _ => Compression::Zstd,
         },
         retention: model.retention.known().map(retention).unwrap_or_default(),
+        recipients: recipients.collect::<Result<_, _>>().map_err(Unresolved::Invalid)?,
+        drill_schedule: drill.cloned(),
+        metrics_directory: metrics.cloned(),
+        prior_metrics_directory: before.and_then(|it| it.metrics_directory.known()).cloned(),
+        on_failure: command.cloned().unwrap_or_default(),
         own: OwnedResource::new(KIND, &title, id, is_new, applied(model)),
         lost_hosts: lost_hosts(model),
         is_known: !is_new,
-        needs_snapshot,
+        needs_snapshot: needs_snapshot(before, model),
+        needs_drill: needs_drill(before, model),
         hosts: std::sync::Arc::clone(&client.hosts),
     })
 }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use formats::backup::NOT_MOUNTED;
-use planner::backup::{Agent, Facts, Observed, Refusal, Step, next, predict};
+use planner::backup::{Agent, Drills, Facts, Observed, Refusal, Step, next, predict};
 use planner::host::{MachineId, Owner};
 use planner::name::Name;
 
-use super::drift::outdated_agent;
-use super::model::{EtcdBackupModel, hosts, needs_snapshot};
+use super::drift::{failed_drill, outdated_agent};
+use super::model::{EtcdBackupModel, hosts, needs_drill, needs_snapshot};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::shared::host_resource::{PlannedSteps, with_recorded};
 use crate::shared::recorded_config::applied;
@@ -32,9 +32,10 @@ fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Obser
         prior.is_some_and(|it| applied(&with_recorded(planned, it.clone())) == applied(planned));
     let drift = prior.and_then(|it| it.drift.known()).map(Vec::as_slice).unwrap_or_default();
     let outdated: BTreeSet<_> = drift.iter().filter_map(|it| outdated_agent(it)).collect();
-    // Ignore drift about an unmounted disk, because no step repairs it.
-    let is_edited =
-        drift.iter().any(|it| outdated_agent(it).is_none() && !it.contains(NOT_MOUNTED));
+    // Ignore drift about an unmounted disk, because no step repairs it. Outdated agents and failed drills have their own steps.
+    let is_edited = drift
+        .iter()
+        .any(|it| outdated_agent(it).or(failed_drill(it)).is_none() && !it.contains(NOT_MOUNTED));
     let old = prior.map(&all).unwrap_or_default();
     let facts = |machine: MachineId| {
         let is_old = old.iter().any(|it| it.1 == machine);
@@ -52,10 +53,13 @@ fn observed(prior: Option<&EtcdBackupModel>, planned: &EtcdBackupModel) -> Obser
         wanted.into_iter().map(|(key, machine)| (key, Some(facts(machine)))).collect();
     let former = old.iter().filter(|it| !stays.contains(&it.1));
     let former = former.map(|(key, machine)| (key.clone(), Some(facts(machine.clone()))));
+    let failed = drift.iter().filter(|_| !planned.restore_drill.is_null());
+    let failed = failed.filter_map(|it| failed_drill(it)?.parse().ok()).collect();
     Observed {
         former: former.collect(),
         hosts,
         is_known: prior.is_some(),
         needs_snapshot: needs_snapshot(prior, planned),
+        drills: Drills { is_requested: needs_drill(prior, planned), failed },
     }
 }

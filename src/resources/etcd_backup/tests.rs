@@ -1,11 +1,13 @@
 //! Tests of `ha_etcd_backup`: plans from a configuration and a state, and applies on in-memory hosts.
 #![allow(clippy::needless_pass_by_value, reason = "the rows of a table are values")]
 
+mod drills;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use formats::backup::{Bucket, Keys, Manifest, MissingDisk, disk_record};
-use planner::backup::{Agent, Facts, Observed, Refusal};
+use planner::backup::{Agent, Drills, Facts, Observed, Refusal};
 use planner::host::{MachineId, Owner};
 use serde_json::{Value as Json, json};
 use tfplugin::api::erase_resource;
@@ -305,7 +307,8 @@ pub(crate) fn expiring_keys() -> Diagnostic {
     temporary_keys_warning(None, &planned, &store).unwrap()
 }
 
-/// Returns an apply's warnings for an unreachable host, an unreachable former host, and a host whose disk is not mounted.
+/// Returns an apply's warnings for an unreachable host, an unreachable former host, and a host that cannot repeat a failed drill because
+/// its member is stopped and its disk is not mounted.
 pub(crate) fn notices() -> Diagnostics {
     let unmounted = Facts {
         machine: MachineId("3".to_owned()),
@@ -314,14 +317,15 @@ pub(crate) fn notices() -> Diagnostics {
         is_written: true,
         agent: Agent::Current,
         runs: true,
-        has_member: true,
+        has_member: false,
         missing_disk: Some(missing_disk()),
     };
     let [unreachable, leaving, lacking] =
         ["etcd-1", "etcd-2", "etcd-3"].map(|it| it.parse().unwrap());
+    let drills = Drills { is_requested: false, failed: ["etcd-3".parse().unwrap()].into() };
     let hosts = BTreeMap::from([(unreachable, None), (lacking, Some(unmounted))]);
     let former = BTreeMap::from([(leaving, None)]);
-    let observed = Observed { hosts, former, is_known: true, needs_snapshot: false };
+    let observed = Observed { hosts, former, is_known: true, needs_snapshot: false, drills };
     lifecycle::notices(&observed, &BTreeSet::new())
 }
 

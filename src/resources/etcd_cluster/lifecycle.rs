@@ -172,6 +172,10 @@ impl HostResource for EtcdCluster {
         found
     }
 
+    async fn preview(client: &Client, change: &Planning<OnHosts<Self>>) -> Diagnostics {
+        restore::preview(client, change).await
+    }
+
     fn health_layer(client: &Client, state: &EtcdClusterModel) -> Option<Layer> {
         let (access, _) = etcd_access::open(&state.access, &Path::root("access"), client).ok()?;
         (!access.ca.is_empty()).then_some(Layer::Etcd(access))
@@ -289,7 +293,7 @@ impl HostResource for EtcdCluster {
         let desired = run_config.desired.clone();
         let reach = |it: &Consumer| restore::consumer_fleet(it, client);
         let mut world = World::new(fleet, run_config, layouts, destroyed).with_clients(&reach);
-        let mut unreadable = None;
+        let mut notices = Diagnostics::new();
         if !destroyed
             && restores.is_none()
             && let Some(shared) = world.find_shared_ca(&reach).await
@@ -300,12 +304,9 @@ impl HostResource for EtcdCluster {
             repair_cas(&mut world, run).await?;
             let mut restore = Restore::new(&mut world, request, &reach);
             let stopped = converge(&mut restore, run).await.stopped;
-            unreadable = combined_warning(
-                "Secrets in the snapshot cannot be decrypted",
-                restore.unreadable(),
-            );
+            notices = restore::warnings(restore.into_notices());
             if let Some(stopped) = stopped {
-                let warnings = network.into_iter().chain(unreadable).collect();
+                let warnings = network.into_iter().chain(notices).collect();
                 let observations = world.observations().clone();
                 let nothing = RunResult::nothing(world.id().to_owned(), stopped);
                 return Ok(RunResult { observations, warnings, ..nothing });
@@ -318,7 +319,7 @@ impl HostResource for EtcdCluster {
         let reported = reported.filter(|it| !it.is_planned());
         let reported =
             combined_warning("Problems remain in the etcd cluster after the apply", reported);
-        let warnings = network.into_iter().chain(reported).chain(unreadable).collect();
+        let warnings = network.into_iter().chain(reported).chain(notices).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 

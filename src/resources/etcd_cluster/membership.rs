@@ -114,7 +114,14 @@ impl Listed {
         let first = voters.clone().min_by_key(|(_, it)| it.name.clone()).map(|(id, _)| *id);
         let member = |(id, it): (&u64, &Entry)| {
             let is_leader = first == Some(*id);
-            let status = Status { is_leader, version, raft_index: 1, revision: 1, db_size: 1 };
+            let status = Status {
+                is_leader,
+                version,
+                raft_index: 1,
+                revision: 1,
+                db_size: 1,
+                db_size_in_use: 1,
+            };
             Member {
                 id: MemberId(*id),
                 name: it.name.clone(),

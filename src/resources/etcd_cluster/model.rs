@@ -11,6 +11,7 @@ use tfplugin::model::{Model as _, Timeouts, same_duration};
 use tfplugin::schema::{Change, Check};
 use tfplugin::value::{Datum, Number, Set, Value};
 
+use super::defragmentation::DefragmentationModel;
 use super::restore::{RestoreModel, access_generation};
 use crate::shared::ca_settings::{self, CaModel, CaSettings, generation};
 use crate::shared::certificates::CertificatesModel;
@@ -69,6 +70,11 @@ model! {
         /// How long etcd keeps the history of keys before compacting it. `0s` leaves compaction to clients, such as Kubernetes API
         /// servers.
         auto_compaction_retention: Value<Duration> = optional().default("0s").same_when(same_duration).restarts("etcd"),
+        /// Scheduled defragmentation, which returns the free pages of each member's database file to the file system. A service on each
+        /// host runs it, whether or not Terraform is running: one member at a time, the leader last, only while all members are healthy,
+        /// and only if the disk has room for a copy of the live data. A member answers no requests while it is defragmented. Default:
+        /// members are defragmented only by an apply that repairs an exhausted quota.
+        defragmentation: Value<DefragmentationModel> = optional().changes_online(),
         /// Additional arguments for etcd, each in the form `--flag=value`. Flags that the provider sets itself are refused.
         extra_args: Value<Vec<String>> = optional().default(Datum::List(Vec::new())).restarts("etcd"),
         /// Environment variables for the etcd process. Names that begin with `ETCD_` are refused.

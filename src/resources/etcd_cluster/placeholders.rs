@@ -38,6 +38,7 @@ pub(super) fn with_placeholders(model: &EtcdClusterModel) -> (EtcdClusterModel, 
     // A restore has other steps and refusals than an ordinary update.
     placeholders.0 &= it.restore.encode().is_wholly_known();
     // The caller validates `certificates` separately.
+    placeholders.0 &= it.defragmentation.encode().is_wholly_known();
     it.certificates = Value::Null;
     placeholders.defaults(&mut it);
     placeholders.text(&mut it.name, "x");

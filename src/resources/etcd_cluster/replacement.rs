@@ -56,9 +56,7 @@ fn refuse_quorum_loss(
         "Repair unhealthy members first, and replace one machine in each apply. To replace more at once, set `restore`."
     };
     let error = Diagnostic::error("Replacing these machines would lose the etcd quorum", detail);
-    Some(error.at(Path::root("members")).hint(advice).hint(
-        "If the old machines are already gone, name them in `lost_hosts`. If the machines stay and only their IDs change, remove `instance_id`, apply, and set it again.",
-    ))
+    Some(error.at(Path::root("members")).hint(advice).hint(Tolerance::HINT))
 }
 
 fn warn_of_unknown_addresses(

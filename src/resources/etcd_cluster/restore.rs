@@ -1,7 +1,9 @@
 //! The `restore` attribute of `ha_etcd_cluster`: its schema, validation and plan.
 
+mod source;
+mod warnings;
+
 use std::collections::BTreeMap;
-use std::fmt;
 
 use planner::Kind;
 use planner::etcd::Desired;
@@ -14,10 +16,12 @@ use tfplugin::model::configured;
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+use self::source::ConfiguredSource;
+pub(super) use self::warnings::{preview, warnings};
 use super::model::{EtcdClusterModel, members};
 use super::{EtcdCluster, PrivateState, moves, step_plan};
 use crate::actions::control_plane;
-use crate::actions::etcd::{Consumer, RestoreRequest, Source};
+use crate::actions::etcd::{Consumer, RestoreRequest};
 use crate::engine::{ApprovedChanges, Fleet, Stopped, plan_lines, steps_of};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
@@ -37,12 +41,15 @@ model! {
         /// Name of an entry in the provider's `object_stores`. The first host that can reach the store downloads the snapshot, and
         /// receives the credentials only for that download. Set exactly one of `store`, `file` and `directory`.
         store: Value<String> = optional(),
-        /// Path of a snapshot on the machine that runs Terraform: `NAME.db.zst` or `NAME.db`. Its manifest `NAME.json` must be next to
-        /// it.
+        /// Path of a snapshot on the machine that runs Terraform: one of `ha_etcd_backup`, of `etcdctl snapshot save`, or of K3s or
+        /// RKE2. Compression and age encryption are recognised by content; an encrypted file needs the provider's `recovery_identity`.
+        /// The manifest `NAME.json` of an `ha_etcd_backup` is used if it is next to the file. A snapshot without a manifest may come
+        /// from any cluster, and from the configured minor version of etcd or the one before.
         file: Value<String> = optional(),
         /// Directory on the hosts in which an `ha_etcd_backup` stores its snapshots.
         directory: Value<String> = optional().check(text("an absolute path", |it| it.starts_with('/') && !it.ends_with('/'))),
-        /// Name of a snapshot in `store` or `directory`, or `latest` for the newest verified snapshot.
+        /// Name of a snapshot in `store` or `directory`, the exact name of another tool's file there, or `latest` for the newest
+        /// verified snapshot. `latest` skips damaged snapshots, and warnings of the plan and the apply name the snapshot that is used.
         snapshot: Value<String> = optional().default("latest").check(text("a name without `/`", |it| !it.is_empty() && !it.contains('/'))),
         /// Allows a snapshot of another cluster: set it to `cluster_resource` from the snapshot's manifest. By default, a restore
         /// accepts only snapshots of this cluster and of the clusters that it was created from.
@@ -51,6 +58,12 @@ model! {
         discard_current_data: Value<bool> = optional().default(false),
         /// Confirms that you have stopped the API servers that the provider cannot reach or does not manage.
         clients_stopped: Value<bool> = optional().default(false),
+        /// Accepts a database without the checksum that etcd appends to a snapshot, such as a copy of `member/snap/db`. Only its
+        /// structure is checked, so a changed value goes unnoticed. Default: `false`.
+        allow_missing_checksum: Value<bool> = optional(),
+        /// Accepts a snapshot without a manifest although its Kubernetes Secrets are encrypted with a key that no control plane of
+        /// this cluster has. Set it if `recover_from` of `ha_control_plane` brings that key. Default: `false`.
+        allow_unreadable_secrets: Value<bool> = optional(),
     }
 }
 
@@ -211,66 +224,19 @@ pub(super) fn request(
     id: Option<&str>,
     client: &Client,
 ) -> Result<Option<RestoreRequest>, Unresolved> {
-    let written = || ConfiguredSource::of(planned.restore.known()?);
-    let Some((wanted, written)) = wanted(prior, planned, id).zip(written()) else {
+    let Some(restore) = planned.restore.known() else { return Ok(None) };
+    let Some((wanted, written)) = wanted(prior, planned, id).zip(ConfiguredSource::of(restore))
+    else {
         return Ok(None);
     };
-    Ok(Some(RestoreRequest { wanted, source: written.source(client)? }))
-}
-
-/// The configured source of the data. A snapshot name of `None` selects the newest verified snapshot.
-enum ConfiguredSource<'a> {
-    Survivor,
-    File(&'a String),
-    Store(&'a String, Option<&'a String>),
-    Directory(&'a String, Option<&'a String>),
-}
-
-impl<'a> ConfiguredSource<'a> {
-    /// Reads the source from `restore`. Returns `None` while it is unknown.
-    fn of(restore: &'a RestoreModel) -> Option<Self> {
-        if restore.from.known()? == "survivor" {
-            return Some(Self::Survivor);
-        }
-        if let Value::Known(file) = &restore.file {
-            return Some(Self::File(file));
-        }
-        let snapshot = Some(restore.snapshot.known()?).filter(|it| *it != "latest");
-        if let Value::Known(store) = &restore.store {
-            return Some(Self::Store(store, snapshot));
-        }
-        Some(Self::Directory(restore.directory.known()?, snapshot))
-    }
-
-    fn source(&self, client: &Client) -> Result<Source, Unresolved> {
-        Ok(match self {
-            Self::Survivor => Source::Survivor,
-            Self::File(file) => Source::File(file.into()),
-            Self::Store(store, snapshot) => {
-                let store = client.object_store(store, &at("store"))?;
-                Source::Store { store, snapshot: snapshot.cloned() }
-            }
-            Self::Directory(path, snapshot) => {
-                Source::Directory { path: (*path).clone(), snapshot: snapshot.cloned() }
-            }
-        })
-    }
-}
-
-/// The hosts store this text, and a resumed restore compares it to detect a changed source. The wording must therefore not change.
-impl fmt::Display for ConfiguredSource<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (placement, snapshot) = match self {
-            Self::Survivor => return f.write_str("the data of a member that is left"),
-            Self::File(file) => return write!(f, "the snapshot in the file {file}"),
-            Self::Store(store, snapshot) => (format!("the store {store}"), snapshot),
-            Self::Directory(path, snapshot) => ((*path).clone(), snapshot),
-        };
-        match snapshot {
-            None => write!(f, "the newest verified snapshot in {placement}"),
-            Some(name) => write!(f, "the snapshot {name} in {placement}"),
-        }
-    }
+    Ok(Some(RestoreRequest {
+        wanted,
+        source: written.source(client)?,
+        // Only the snapshot shows whether an identity is needed.
+        identity: client.recovery_identity().ok().cloned(),
+        allows_missing_checksum: restore.allow_missing_checksum.or_default(),
+        allows_unreadable_secrets: restore.allow_unreadable_secrets.or_default(),
+    }))
 }
 
 /// Returns an error if the provider block lacks the object store. A store that is not known yet is not an error.

@@ -13,6 +13,7 @@ use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
+use super::defragmentation;
 use super::model::{EtcdClusterModel, members, name};
 use super::placeholders::with_placeholders;
 use crate::actions::etcd;
@@ -27,7 +28,8 @@ use crate::shared::secret_environment::{WriteOnly, secrets};
 pub(super) fn desired(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
     let (with_placeholders, is_all_known) = with_placeholders(model);
     let mut read = read(&with_placeholders)?;
-    let errors = certificates::errors(&model.certificates);
+    let mut errors = certificates::errors(&model.certificates);
+    errors.extend(defragmentation::check(&model.defragmentation));
     if !errors.is_empty() {
         let mut all = read.err().unwrap_or_default();
         all.extend(errors);
@@ -102,6 +104,7 @@ fn read(model: &EtcdClusterModel) -> Option<Result<Desired, Diagnostics>> {
         quota: *model.quota_backend_bytes.known()?,
         metrics: Metrics::named(model.metrics.known()),
         auto_compaction: (auto_compaction != Duration::ZERO).then_some(auto_compaction),
+        defragmentation: defragmentation::policy(&model.defragmentation),
         arguments,
         environment,
         secrets,

@@ -27,7 +27,11 @@ pub(super) fn step_plan(
 ) -> PlannedSteps<Step, Refusal, Observed> {
     let degraded = &private.degraded;
     let begun = private.begun.parts();
-    let observed = with_leftovers(observed(prior, planned, desired), desired, private, &begun);
+    let mut observed = with_leftovers(observed(prior, planned, desired), desired, private, &begun);
+    if let Some(cluster) = observed.cluster.as_mut().filter(|_| private.is_full) {
+        let quota = prior.and_then(|it| it.quota_backend_bytes.known().copied());
+        exhaust(cluster, quota.unwrap_or(desired.quota));
+    }
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let predict_steps = |start: Observed| steps_of(start, |it| next(desired, it), apply);
     let mut start = observed.clone();
@@ -87,7 +91,7 @@ fn with_drifted_units(
     has_drifted.then_some(observed)
 }
 
-/// Adds the leftovers of an interrupted apply to `observed`, and the NOSPACE alarm if the quota is exhausted.
+/// Adds the leftovers of an interrupted apply to `observed`.
 fn with_leftovers(
     mut observed: Observed,
     desired: &Desired,
@@ -125,10 +129,15 @@ fn with_leftovers(
             facts.owner = Owner::Unfinished;
         }
     }
-    if let Some(cluster) = observed.cluster.as_mut().filter(|_| private.is_full) {
-        cluster.alarms.extend(cluster.members.first().map(|it| (it.id, Alarm::NoSpace)));
-    }
     observed
+}
+
+/// Adds the NOSPACE alarm. Assumes that each database file fills `quota`, and that a defragmentation frees enough of it.
+fn exhaust(cluster: &mut Cluster, quota: u64) {
+    cluster.alarms.extend(cluster.members.first().map(|it| (it.id, Alarm::NoSpace)));
+    for status in cluster.members.iter_mut().filter_map(|it| it.status.as_mut()) {
+        status.db_size = quota;
+    }
 }
 
 /// Returns a refusal that can be determined while the members' hosts or addresses are still unknown.
@@ -213,6 +222,7 @@ pub(super) fn observed(
     let facts = |key: &str, host: &HostModel, at: Option<std::net::IpAddr>| {
         let id = host.machine();
         let mut facts = Facts::new(id.clone());
+        facts.is_schedule_outdated = desired.defragmentation.is_some();
         if let (Some((old_key, old)), Some(prior)) = (was(id.clone()), prior)
             && let Some(data) = ids.get(&id)
             && let Some(host) = old.host.known()
@@ -223,6 +233,8 @@ pub(super) fn observed(
             let is_current = is_same && old_key == key && !is_moved;
             let settings = Settings { version, address: before.address, is_current };
             serve(&mut facts, *data, settings);
+            facts.is_schedule_outdated = prior.defragmentation != planned.defragmentation
+                || is_moved && desired.defragmentation.is_some();
             if !has_same_sans || is_moved {
                 facts.certificates = Certificates::OtherNames;
             }
@@ -303,6 +315,7 @@ fn cluster(prior: &EtcdClusterModel, desired: &Desired) -> Cluster {
                 raft_index: 1,
                 revision: 1,
                 db_size: 1,
+                db_size_in_use: 1,
             }),
         })
     };

@@ -43,7 +43,10 @@ impl<R: HostResource> Resource for OnHosts<R> {
     }
 
     async fn plan(&self, client: &Client, change: &mut Planning<Self>, _: &Context) -> Diagnostics {
-        let found = R::plan(client, change);
+        let mut found = R::plan(client, change);
+        if !found.has_errors() {
+            found.extend(R::preview(client, change).await);
+        }
         let prior = change.prior.as_ref().map(|it| &it.state);
         let Some(prior) = prior.filter(|it| **it != change.planned) else { return found };
         if needs_no_run::<R>(prior, &change.planned) {
@@ -85,7 +88,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
                     R::CREATE_LEFTOVERS
                 )
             });
-            return Created::Nothing(explain(&summary, stopped, &saved).into());
+            let mut diags = run_result.warnings;
+            diags.push(explain(&summary, stopped, &saved));
+            return Created::Nothing(diags);
         }
         let mut state = wanted.planned;
         // A create that resumes an interrupted one keeps the ID that is already on the hosts.

@@ -129,6 +129,9 @@ pub(crate) struct Tolerance {
 }
 
 impl Tolerance {
+    /// The advice for a refused plan that does not really destroy the machines.
+    pub(crate) const HINT: &str = "If the old machines are already gone, name them in `lost_hosts`. If the machines stay and only their IDs change, remove `instance_id`, apply, and set it again.";
+
     /// Returns a sentence that names the failing hosts, if the plan replaces more machines than the resource tolerates.
     ///
     /// Terraform destroys machines before it applies the resource, so only the plan can prevent the loss. The second plan, during the

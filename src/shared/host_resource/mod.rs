@@ -43,7 +43,7 @@ use crate::provider::{Client, Unresolved};
 /// A *run* is one pass of the convergence loop over the locked hosts. A *record* is a file on each host that holds the resource's ID and
 /// configuration. The operations call the methods in this order:
 ///
-/// - Validate and plan: `validate`, then `plan`. Neither contacts a host.
+/// - Validate and plan: `validate`, then `plan`. Neither contacts a host. `preview` may do so, but only adds warnings.
 /// - Refresh: `resolve`, then `observe` alongside the health check of `health_layer`. The hosts are not locked.
 /// - Create and update: `with_secrets`, `resolve`, `approved`, `converge`, `update_state`, `fill_computed`, `private_state`. If an
 ///   update stops early, `update_hosts` takes the place of `update_state`. If a create stops early, no state is saved.
@@ -123,6 +123,13 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
     /// Fills in the planned state and the steps that the plan shows, without contacting a host. Stores the destructive steps in the
     /// private state, where `approved` finds them during the apply.
     fn plan(client: &Client, change: &mut Planning<OnHosts<Self>>) -> Diagnostics;
+    /// Returns further warnings for a plan without errors. It may read from the hosts, so it cannot change the plan or make it fail.
+    fn preview(
+        _client: &Client,
+        _change: &Planning<OnHosts<Self>>,
+    ) -> impl Future<Output = Diagnostics> + Send {
+        std::future::ready(Diagnostics::new())
+    }
     /// Returns the services that the health check covers. Returns `None` after an import, until a refresh has read the CA from the
     /// hosts.
     fn health_layer(client: &Client, state: &Self::Model) -> Option<Layer>;

@@ -120,7 +120,9 @@ fn certificates() -> Vec<String> {
 }
 
 fn bundles() -> Vec<String> {
-    use recovery::{OpenError as O, RecipientError as R, SealError as S};
+    use recovery::{
+        DecryptError as D, FileKeyError as K, OpenError as O, RecipientError as R, SealError as S,
+    };
     let opened = [O::Identity, O::Malformed, O::OtherRecipients, O::Damaged, O::OtherContent];
     let recovered = [
         RecoveryError::Other { kind: s("control_plane"), name: s("other") },
@@ -131,7 +133,10 @@ fn bundles() -> Vec<String> {
     ];
     let recipients = [R::Malformed(s("age1x")), R::Secret];
     let sealed = [S::NoRecipient, S::Large(70_000), S::Cipher];
-    [errors(opened), errors(recovered), errors(recipients), errors(sealed)].concat()
+    let keys = [K::Identity, K::OtherRecipients, K::Unsupported, K::Damaged];
+    let streams = [D::Header, D::Key, D::Truncated, D::End, D::Damaged, D::Trailing];
+    let files = [errors(keys), errors(streams)].concat();
+    [errors(opened), errors(recovered), errors(recipients), errors(sealed), files].concat()
 }
 
 fn releases() -> Vec<String> {

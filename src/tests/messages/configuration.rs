@@ -257,6 +257,9 @@ pub(super) async fn of_backups() -> Vec<String> {
         (None, json!({"directory": null})),
         (None, json!({"store": "backups"})),
         (None, json!({"retention": {}})),
+        (None, json!({"encryption": {"recipients": ["age1x", "AGE-SECRET-KEY-1X"]}})),
+        (None, json!({"restore_drill": {"schedule": "weekly"}})),
+        (None, json!({"on_failure": {"command": ["page"]}})),
         (Some(json!({})), json!({"cluster": etcd_backup::tests::cluster("a b c", "8")})),
     ];
     let mut found = Diagnostics::new();

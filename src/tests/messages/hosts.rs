@@ -132,6 +132,7 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         former: BTreeMap::new(),
         is_known: true,
         needs_snapshot: false,
+        drills: backup::Drills::default(),
     };
     let stored = json!({"store": "backups", "directory": null, "on_destroy": "purge"});
     let mut found =

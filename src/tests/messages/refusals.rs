@@ -86,6 +86,12 @@ pub(super) fn of_etcd() -> Vec<String> {
         R::HalfRestored(2),
         R::Unhealthy(vec![a()]),
         R::Full { name: s("etcd-1"), size: 3 << 30, quota: 2 << 30 },
+        R::NoRoom {
+            name: a(),
+            directory: "/var/lib/etcd/prod".parse().unwrap(),
+            shortage: formats::defragmentation::Shortage { needed: 964 << 20, free: 500 << 20 },
+            enough_quota: 2560 << 20,
+        },
         R::UnreachableAtDestroy(vec![a()]),
         R::Protected,
     ];
@@ -110,6 +116,9 @@ pub(super) fn of_restores() -> Vec<String> {
             version: Some(version("3.5.33")),
             wanted: version("3.6.16"),
         },
+        R::NewerMinor { minor: 7, wanted: version("3.6.16") },
+        R::OlderMinor { minor: 4, wanted: version("3.6.16") },
+        R::UnreadableSecrets(vec![s("12 with the aescbc key \"aescbckey\"")]),
         R::NoSurvivor,
         R::OtherMembers(1),
     ];

@@ -18,6 +18,8 @@ pub mod bind;
 pub mod connection;
 pub mod directory;
 pub mod engine;
+pub mod guide;
+pub mod hand_made_etcd;
 pub mod lab;
 pub mod load;
 pub mod local_control_plane;

@@ -37,6 +37,14 @@ pub fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Opti
     }
 }
 
+/// Runs a command that must succeed, and returns its standard output without surrounding whitespace.
+#[track_caller]
+pub fn stdout_of(command: &mut std::process::Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
 /// A running engine whose output is read continuously.
 pub struct Running {
     child: Child,

@@ -14,3 +14,4 @@ mod member_failures;
 mod restores;
 mod secrets;
 mod upgrade;
+mod upkeep;

@@ -4,6 +4,7 @@
 //! applied (see [`CallError::is_refusal`]).
 
 mod channel;
+mod defragmentation;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod health;
@@ -28,6 +29,7 @@ pub use etcd_client::AlarmType;
 pub use etcd_client::proto::{PbAlarmMember as AlarmMember, PbStatusResponse as StatusResponse};
 
 pub use self::channel::{Channel, Credentials, OpenError};
+pub use self::defragmentation::{LeaseId, Turns};
 pub use self::health::{Health, health};
 pub use self::last_snapshot::{Cover, CoverKey};
 pub use self::metrics::snapshots_saved;
@@ -108,6 +110,13 @@ impl CallError {
             Self::Open(OpenError::Credentials(_)) => true,
             Self::Open(_) | Self::Late(_) => false,
         }
+    }
+
+    /// Returns the text of an error for which etcd has no gRPC code, such as a failed write to its disk.
+    pub fn internal_error(&self) -> Option<&str> {
+        let Self::Status { status, .. } = self else { return None };
+        let is_from_etcd = std::error::Error::source(&**status).is_none();
+        (is_from_etcd && status.code() == Code::Unknown).then(|| status.message())
     }
 }
 
@@ -249,7 +258,7 @@ impl Api {
         ask("clear an alarm", cleared).await.map(drop)
     }
 
-    /// Compacts the key history up to `revision`. Returns once this member has finished the compaction.
+    /// Compacts the key history up to `revision`. Returns once this member has finished the compaction, even if another request began it.
     ///
     /// # Errors
     /// The call fails or times out. A revision that is already compacted is not an error.
@@ -385,9 +394,11 @@ mod tests {
             let mut status = Status::new(code, "no");
             let reported = failed("x", status.clone().into());
             assert_eq!(reported.is_refusal(), is_refusal, "{code:?}");
+            assert_eq!(reported.internal_error(), (code == Code::Unknown).then_some("no"));
             // The same code, caused by the connection and not reported by etcd.
             status.set_source(Arc::new(std::io::Error::other("the connection broke")));
-            assert!(!failed("x", status.into()).is_refusal(), "{code:?}");
+            let lost = failed("x", status.into());
+            assert!(!lost.is_refusal() && lost.internal_error().is_none(), "{code:?}");
         };
         check(Code::FailedPrecondition, true);
         check(Code::NotFound, true);

@@ -63,7 +63,7 @@ fn snapshot_of(file: &str) -> Option<&str> {
 /// content.
 pub fn object(manifest: &Manifest) -> String {
     let digest = manifest.sha256.get(..DIGITS).unwrap_or(&manifest.sha256);
-    format!("{}.{digest}{}", manifest.name, manifest.compression.end())
+    format!("{}.{digest}{}", manifest.name, manifest.extension())
 }
 
 impl Found {
@@ -133,7 +133,7 @@ pub fn surplus<'a>(
 }
 
 /// Parses the timestamp at the end of a snapshot name. Returns 0, the oldest time, if there is none.
-fn time_in(name: &str) -> UnixSeconds {
+pub(super) fn time_in(name: &str) -> UnixSeconds {
     unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
 }
 
@@ -160,6 +160,10 @@ mod tests {
         assert_eq!(found["p.n.1"].len(), 3);
         assert_eq!(together(all(), Selection::default()).len(), 4);
         assert_eq!(object(&manifest("p.n.1")), "p.n.1.0123456789abcdef.db.zst");
+        let encrypted = manifest("p.n.1").encrypted_to(vec!["age1x".to_owned()]);
+        assert_eq!(object(&encrypted), "p.n.1.0123456789abcdef.db.zst.age");
+        let files = [(object(&encrypted), 4), (encrypted.file(), 4)];
+        assert_eq!(together(files, Selection::default())["p.n.1"].len(), 2);
     }
 
     #[test]

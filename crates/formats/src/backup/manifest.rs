@@ -6,11 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use super::schedule::{UnixSeconds, stamp, unstamp};
 
-/// Version of the manifest format. Increase it when an older reader would misinterpret a manifest.
-const FORMAT: u32 = 1;
+/// Latest version of the manifest format, which only encrypted snapshots need. Increase it when an older reader would misinterpret a
+/// manifest.
+const FORMAT: u32 = 2;
+/// Version of the manifest format for unencrypted snapshots, which every release reads.
+const PLAIN_FORMAT: u32 = 1;
+/// File extension that follows the extension of the compression if a snapshot is encrypted.
+const ENCRYPTED: &str = ".age";
 /// File extension of manifests.
 pub(super) const MANIFEST: &str = ".json";
-/// Maximum number of clusters with the same name that can store a snapshot of the same time in one location.
+/// Maximum number of snapshots of the same time and backup name that one location can hold.
 const MAX_NAMES: UnixSeconds = 60;
 /// Maximum size of a manifest file in bytes. Real manifests are less than a thousandth of this.
 pub const MAX_MANIFEST: u64 = 1 << 20;
@@ -35,8 +40,9 @@ impl Compression {
         }
     }
 
-    /// Strips the snapshot extension from a file name, trying the longer extension first. Returns `None` if it has neither.
+    /// Strips the snapshot extension from a file name, including a final `.age`. Returns `None` if it has no such extension.
     pub fn before_end(file: &str) -> Option<&str> {
+        let file = file.strip_suffix(ENCRYPTED).unwrap_or(file);
         [Self::Zstd, Self::None].iter().find_map(|it| file.strip_suffix(it.end()))
     }
 }
@@ -81,6 +87,21 @@ pub struct Manifest {
     /// value is separated by commas and begins with the active key. Only keys that the cluster's hosts knew about are listed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub encryption_keys: BTreeMap<String, String>,
+    /// Public age keys to which the stored file is encrypted, after compression. Empty if it is not encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
+    /// The member's hash of the data at `revision`. Recorded only if the backup has restore drills.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_value_hash: Option<KeyValueHash>,
+}
+
+/// The result of etcd's `HashKV` call, which `etcdctl endpoint hashkv` prints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyValueHash {
+    /// Hash of all keys and their history.
+    pub hash: u32,
+    /// Revision at which the history was last compacted. Two hashes are comparable only if this is equal.
+    pub compact_revision: i64,
 }
 
 /// Error from parsing a manifest.
@@ -103,10 +124,10 @@ impl Manifest {
         format!("{name}{MANIFEST}")
     }
 
-    /// Returns a manifest in the current format with all other fields empty.
+    /// Returns the manifest of an unencrypted snapshot with all other fields empty.
     pub fn empty() -> Self {
         Self {
-            format: FORMAT,
+            format: PLAIN_FORMAT,
             name: String::new(),
             cluster: String::new(),
             cluster_resource: String::new(),
@@ -123,7 +144,26 @@ impl Manifest {
             sha256: String::new(),
             database_size: 0,
             encryption_keys: BTreeMap::new(),
+            recipients: Vec::new(),
+            key_value_hash: None,
         }
+    }
+
+    /// Sets the recipients, and the oldest format that can describe the snapshot. Releases that cannot decrypt refuse that format.
+    #[must_use]
+    pub fn encrypted_to(self, recipients: Vec<String>) -> Self {
+        let format = if recipients.is_empty() { PLAIN_FORMAT } else { FORMAT };
+        Self { format, recipients, ..self }
+    }
+
+    /// Returns true if the stored file is encrypted with age.
+    pub fn is_encrypted(&self) -> bool {
+        !self.recipients.is_empty()
+    }
+
+    /// Returns the extension of the stored file, such as `.db.zst.age`.
+    pub(super) fn extension(&self) -> String {
+        format!("{}{}", self.compression.end(), if self.is_encrypted() { ENCRYPTED } else { "" })
     }
 
     /// Returns the time that the snapshot covers: its slot, or the time it was taken if it has no slot.
@@ -131,8 +171,8 @@ impl Manifest {
         self.slot.unwrap_or(self.taken)
     }
 
-    /// Returns this manifest, followed by copies with alternative names. An alternative is needed where another cluster with the same
-    /// name has stored a snapshot of the same time. Each one advances the timestamp at the end of the name by one second.
+    /// Returns this manifest, followed by copies with alternative names. An alternative is needed where another snapshot of the same
+    /// second exists, also one of another cluster with the same name. Each one advances the timestamp at the end of the name by one second.
     pub fn names(&self) -> impl Iterator<Item = Self> {
         let later = move |by| {
             let (begin, time) = self.name.rsplit_once('.')?;
@@ -144,7 +184,7 @@ impl Manifest {
 
     /// Returns the name of the data file next to the manifest.
     pub fn file(&self) -> String {
-        format!("{}{}", self.name, self.compression.end())
+        format!("{}{}", self.name, self.extension())
     }
 
     /// Serialises the manifest as indented JSON.
@@ -197,13 +237,30 @@ mod tests {
         );
         assert_eq!(printed("{}", "x"), "the file is not a snapshot manifest");
         assert_eq!(printed(&text[..text.len() / 2], "x"), "the file is not a snapshot manifest");
-        let later = r#"{"format": 2, "what": "else"}"#;
+        let later = r#"{"format": 3, "what": "else"}"#;
         assert_eq!(
             printed(later, "x"),
-            "the manifest has format 2, but this version reads only formats up to 1"
+            "the manifest has format 3, but this version reads only formats up to 2"
         );
         let names: Vec<_> = manifest.names().map(|it| it.name).take(2).collect();
         assert_eq!(names, ["prod.nightly.20261129T020000Z", "prod.nightly.20261129T020001Z"]);
         assert_eq!(manifest.names().count(), 60);
+    }
+
+    #[test]
+    fn raises_format_only_for_encryption() {
+        let plain = Manifest { name: "p.n.1".to_owned(), ..Manifest::empty() };
+        let plain = plain.encrypted_to(Vec::new());
+        assert_eq!(plain.format, 1);
+        let text = plain.print().unwrap();
+        assert!(!text.contains("recipients") && !text.contains("key_value_hash"), "{text}");
+        let encrypted = plain.encrypted_to(vec!["age1x".to_owned()]);
+        assert_eq!((encrypted.format, encrypted.file().as_str()), (2, "p.n.1.db.zst.age"));
+        let text = encrypted.print().unwrap();
+        assert_eq!(Manifest::parse(text.as_bytes(), "p.n.1").unwrap(), encrypted);
+        for file in ["p.n.1.db", "p.n.1.db.zst", "p.n.1.db.age", "p.n.1.db.zst.age"] {
+            assert_eq!(Compression::before_end(file), Some("p.n.1"), "{file}");
+        }
+        assert_eq!(Compression::before_end("p.n.1.age"), None);
     }
 }

@@ -3,10 +3,13 @@
 //!
 //! The agent takes snapshots independently of Terraform runs. [`Settings`] is its configuration file.
 
+mod activity;
 mod bucket;
 mod disk;
+mod drill;
 mod listing;
 mod manifest;
+mod metrics;
 pub mod pages;
 mod retention;
 mod schedule;
@@ -14,12 +17,15 @@ mod settings;
 mod slot_decision;
 mod verification;
 
+pub use self::activity::{Activity, Failure, Success, activity_path};
 pub use self::bucket::{Bucket, BucketError, Keys, ObjectStore};
 pub use self::disk::{MissingDisk, NOT_MOUNTED, disk_record};
+pub use self::drill::{Listed, drill_candidate, drill_due};
 pub use self::listing::{Found, Selection, leaving, object, own, surplus, together};
-pub use self::manifest::{Compression, MAX_MANIFEST, Manifest, ManifestError};
+pub use self::manifest::{Compression, KeyValueHash, MAX_MANIFEST, Manifest, ManifestError};
+pub use self::metrics::{metrics, metrics_path};
 pub use self::retention::{Retention, StoredSnapshot, forget};
 pub use self::schedule::{Schedule, ScheduleError, UnixSeconds, stamp, unstamp};
-pub use self::settings::{Cluster, Member, Settings, SettingsError, Store, is_of};
+pub use self::settings::{Cluster, Drill, Member, Settings, SettingsError, Store, is_of};
 pub use self::slot_decision::{Missed, SlotDecision, slot_decision};
 pub use self::verification::{Proof, ProofError};

@@ -35,6 +35,28 @@ pub struct Settings {
     pub compression: Compression,
     /// Retention policy.
     pub retention: Retention,
+    /// Public age keys to which snapshots are encrypted. Empty if snapshots are not encrypted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
+    /// Restore drills. `None` if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drill: Option<Drill>,
+    /// Directory from which the textfile collector of node-exporter reads metrics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics_directory: Option<String>,
+    /// Program and arguments to run when a snapshot, an upload or a drill fails. `{message}` in an argument is replaced with the reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub on_failure: Vec<String>,
+}
+
+/// Settings of restore drills.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Drill {
+    /// Cron expression with five fields, in the time zone of the backup.
+    pub schedule: String,
+    /// Directory with one subdirectory for each installed version of etcd. Like the other paths, it does not include the agent's root.
+    pub programs: String,
 }
 
 /// Identifiers of a cluster, which never change.
@@ -113,6 +135,10 @@ impl Settings {
             store,
             compression,
             retention,
+            recipients: Vec::new(),
+            drill: None,
+            metrics_directory: None,
+            on_failure: Vec::new(),
         }
     }
 
@@ -134,7 +160,16 @@ impl Settings {
             return Err(SettingsError::Format(found.format));
         }
         let schedule = Schedule::new(&found.schedule, &found.time_zone)?;
+        found.drill_schedule()?;
         Ok((found, schedule))
+    }
+
+    /// Returns the schedule of the restore drills, if there are any.
+    ///
+    /// # Errors
+    /// The schedule is invalid.
+    pub fn drill_schedule(&self) -> Result<Option<Schedule>, ScheduleError> {
+        self.drill.as_ref().map(|it| Schedule::new(&it.schedule, &self.time_zone)).transpose()
     }
 
     /// Returns the filter that matches the snapshots of this backup.

@@ -7,7 +7,7 @@ const GRACE: UnixSeconds = 300;
 /// Maximum time that each further follower waits for the previous one.
 const APART: UnixSeconds = 60;
 /// Maximum number of members in a cluster.
-const MAX_MEMBERS: UnixSeconds = 7;
+pub(super) const MAX_MEMBERS: UnixSeconds = 7;
 /// Time after which a slot counts as missed, unless the next slot comes sooner.
 const LATE: UnixSeconds = 900;
 

@@ -1,5 +1,9 @@
-//! Recovery bundles: encrypted copies of a control plane's keys, for the case that all hosts have lost them.
+//! The age format, for snapshots and recovery bundles.
 //!
+//! A snapshot is a binary age file of any size. [`Encryptor`] writes it. To read it, a host gets the header with [`read_header`], the
+//! machine that has the identity derives the key with `file_key`, and the host passes that key to a [`Decryptor`].
+//!
+//! A recovery bundle is an encrypted copy of a control plane's keys, for the case that all hosts have lost them.
 //! [`Bundle`] is the plaintext. It is [sealed](seal) on a host, so that no key leaves the host unencrypted, and [opened](open) on the
 //! machine that has the owner's identity. The sealed form is an ASCII-armoured age file (<https://age-encryption.org/v1>), which any age
 //! tool can open (ADR 0018).
@@ -10,12 +14,15 @@ mod header;
 mod open;
 mod recipient;
 mod seal;
+mod stream;
 
 pub use self::bundle::Bundle;
+pub use self::header::{is_armored, is_encrypted, read_header};
 #[cfg(feature = "aws-lc-rs")]
-pub use self::open::{Identity, OpenError, open};
+pub use self::open::{FileKeyError, Identity, OpenError, file_key, open};
 pub use self::recipient::{Recipient, RecipientError};
-pub use self::seal::{SealError, Share, seal};
+pub use self::seal::{SealError, Share, seal, seal_to};
+pub use self::stream::{DecryptError, Decryptor, Encryptor};
 
 /// The symmetric key of an age file, unique to that file.
 pub type FileKey = [u8; 16];

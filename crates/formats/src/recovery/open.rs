@@ -1,17 +1,17 @@
-//! Decryption of a recovery bundle with the private key of one of its recipients.
+//! Identities: the private keys that open a recovery bundle, or reveal the file key of an encrypted snapshot.
 
 use std::fmt;
+use std::io::Read as _;
 use std::str::FromStr;
 
 use aws_lc_rs::agreement::{PrivateKey, UnparsedPublicKey, X25519, agree};
-use aws_lc_rs::hmac;
 use bech32::Hrp;
 
 use super::header::{
-    COLUMNS, END, KIND, STANZA, VERSION, content, header_mac_key, unarmor, unbase64, wrapping,
+    Header, KIND, Stanza, WRAPPING_NONCE, read_header, unarmor, unbase64, wrapping,
 };
 use super::recipient::decode;
-use super::{Bundle, FileKey, Recipient};
+use super::{Bundle, Decryptor, FileKey, Recipient};
 
 const BEGIN: Hrp = Hrp::parse_unchecked("age-secret-key-");
 
@@ -45,14 +45,39 @@ pub enum OpenError {
     OtherContent,
 }
 
+/// Error from deriving the file key of an age file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileKeyError {
+    /// The identity is not an age private key, or has a typing error.
+    #[error(
+        "the identity is not an age private key (`AGE-SECRET-KEY-1…`, as `age-keygen` prints it)"
+    )]
+    Identity,
+    /// No stanza opens with the identity. Damage inside the identity's own stanza has the same effect.
+    #[error("the file is not encrypted to this identity")]
+    OtherRecipients,
+    /// All recipients are of other kinds than X25519.
+    #[error(
+        "the file is encrypted to a passphrase or to a key that is not of the form `age1…`: decrypt it with `age --decrypt` first"
+    )]
+    Unsupported,
+    /// The header is malformed, or was modified.
+    #[error("the age header of the file is damaged")]
+    Damaged,
+}
+
+/// Returns the lines of an identity file that are neither empty nor comments.
+fn key_lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    lines.filter(|it| !it.is_empty() && !it.starts_with('#'))
+}
+
 impl FromStr for Identity {
     type Err = OpenError;
 
     /// Parses a private key. Also accepts a whole `age-keygen` file, whose other lines are comments.
     fn from_str(text: &str) -> Result<Self, OpenError> {
-        let text = text.trim_start_matches('\u{feff}');
-        let mut lines = text.lines().map(str::trim).filter(|it| !it.is_empty());
-        let line = lines.find(|it| !it.starts_with('#')).ok_or(OpenError::Identity)?;
+        let line = key_lines(text).next().ok_or(OpenError::Identity)?;
         decode(line, BEGIN).and_then(Self::of).ok_or(OpenError::Identity)
     }
 }
@@ -81,7 +106,12 @@ impl Identity {
         let [KIND, public] = stanza.words[..] else { return None };
         let public: [u8; 32] = unbase64(public)?.try_into().ok()?;
         let cipher = wrapping(&self.agree(&public)?, &public, &self.public).ok()?;
-        cipher.open(&unbase64(&stanza.body)?).ok()?.try_into().ok()
+        cipher.open(WRAPPING_NONCE, &stanza.body).ok()?.try_into().ok()
+    }
+
+    /// Decrypts the file key from the stanza that is addressed to this identity, if there is one.
+    fn find_key(&self, header: &Header<'_>) -> Option<FileKey> {
+        header.stanzas.iter().find_map(|it| self.unwrap(it))
     }
 }
 
@@ -91,10 +121,25 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// The header entry for one recipient, of any key type.
-struct Stanza<'a> {
-    words: Vec<&'a str>,
-    body: String,
+/// Returns the key of the age file with this header. The key decrypts only that file. `identities` is a private key, or the text of an
+/// identity file with one or more keys.
+///
+/// # Errors
+/// The text has no private key, no key is a recipient of the file, or the header is damaged.
+pub fn file_key(header: &[u8], identities: &str) -> Result<FileKey, FileKeyError> {
+    let identities: Vec<Identity> =
+        key_lines(identities).filter_map(|it| it.parse().ok()).collect();
+    if identities.is_empty() {
+        return Err(FileKeyError::Identity);
+    }
+    let header = Header::parse(header).ok_or(FileKeyError::Damaged)?;
+    if !header.stanzas.iter().any(|it| it.words.first() == Some(&KIND)) {
+        return Err(FileKeyError::Unsupported);
+    }
+    let key = identities.iter().find_map(|it| it.find_key(&header));
+    let key = key.ok_or(FileKeyError::OtherRecipients)?;
+    header.verify(&key).map_err(|_| FileKeyError::Damaged)?;
+    Ok(key)
 }
 
 /// Decrypts and parses a bundle.
@@ -103,54 +148,12 @@ struct Stanza<'a> {
 /// The bundle is malformed, is encrypted to other recipients, was modified, or has unexpected content.
 pub fn open(text: &str, identity: &Identity) -> Result<Bundle, OpenError> {
     let bytes = unarmor(text).ok_or(OpenError::Malformed)?;
-    let (stanzas, header, code, rest) = split(&bytes).ok_or(OpenError::Malformed)?;
-    let key = stanzas.iter().find_map(|it| identity.unwrap(it));
+    let mut rest = bytes.as_slice();
+    let header = read_header(&mut rest).map_err(|_| OpenError::Malformed)?;
+    let key = identity.find_key(&Header::parse(&header).ok_or(OpenError::Malformed)?);
     let key = key.ok_or(OpenError::OtherRecipients)?;
-    let header_mac_key = header_mac_key(&key).map_err(|_| OpenError::Damaged)?;
-    hmac::verify(&header_mac_key, header, &code).map_err(|_| OpenError::Damaged)?;
-    let (nonce, sealed) = rest.split_first_chunk().ok_or(OpenError::Damaged)?;
-    let plain = content(&key, nonce).and_then(|it| it.open(sealed));
-    let plain = plain.map_err(|_| OpenError::Damaged)?;
+    let mut plain = Vec::new();
+    let read = Decryptor::new(rest, &header, &key).and_then(|mut it| it.read_to_end(&mut plain));
+    read.map_err(|_| OpenError::Damaged)?;
     Bundle::parse(&plain).ok_or(OpenError::OtherContent)
-}
-
-/// The parts of an age file: the stanzas, the header bytes that the MAC covers, the MAC, and the payload.
-type Split<'a> = (Vec<Stanza<'a>>, &'a [u8], Vec<u8>, &'a [u8]);
-
-fn split(bytes: &[u8]) -> Option<Split<'_>> {
-    let mut at = 0;
-    let mut line = || {
-        let rest = bytes.get(at..)?;
-        let end = rest.iter().position(|it| *it == b'\n')?;
-        let begin = at;
-        at += end + 1;
-        Some((begin, at, std::str::from_utf8(&rest[..end]).ok()?))
-    };
-    if line()?.2 != VERSION {
-        return None;
-    }
-    let mut stanzas = Vec::new();
-    loop {
-        let (begin, after, text) = line()?;
-        if let Some(code) = text.strip_prefix(END) {
-            let header = bytes.get(..begin + END.len())?;
-            return Some((
-                stanzas,
-                header,
-                unbase64(code.strip_prefix(' ')?)?,
-                bytes.get(after..)?,
-            ));
-        }
-        let words = text.strip_prefix(STANZA)?.split(' ').collect();
-        let mut body = String::new();
-        loop {
-            let (_, _, text) = line()?;
-            body.push_str(text);
-            // The body ends with the first short line, which may be empty.
-            if text.len() < COLUMNS {
-                break;
-            }
-        }
-        stanzas.push(Stanza { words, body });
-    }
 }

@@ -1,4 +1,4 @@
-//! Public keys to which a bundle is encrypted.
+//! Public keys to which a bundle or a snapshot is encrypted.
 
 use std::fmt;
 use std::str::FromStr;

@@ -6,21 +6,25 @@ use agent_api::{
     BackUpReply, BackUpRequest, Backup, ForgetBackupsReply, ForgetBackupsRequest, ListBackupsReply,
     ListBackupsRequest, ObjectStore,
 };
-use formats::backup::{Bucket, Found, Keys, Selection, Settings};
+use formats::backup::{Bucket, Found, Keys, Manifest, Selection, Settings};
 
+use super::drill;
+use super::report::Reporter;
 use super::snapshot_dir::{SnapshotDir, find_disk};
 use super::store::Store;
-use super::take::{Outcome, take};
-use super::upload::upload;
-use crate::error::AgentError;
+use super::take::take;
+use super::upload::deliver;
+use crate::error::{AgentError, chain};
 use crate::files::observe;
 use crate::files::path_handle::HostPath;
 use crate::server::change::{Host, JournaledChange};
+use crate::system::clock;
 use crate::system::program::ended;
 
 const MAX_SETTINGS: u64 = 1 << 20;
 
-/// Takes a snapshot now, using the given settings file, and uploads it if the settings name a store.
+/// Takes a snapshot now, using the given settings file, and uploads it if the settings name a store. On request, also runs a
+/// restore drill with that snapshot.
 pub(crate) async fn back_up(
     host: &Arc<Host>,
     mut request: BackUpRequest,
@@ -28,7 +32,7 @@ pub(crate) async fn back_up(
     let claim = request.claim.take();
     let path = HostPath::parse(&request.settings)?;
     let journaled = JournaledChange::new(format!("take a snapshot with {path}"), &request);
-    let at = Arc::clone(host);
+    let (at, with_drill) = (Arc::clone(host), request.drill);
     let work = async move {
         let from = path.clone();
         let read = move |agent: &Host| {
@@ -36,25 +40,36 @@ pub(crate) async fn back_up(
             Settings::parse(&text).map_err(|it| AgentError::Refused(format!("{from}: {it}")))
         };
         let (settings, schedule) = at.blocking(read).await?;
-        let taken = take(&at.root, &settings, &schedule, None, Some(at.life.ending())).await?;
-        let superseded = || AgentError::Refused("another host has a newer snapshot".to_owned());
-        let Outcome::Stored(manifest) = taken else { return Err(superseded()) };
-        if settings.store.is_some() {
-            let there = tokio::select! {
-                there = upload(&at.root, &settings, &schedule) => there?,
-                () = ended(Some(at.life.ending())) => {
-                    let why = "the agent is shutting down, so the snapshot stays on its host until it is uploaded";
-                    return Err(AgentError::Refused(why.to_owned()));
-                }
-            };
-            if there.contains(&manifest.name) {
-                return Err(superseded());
+        let reporter = Reporter { root: &at.root, settings: &settings, schedule: &schedule };
+        let manifest = tokio::select! {
+            taken = Box::pin(take_now(reporter, with_drill)) => taken?,
+            () = ended(Some(at.life.ending())) => {
+                let why = "the snapshot was aborted because the agent is shutting down; if it was complete, it stays on its host";
+                return Err(AgentError::Refused(why.to_owned()));
             }
-        }
+        };
         let text = manifest.print().map_err(|it| AgentError::Refused(it.to_string()))?;
         Ok(BackUpReply { manifest: text.into() })
     };
     host.change(claim, journaled, work).await
+}
+
+/// Takes an unscheduled snapshot, and records the result.
+async fn take_now(reporter: Reporter<'_>, with_drill: bool) -> Result<Manifest, AgentError> {
+    let Reporter { root, settings, schedule } = reporter;
+    if with_drill {
+        return Box::pin(drill::requested(reporter)).await;
+    }
+    let began = clock::now();
+    let stored = match take(root, settings, schedule, None).await {
+        Ok(taken) => deliver(root, settings, schedule, taken).await,
+        Err(error) => Err(error),
+    };
+    match &stored {
+        Ok(manifest) => reporter.snapshot_stored(manifest, began).await,
+        Err(error) => reporter.snapshot_failed(&chain(error)).await,
+    }
+    stored
 }
 
 /// Lists the snapshots in a backup directory or in a store.

@@ -5,26 +5,34 @@ use std::sync::Arc;
 use agent_api::{FetchBackupReply, FetchBackupRequest};
 use bytes::Bytes;
 use formats::backup::{Found, Manifest, Selection, is_of};
+use rustix::fs::RenameFlags;
 use sha256::{Sha256, hex};
 use tokio::sync::mpsc;
 
 use super::calls::open;
 use super::snapshot_dir::SnapshotDir;
 use super::store::Store;
+use super::take::blocking;
 use crate::backup::partial_file::Part;
 use crate::backup::snapshot::WAITING;
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
 use crate::server::change::{Host, JournaledChange};
 
-/// Downloads a snapshot and verifies it against the digest in its manifest.
+/// The file name under which another tool's object is stored.
+const FOREIGN: &str = "snapshot";
+
+/// Downloads a snapshot and verifies it against the digest in its manifest, or downloads another tool's object.
 pub(crate) async fn fetch(
     host: &Arc<Host>,
     mut request: FetchBackupRequest,
 ) -> Result<FetchBackupReply, AgentError> {
     let claim = request.claim.take();
     let (name, path) = (request.name.clone(), HostPath::parse(&request.directory)?);
-    if !is_of(&name, "", "") || name.contains('/') {
+    let is_foreign = request.foreign;
+    if is_foreign {
+        check_object_name(&name)?;
+    } else if !is_of(&name, "", "") || name.contains('/') {
         return Err(AgentError::Invalid(format!("{name:?} is not a snapshot name")));
     }
     let journaled = JournaledChange::new(
@@ -33,7 +41,50 @@ pub(crate) async fn fetch(
     );
     let store = open(&request.store.unwrap_or_default())?;
     let at = Arc::clone(host);
-    host.change(claim, journaled, async move { download(&at, &store, name, path).await }).await
+    let work = async move {
+        if is_foreign {
+            download_foreign(&at.root, &store, &name, path).await?;
+            return Ok(FetchBackupReply { manifest: Bytes::new(), changed: true });
+        }
+        download(&at, &store, name, path).await
+    };
+    host.change(claim, journaled, work).await
+}
+
+/// Refuses a name that could refer to an object outside the store's prefix.
+fn check_object_name(name: &str) -> Result<(), AgentError> {
+    if name.split('/').any(|it| matches!(it, "" | "." | "..")) || name.contains(char::is_control) {
+        return Err(AgentError::Invalid(format!(
+            "{name:?} is not the name of an object below the store's prefix"
+        )));
+    }
+    Ok(())
+}
+
+/// Downloads another tool's object as the file [`FOREIGN`], replacing an earlier download. Its content is verified when it is unpacked.
+async fn download_foreign(
+    root: &Arc<Root>,
+    store: &Store,
+    name: &str,
+    path: HostPath,
+) -> Result<(), AgentError> {
+    let object = store.download(name).await?;
+    let (at, size, name) = (Arc::clone(root), object.size(), name.to_owned());
+    let (sender, pieces) = mpsc::channel(WAITING);
+    let filling = blocking(move || {
+        let part = SnapshotDir::make(&at, &path)?.part(FOREIGN, size)?;
+        part.fill(pieces, &name, |_| Ok(()))?;
+        Ok(part)
+    });
+    let (sent, filled) = tokio::join!(object.send(sender), filling);
+    // The HTTP client reports a body that is shorter than announced.
+    sent?;
+    let part = filled?;
+    blocking(move || {
+        part.make_durable()?;
+        part.advance(FOREIGN, RenameFlags::empty()).map(drop)
+    })
+    .await
 }
 
 async fn download(
@@ -97,8 +148,34 @@ fn fill(
 }
 
 #[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
     use super::*;
+    use crate::backup::fake_bucket::{bucket, keys, serve_bucket};
+
+    #[tokio::test]
+    async fn downloads_object_of_other_tool() {
+        let (endpoint, objects, _) = serve_bucket().await;
+        objects.lock().unwrap().insert("x/k3s/on-demand.zip".to_owned(), b"data".to_vec());
+        let store = Store::open(bucket(&endpoint), Some(keys())).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let root = Arc::new(Root::open(Some(dir.path())).unwrap());
+        let path = || HostPath::parse(b"/restored").unwrap();
+        for _ in 0..2 {
+            download_foreign(&root, &store, "k3s/on-demand.zip", path()).await.unwrap();
+            assert_eq!(std::fs::read(dir.path().join("restored/snapshot")).unwrap(), b"data");
+        }
+        let missing = download_foreign(&root, &store, "other", path()).await.unwrap_err();
+        assert_eq!(missing.to_string(), "the bucket b has no object with the key x/other");
+    }
+
+    #[test]
+    fn refuses_name_outside_prefix() {
+        check_object_name("k3s/etcd-snapshot-a-1700000000.zip").unwrap();
+        for name in ["", "/a", "a/", "../a", "a/../../b", "a//b", ".", "a\nb"] {
+            assert!(check_object_name(name).is_err(), "{name:?}");
+        }
+    }
 
     #[test]
     fn rejects_manifest_mismatch() {

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use crate::artifacts::{available, full};
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, OWN};
+use crate::system::clock;
 
 /// The suffix of temporary file names.
 const PART: &str = ".part";
@@ -93,6 +94,12 @@ impl Part {
         Ok(())
     }
 
+    /// Removes the file's name. The data then exists only as long as this value.
+    pub(crate) fn unlink(&self) -> Result<(), AgentError> {
+        unlinkat(&self.directory, &self.name, AtFlags::empty())
+            .map_err(AgentError::failed(format!("unlink a temporary file in {}", self.path)))
+    }
+
     pub(crate) fn make_durable(&self) -> Result<(), AgentError> {
         fsync(&self.file)
             .map_err(AgentError::failed(format!("sync the snapshot file in {}", self.path)))
@@ -121,6 +128,11 @@ impl Drop for Part {
         // This fails if the file was renamed. After any other failure, the next `begin` removes the file.
         let _ = unlinkat(&self.directory, &self.name, AtFlags::empty());
     }
+}
+
+/// Returns a name for a [`Part`] that no concurrent snapshot of the same name uses.
+pub(crate) fn unique(name: &str) -> String {
+    format!("{name}.{}-{}", std::process::id(), clock::now())
 }
 
 /// Removes abandoned temporary files. A file that is still being written is locked, and is skipped.

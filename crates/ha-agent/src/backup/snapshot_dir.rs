@@ -1,8 +1,8 @@
 //! The local backup directory, which holds snapshots and their manifests.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
 
 use agent_api::Record;
@@ -13,7 +13,7 @@ use formats::disk::Disk;
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, fsync, openat, statat, unlinkat};
 use rustix::io::Errno;
 
-use crate::backup::partial_file::{Part, names};
+use crate::backup::partial_file::{Part, names, unique};
 use crate::error::AgentError;
 use crate::facts::disk;
 use crate::files::owner::Owner;
@@ -109,21 +109,6 @@ impl SnapshotDir {
         Ok(own(found.collect::<Result<_, AgentError>>()?, of))
     }
 
-    /// Returns `manifest` with a name that no other cluster's snapshot in the directory has. Hosts of several clusters may mount the
-    /// same directory.
-    pub(super) fn named(&self, root: &Root, manifest: Manifest) -> Result<Manifest, AgentError> {
-        let (cluster, backup) = (manifest.cluster.as_str(), manifest.backup.as_str());
-        let all = self.list(root, Selection { cluster, backup, resource: "" })?;
-        // An unscheduled snapshot avoids all existing names, because two may be requested within one second.
-        let is_other = |found: &&Found| {
-            manifest.slot.is_none()
-                || found.resource.as_ref().is_some_and(|it| *it != manifest.cluster_resource)
-        };
-        let others: BTreeSet<_> = all.iter().filter(is_other).map(|it| &it.name).collect();
-        let free = manifest.names().find(|it| !others.contains(&it.name));
-        Ok(free.unwrap_or(manifest))
-    }
-
     fn read(&self, root: &Root, file: &str) -> Result<Vec<u8>, AgentError> {
         let handle = root.handle(&self.path.join(OsStr::new(file)))?;
         Ok(observe::read(&handle, MAX_MANIFEST)?.1)
@@ -161,6 +146,37 @@ impl SnapshotDir {
         self.write(root, &Manifest::file_name_of(&manifest.name), &text)?;
         let is_kept = part.advance(&file, RenameFlags::NOREPLACE)?;
         if is_kept { Ok(()) } else { Err(taken()) }
+    }
+
+    /// Like [`Self::keep`], but uses the first of the manifest's names that is free, and returns the manifest with that name. Other
+    /// processes may store snapshots of the same second, also on other hosts that mount this directory.
+    pub(super) fn keep_new(
+        &self,
+        part: &Part,
+        manifest: &Manifest,
+    ) -> Result<Manifest, AgentError> {
+        part.make_durable()?;
+        let exists = |file: &str| statat(&self.directory, file, AtFlags::SYMLINK_NOFOLLOW).is_ok();
+        for named in manifest.names() {
+            let manifest_file = Manifest::file_name_of(&named.name);
+            if exists(&manifest_file) || exists(&named.file()) {
+                continue;
+            }
+            let text = named.print().map_err(|it| AgentError::Refused(it.to_string()))?;
+            let draft = self.part(&unique(&manifest_file), 0)?;
+            let written = draft.file().write_all(text.as_bytes());
+            written
+                .map_err(AgentError::failed(format!("write {manifest_file} in {}", self.path)))?;
+            draft.make_durable()?;
+            // The process that creates the manifest owns the name.
+            if draft.advance(&manifest_file, RenameFlags::NOREPLACE)?
+                && part.advance(named.file(), RenameFlags::NOREPLACE)?
+            {
+                return Ok(named);
+            }
+        }
+        let (name, path) = (&manifest.name, &self.path);
+        Err(AgentError::Refused(format!("every name that {name} could have in {path} is in use")))
     }
 
     fn write(&self, root: &Root, name: &str, text: &str) -> Result<(), AgentError> {
@@ -205,7 +221,6 @@ impl SnapshotDir {
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 pub(super) mod tests {
     use std::fs;
-    use std::io::Write as _;
     use std::sync::Arc;
 
     use formats::backup::{Schedule, Settings};
@@ -256,7 +271,7 @@ pub(super) mod tests {
             self.snapshot_dir.keep(&self.root, &part, &manifest)
         }
 
-        fn files(&self) -> Vec<String> {
+        pub(in crate::backup) fn files(&self) -> Vec<String> {
             let entries = fs::read_dir(self.dir.path().join("srv/backups")).unwrap();
             let mut names: Vec<_> =
                 entries.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
@@ -290,6 +305,23 @@ pub(super) mod tests {
         let all = at.snapshot_dir.list(&at.root, settings().0.selection()).unwrap();
         at.snapshot_dir.forget(&all[0]).unwrap();
         assert_eq!(at.files(), ["p.other.1.db.zst", "p.other.1.json"]);
+    }
+
+    #[test]
+    fn keeps_snapshots_of_one_second() {
+        let at = Fixture::new();
+        let manifest = Manifest {
+            name: "p.n.20261129T020000Z".to_owned(),
+            cluster_resource: "1".to_owned(),
+            ..Manifest::empty()
+        };
+        // Both snapshots are in progress before either has its final name.
+        let begin = || at.snapshot_dir.part(&unique(&manifest.name), 0).unwrap();
+        let parts = [begin(), begin()];
+        let names = parts.map(|it| at.snapshot_dir.keep_new(&it, &manifest).unwrap().name);
+        assert_eq!(names, ["p.n.20261129T020000Z", "p.n.20261129T020001Z"]);
+        assert_eq!(at.listed(), names);
+        assert_eq!(at.files().len(), 4);
     }
 
     #[test]

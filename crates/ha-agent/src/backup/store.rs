@@ -12,7 +12,7 @@ use formats::backup::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::{
-    Error, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions,
+    Error, GetResult, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode, PutOptions,
 };
 use sha256::{Sha256, hex};
 use tokio::sync::mpsc;
@@ -35,12 +35,37 @@ pub(super) struct Store {
 }
 
 /// The result of uploading a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Brought {
-    /// The snapshot is in the bucket.
-    Stored,
-    /// Another host of the cluster has already uploaded a snapshot for the same time, and that snapshot is kept.
+    /// The snapshot is in the bucket under this name.
+    Stored(String),
+    /// Another host of the cluster has already uploaded a snapshot for the same slot, and that snapshot is kept.
     OnOtherHost,
+}
+
+/// An object whose content has not been read yet.
+pub(super) struct Download {
+    response: GetResult,
+    /// The operation, for error messages.
+    doing: String,
+}
+
+impl Download {
+    /// Returns the size of the object in bytes.
+    pub(super) fn size(&self) -> u64 {
+        self.response.meta.size
+    }
+
+    /// Streams the content into `to`. Stops early if the receiver is dropped.
+    pub(super) async fn send(self, to: mpsc::Sender<Bytes>) -> Result<(), AgentError> {
+        let mut parts = self.response.into_stream();
+        while let Some(part) = parts.try_next().await.map_err(failed(self.doing.clone()))? {
+            if to.send(part).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Store {
@@ -74,7 +99,8 @@ impl Store {
     ///
     /// # Guarantees
     /// The snapshot becomes valid only when its manifest is written last, so an interrupted upload is never valid. A valid snapshot is
-    /// never replaced. If another cluster's snapshot has the same name, the next free name is used.
+    /// never replaced. If a snapshot of another cluster or another slot, or an unscheduled one, has the same name, the next free name is
+    /// used.
     pub(super) async fn upload(
         &self,
         file: File,
@@ -87,9 +113,7 @@ impl Store {
             }
         }
         let name = &manifest.name;
-        let why = format!(
-            "every name that {name} could have in the bucket is used by a snapshot of another cluster"
-        );
+        let why = format!("every name that {name} could have in the bucket is in use");
         Err(AgentError::Refused(why))
     }
 
@@ -159,22 +183,37 @@ impl Store {
         Ok(Some(manifest))
     }
 
+    /// Returns the manifest of an uploaded snapshot under the name that it has in the bucket.
+    pub(super) async fn locate(&self, manifest: &Manifest) -> Result<Manifest, AgentError> {
+        for named in manifest.names() {
+            if self.described(&named.name).await?.is_some_and(|it| it.0 == named) {
+                return Ok(named);
+            }
+        }
+        let (name, bucket) = (&manifest.name, &self.objects.bucket.name);
+        Err(AgentError::Refused(format!("{name} is missing from the bucket {bucket}")))
+    }
+
     /// Streams a snapshot's data into `to`. Stops early if the receiver is dropped.
     pub(super) async fn fetch(
         &self,
         manifest: &Manifest,
         to: mpsc::Sender<Bytes>,
     ) -> Result<(), AgentError> {
-        let data = object(manifest);
-        let reading = || failed(format!("read {data} in the bucket {}", self.objects.bucket.name));
-        let found = self.objects.get(&self.objects.at(&data)?, false).await.map_err(reading())?;
-        let mut parts = found.into_stream();
-        while let Some(part) = parts.try_next().await.map_err(reading())? {
-            if to.send(part).await.is_err() {
-                return Ok(());
-            }
+        self.download(&object(manifest)).await?.send(to).await
+    }
+
+    /// Begins to download the object that has this name below the prefix.
+    pub(super) async fn download(&self, name: &str) -> Result<Download, AgentError> {
+        let Bucket { name: bucket, prefix, .. } = &self.objects.bucket;
+        let doing = format!("read {prefix}{name} in the bucket {bucket}");
+        match self.objects.get(&self.objects.at(name)?, false).await {
+            Ok(response) => Ok(Download { response, doing }),
+            Err(Error::NotFound { source, .. }) if is_absent(&*source) => Err(AgentError::Refused(
+                format!("the bucket {bucket} has no object with the key {prefix}{name}"),
+            )),
+            Err(error) => Err(failed(doing)(error)),
         }
-        Ok(())
     }
 
     /// Uploads a snapshot's data, in parts if it is large. Verifies its digest before completing the upload.
@@ -252,13 +291,15 @@ impl Store {
     }
 }
 
-/// Compares an uploaded manifest with the stored manifest of the same name. Returns `None` if they belong to different clusters or
-/// times.
+/// Compares an uploaded manifest with the stored manifest of the same name. Returns `None` if both snapshots must be kept,
+/// which is the case unless they are for the same slot of the same cluster.
 fn brought(found: &Manifest, own: &Manifest) -> Option<Brought> {
     if found == own {
-        return Some(Brought::Stored);
+        return Some(Brought::Stored(own.name.clone()));
     }
-    let is_same = found.cluster_resource == own.cluster_resource && found.covers() == own.covers();
+    let is_same = found.cluster_resource == own.cluster_resource
+        && own.slot.is_some()
+        && found.slot == own.slot;
     is_same.then_some(Brought::OnOtherHost)
 }
 
@@ -290,6 +331,7 @@ mod tests {
     use crate::backup::fake_bucket::{bucket, keys, serve_bucket, service};
 
     const NAME: &str = "p.n.20261129T020000Z";
+    const NEXT: &str = "p.n.20261129T020001Z";
 
     /// Returns a snapshot file and its manifest for the cluster with the resource ID `resource`.
     fn snapshot(resource: &str, data: &str) -> (File, Manifest) {
@@ -317,10 +359,10 @@ mod tests {
             let (file, manifest) = snapshot(resource, data);
             store.upload(file, &manifest).await.unwrap()
         };
-        assert_eq!(upload("1", "one").await, Brought::Stored);
-        assert_eq!(upload("2", "two").await, Brought::Stored);
+        assert_eq!(upload("1", "one").await, Brought::Stored(NAME.to_owned()));
+        assert_eq!(upload("2", "two").await, Brought::Stored(NEXT.to_owned()));
         // Repeat the upload as after a lost response, then upload as another host would.
-        assert_eq!(upload("2", "two").await, Brought::Stored);
+        assert_eq!(upload("2", "two").await, Brought::Stored(NEXT.to_owned()));
         assert_eq!(upload("2", "too").await, Brought::OnOtherHost);
         assert_eq!(objects.lock().unwrap().len(), 4);
         let names = async |resource: &str| {
@@ -329,8 +371,24 @@ mod tests {
             found.map(|it| it.manifest.unwrap().name).collect::<Vec<_>>()
         };
         assert_eq!(names("1").await, [NAME]);
-        assert_eq!(names("2").await, ["p.n.20261129T020001Z"]);
+        assert_eq!(names("2").await, [NEXT]);
         assert_eq!(names("").await.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn keeps_snapshots_of_one_second() {
+        for slots in [[None, None], [Some(7), None], [None, Some(7)]] {
+            let (at, objects, _) = serve_bucket().await;
+            let store = Store::open(bucket(&at), Some(keys())).unwrap();
+            for (slot, (data, name)) in slots.into_iter().zip([("one", NAME), ("two", NEXT)]) {
+                let (file, manifest) = snapshot("1", data);
+                let manifest = Manifest { slot, taken: 7, ..manifest };
+                let brought = store.upload(file, &manifest).await.unwrap();
+                assert_eq!(brought, Brought::Stored(name.to_owned()));
+                assert_eq!(store.locate(&manifest).await.unwrap().name, name);
+            }
+            assert_eq!(objects.lock().unwrap().len(), 4);
+        }
     }
 
     #[tokio::test]

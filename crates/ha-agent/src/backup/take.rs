@@ -3,21 +3,24 @@
 //! If a store is configured, the snapshot stays on disk until `upload` has copied it there.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use clients::etcd::{Api, CoverKey, StatusResponse};
+use clients::etcd::{Api, CoverKey, Credentials, StatusResponse};
 use formats::backup::{
-    Compression, Manifest, Proof, Schedule, Settings, UnixSeconds, stamp, surplus,
+    Compression, KeyValueHash, Manifest, Schedule, Settings, UnixSeconds, stamp, surplus,
 };
 use formats::consumers::Consumers;
-use sha256::{Sha256, hex};
-use tokio::sync::{mpsc, watch};
+use sha256::hex;
+use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
+use super::encoding::{Hashing, encode, prove};
+use super::private_dir::private_directory;
 use super::snapshot_dir::{SnapshotDir, note_disk};
-use crate::backup::partial_file::Part;
+use crate::backup::partial_file::{Part, unique};
 use crate::backup::snapshot::{WAITING, credentials, receive, send, snapshot_error};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
@@ -26,10 +29,15 @@ use crate::network::forward;
 use crate::state::record::get_records;
 use crate::system::clock;
 
-/// The size of the read buffer.
-const CHUNK: usize = 64 << 10;
-/// The Zstandard compression level. This is the library's default, which keeps up with a disk.
-const LEVEL: i32 = 3;
+/// A verified snapshot in a temporary file, as the member sent it.
+pub(super) struct Received {
+    snapshot_dir: SnapshotDir,
+    pub(super) raw: Part,
+    /// True if `raw` is in the snapshot directory.
+    is_in_place: bool,
+    /// The manifest, without the size and digest of the stored file.
+    pub(super) manifest: Manifest,
+}
 
 /// The result of taking a snapshot.
 #[derive(Debug)]
@@ -40,18 +48,27 @@ pub(super) enum Outcome {
 }
 
 /// A connection to an etcd member, and the status that the member reported.
-pub(super) struct Voter {
-    pub(super) api: Api,
-    pub(super) status: StatusResponse,
+struct Voter {
+    api: Api,
+    status: StatusResponse,
 }
 
-/// Connects to the member on this host and requests its status.
-pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
+/// Loads the certificate of the member on this host, which also serves as a client certificate.
+pub(super) async fn member_credentials(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<Credentials, AgentError> {
     let member = &settings.member;
     let (at, paths) =
         (Arc::clone(root), [&member.ca, &member.certificate, &member.key].map(String::clone));
     let read = move || credentials(&at, [&paths[0], &paths[1], &paths[2]].map(String::as_bytes));
-    let credentials = blocking(read).await?;
+    blocking(read).await
+}
+
+/// Connects to the member on this host and requests its status.
+async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, AgentError> {
+    let member = &settings.member;
+    let credentials = member_credentials(root, settings).await?;
     let (stream, address) = forward::connect(&member.endpoint).await?;
     let api = Api::open(stream, address.ip(), &credentials).await;
     let api = api.map_err(|it| snapshot_error(&member.endpoint, it))?;
@@ -59,19 +76,40 @@ pub(super) async fn ask(root: &Arc<Root>, settings: &Settings) -> Result<Voter, 
     Ok(Voter { api, status })
 }
 
+/// Returns the status of the member on this host, and the latest time that a snapshot of any host covers. Needs a quorum.
+pub(super) async fn read_cover(
+    root: &Arc<Root>,
+    settings: &Settings,
+) -> Result<(StatusResponse, Option<UnixSeconds>), AgentError> {
+    let Voter { api, status } = ask(root, settings).await?;
+    let cover = api.cover(&CoverKey::of(&settings.name)).await;
+    Ok((status, cover.map_err(|it| snapshot_error(&settings.member.endpoint, it))?.until))
+}
+
 /// Takes the snapshot for `slot`, or an unscheduled snapshot if `slot` is `None`.
 ///
 /// # Guarantees
 /// A stored snapshot has a correct digest, consistent pages, and every change that a quorum had committed when the call began. At most
 /// one host keeps a snapshot for a slot, unless the slot cannot be recorded in the cluster. An older snapshot is removed only when it
-/// exceeds the retention and a newer snapshot has been verified.
+/// exceeds the retention and a newer snapshot has been verified. If the settings have recipients, no plaintext is written to the
+/// snapshot directory.
 pub(super) async fn take(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
     slot: Option<UnixSeconds>,
-    ending: Option<watch::Receiver<bool>>,
 ) -> Result<Outcome, AgentError> {
+    let received = Box::pin(request(root, settings, slot, None)).await?;
+    Box::pin(keep(root, settings, schedule, received)).await
+}
+
+/// Requests a snapshot from the member, and writes it to a temporary file. That file is in `scratch` if a drill needs it there.
+pub(super) async fn request(
+    root: &Arc<Root>,
+    settings: &Settings,
+    slot: Option<UnixSeconds>,
+    scratch: Option<HostPath>,
+) -> Result<Received, AgentError> {
     let endpoint = &settings.member.endpoint;
     let Voter { api, status } = ask(root, settings).await?;
     if status.is_learner {
@@ -82,6 +120,57 @@ pub(super) async fn take(
     let key = CoverKey::of(&settings.name);
     // This linearizable read proves that there is a quorum, and returns the revision that the snapshot must reach.
     let before = api.cover(&key).await.map_err(|it| snapshot_error(endpoint, it))?;
+    // Names have a resolution of one second, and a host cannot see the names in the directories of other hosts.
+    if slot.is_none() && before.until == Some(clock::seconds()) {
+        let elapsed = Duration::from_nanos((clock::now() % 1_000_000_000).unsigned_abs());
+        sleep(Duration::from_secs(1).saturating_sub(elapsed)).await;
+    }
+    let manifest = describe(root, settings, &status, slot).await?;
+    let path = HostPath::parse(settings.directory.as_bytes())?;
+    let size = u64::try_from(status.db_size).unwrap_or_default();
+    let is_in_place = scratch.is_none() && !manifest.is_encrypted();
+    let (at, name) = (Arc::clone(root), unique(&format!("{}.raw", manifest.name)));
+    let begin = move || {
+        note_disk(&at, &path)?;
+        let snapshot_dir = SnapshotDir::make(&at, &path)?;
+        let raw = match scratch {
+            Some(scratch) => SnapshotDir::make(&at, &scratch)?.part(&name, size)?,
+            None if is_in_place => snapshot_dir.part(&name, size)?,
+            None => plaintext_file(&at, &name, size)?,
+        };
+        Ok((snapshot_dir, raw))
+    };
+    let (snapshot_dir, raw) = blocking(begin).await?;
+    let (sender, parts) = mpsc::channel(WAITING);
+    let sending = send(&api, endpoint, sender, None);
+    let least = before.revision;
+    let filling = blocking(move || {
+        let (size, facts) = receive(&raw, parts, &manifest.name, least)?;
+        Ok((raw, Manifest { database_size: size, revision: facts.revision, ..manifest }))
+    });
+    let (sent, filled) = tokio::join!(sending, filling);
+    // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
+    sent?;
+    let (raw, mut manifest) = filled?;
+    if settings.drill.is_some() {
+        // The member may have compacted the revision already. The snapshot is valid without a hash.
+        match api.hash(manifest.revision).await {
+            Ok((hash, compact_revision)) => {
+                manifest.key_value_hash = Some(KeyValueHash { hash, compact_revision });
+            }
+            Err(error) => log(&format!("{} gets no hash: {}", manifest.name, chain(&error))),
+        }
+    }
+    Ok(Received { snapshot_dir, raw, is_in_place, manifest })
+}
+
+/// Returns the manifest of a snapshot that begins now, without the fields that depend on its data.
+async fn describe(
+    root: &Arc<Root>,
+    settings: &Settings,
+    status: &StatusResponse,
+    slot: Option<UnixSeconds>,
+) -> Result<Manifest, AgentError> {
     let taken = clock::seconds();
     let manifest = Manifest {
         name: format!("{}{}", settings.prefix(), stamp(slot.unwrap_or(taken))),
@@ -98,33 +187,32 @@ pub(super) async fn take(
         encryption_keys: encryption_keys(root, settings).await?,
         ..Manifest::empty()
     };
-    let path = HostPath::parse(settings.directory.as_bytes())?;
-    let size = u64::try_from(status.db_size).unwrap_or_default();
-    let at = Arc::clone(root);
-    let begin = move || {
-        note_disk(&at, &path)?;
-        let snapshot_dir = SnapshotDir::make(&at, &path)?;
-        let manifest = snapshot_dir.named(&at, manifest)?;
-        let part = snapshot_dir.part(&format!("{}.raw", manifest.name), size)?;
-        Ok((snapshot_dir, part, manifest))
-    };
-    let (snapshot_dir, part, manifest) = blocking(begin).await?;
-    let (sender, parts) = mpsc::channel(WAITING);
-    let sending = send(&api, endpoint, sender, ending);
-    let (at, least) = (Arc::clone(root), before.revision);
-    let filling = blocking(move || {
-        let name = manifest.name.clone();
-        let (size, facts) = receive(&part, parts, &name, least)?;
-        let manifest = Manifest { database_size: size, revision: facts.revision, ..manifest };
-        store(&at, &snapshot_dir, part, manifest).map(|it| (snapshot_dir, it))
-    });
-    let (sent, stored) = tokio::join!(sending, filling);
-    // Report a transfer error first, because an interrupted snapshot also looks damaged. A full disk does not cause a transfer error.
-    sent?;
-    let (snapshot_dir, manifest) = stored?;
+    Ok(manifest.encrypted_to(settings.recipients.clone()))
+}
+
+/// Creates a file without a name in the agent's private directory, so that not even a crash leaves plaintext behind.
+fn plaintext_file(root: &Root, name: &str, size: u64) -> Result<Part, AgentError> {
+    let (_, path) = private_directory(root, "plaintext")?;
+    let part = SnapshotDir::make(root, &path)?.part(name, size)?;
+    part.unlink()?;
+    Ok(part)
+}
+
+/// Stores a received snapshot in the snapshot directory, and applies the retention.
+pub(super) async fn keep(
+    root: &Arc<Root>,
+    settings: &Settings,
+    schedule: &Schedule,
+    received: Received,
+) -> Result<Outcome, AgentError> {
+    let Received { snapshot_dir, raw, is_in_place, manifest } = received;
+    let storing =
+        move || store(&snapshot_dir, (raw, is_in_place), manifest).map(|it| (snapshot_dir, it));
+    let (snapshot_dir, manifest) = blocking(storing).await?;
     // With a store, the slot is recorded only after the upload. Until then, another host may take a snapshot too.
-    let is_remote =
-        settings.store.is_none() && !note(root, settings, &manifest).await && slot.is_some();
+    let is_remote = settings.store.is_none()
+        && !note(root, settings, &manifest).await
+        && manifest.slot.is_some();
     let (at, settings, schedule) = (Arc::clone(root), settings.clone(), schedule.clone());
     let rest = move || clean_up(&at, &snapshot_dir, (&settings, &schedule), manifest, is_remote);
     blocking(rest).await
@@ -191,104 +279,32 @@ async fn cover(
     }
 }
 
-/// Compresses a verified snapshot if configured, verifies the result, and stores it with its manifest. Returns the completed manifest.
+/// Compresses and encrypts a verified snapshot as its manifest says, verifies the result, and stores it with the manifest. Returns the
+/// completed manifest. `is_in_place` is true if `raw` is in the snapshot directory.
 fn store(
-    root: &Root,
     snapshot_dir: &SnapshotDir,
-    raw: Part,
+    (raw, is_in_place): (Part, bool),
     manifest: Manifest,
 ) -> Result<Manifest, AgentError> {
-    let failed = |doing: &'static str| {
-        let name = manifest.name.clone();
-        move |it: io::Error| AgentError::failed(format!("{doing} {name}"))(it)
-    };
-    let part = match manifest.compression {
-        Compression::None => raw,
-        Compression::Zstd => {
-            let part = snapshot_dir.part(&manifest.name, 0)?;
-            let from = raw.rewound().map_err(failed("read"))?;
-            compress(from, part.file(), manifest.database_size).map_err(failed("compress"))?;
-            part
-        }
+    let failed =
+        |doing: &str| AgentError::failed::<io::Error>(format!("{doing} {}", manifest.name));
+    let is_compressed = manifest.compression != Compression::None;
+    let (part, key) = if is_in_place && !is_compressed && !manifest.is_encrypted() {
+        (raw, None)
+    } else {
+        // The compressed size is not known in advance.
+        let needed = if is_compressed { 0 } else { manifest.database_size };
+        let part = snapshot_dir.part(&unique(&manifest.name), needed)?;
+        let mut from = raw.rewound().map_err(failed("read"))?;
+        let key = encode(&mut from, part.file(), &manifest).map_err(failed("write"))?;
+        drop(raw);
+        (part, key)
     };
     let mut stored = Hashing::new(part.rewound().map_err(failed("read"))?);
     // Verify the file as it was written.
-    prove(&mut stored, manifest.compression).map_err(failed("read back"))?;
+    prove(&mut stored, manifest.compression, key.as_ref()).map_err(failed("read back"))?;
     let (sha256, size) = stored.finish().map_err(failed("read back"))?;
-    let manifest = Manifest { sha256: hex(&sha256), size, ..manifest };
-    snapshot_dir.keep(root, &part, &manifest)?;
-    Ok(manifest)
-}
-
-fn compress(mut from: &File, to: &File, size: u64) -> io::Result<()> {
-    let mut encoder = zstd::stream::write::Encoder::new(to, LEVEL)?;
-    encoder.include_checksum(true)?;
-    encoder.set_pledged_src_size(Some(size))?;
-    copy(&mut from, |part| encoder.write_all(part))?;
-    encoder.finish().map(drop)
-}
-
-/// Verifies a stored snapshot against the digest at the end of its uncompressed data.
-fn prove(stored: &mut impl Read, compression: Compression) -> io::Result<()> {
-    let mut proof = Proof::default();
-    unpack(stored, compression, |part| {
-        proof.push(part);
-        Ok(())
-    })?;
-    proof.finish().map(drop).map_err(io::Error::other)
-}
-
-/// Decompresses a stored snapshot and passes it to `to` in chunks.
-pub(crate) fn unpack(
-    stored: &mut impl Read,
-    compression: Compression,
-    to: impl FnMut(&[u8]) -> io::Result<()>,
-) -> io::Result<()> {
-    match compression {
-        Compression::None => copy(stored, to),
-        Compression::Zstd => copy(&mut zstd::stream::read::Decoder::new(stored)?, to),
-    }
-}
-
-/// Reads `from` to its end and passes each chunk to `to`.
-fn copy(from: &mut impl Read, mut to: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
-    let mut buffer = vec![0; CHUNK];
-    loop {
-        match from.read(&mut buffer) {
-            Ok(0) => return Ok(()),
-            Ok(read) => to(&buffer[..read])?,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-/// A reader that hashes and counts the bytes that it reads.
-pub(crate) struct Hashing<R> {
-    reader: R,
-    digest: Sha256,
-    size: u64,
-}
-
-impl<R: Read> Hashing<R> {
-    pub(crate) fn new(reader: R) -> Self {
-        Self { reader, digest: Sha256::new(), size: 0 }
-    }
-
-    /// Reads the remaining bytes, then returns the digest and size of the whole input.
-    pub(crate) fn finish(mut self) -> io::Result<([u8; 32], u64)> {
-        copy(&mut self, |_| Ok(()))?;
-        Ok((self.digest.finalize(), self.size))
-    }
-}
-
-impl<R: Read> Read for Hashing<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.reader.read(into)?;
-        self.digest.update(&into[..read]);
-        self.size += read as u64;
-        Ok(read)
-    }
+    snapshot_dir.keep_new(&part, &Manifest { sha256: hex(&sha256), size, ..manifest })
 }
 
 pub(super) async fn blocking<T: Send + 'static>(
@@ -300,7 +316,11 @@ pub(super) async fn blocking<T: Send + 'static>(
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod tests {
+    use std::io::{Read as _, Write as _};
+
     use formats::backup::pages::sample::snapshot;
+    use formats::recovery::{Decryptor, file_key, read_header};
+    use sha256::Sha256;
 
     use super::*;
     use crate::backup::snapshot_dir::tests::{Fixture, settings};
@@ -332,21 +352,56 @@ mod tests {
                 database_size: snapshot().len() as u64,
                 ..Manifest::empty()
             };
-            let stored = store(&root, &snapshot_dir, raw, manifest).unwrap();
+            let stored = store(&snapshot_dir, (raw, true), manifest).unwrap();
             let file = dir.path().join("b").join(stored.file());
             let bytes = std::fs::read(&file).unwrap();
             assert_eq!(stored.size, bytes.len() as u64);
             assert_eq!(stored.sha256, hex(&Sha256::digest(&bytes)));
-            prove(&mut &bytes[..], compression).unwrap();
+            prove(&mut &bytes[..], compression, None).unwrap();
             for at in (0..bytes.len()).step_by(37) {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 1 << (at % 8);
                 // Zstandard ignores some bits. Flipping such a bit still changes the file's digest.
-                let is_same = prove(&mut &damaged[..], compression).is_ok();
+                let is_same = prove(&mut &damaged[..], compression, None).is_ok();
                 assert!(!is_same || hex(&Sha256::digest(&damaged)) != stored.sha256);
                 assert!(!is_same || compression == Compression::Zstd, "at {at}");
             }
-            prove(&mut &bytes[..bytes.len() / 2], compression).unwrap_err();
+            prove(&mut &bytes[..bytes.len() / 2], compression, None).unwrap_err();
+        }
+    }
+
+    #[test]
+    fn stores_only_ciphertext() {
+        let identity = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
+        let recipient = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
+        for compression in [Compression::None, Compression::Zstd] {
+            let at = Fixture::new();
+            let raw = plaintext_file(&at.root, "p.n.1.raw", 0).unwrap();
+            raw.file().write_all(&snapshot()).unwrap();
+            let private = at.dir.path().join("var/lib/ha-agent/plaintext");
+            assert_eq!(std::fs::read_dir(private).unwrap().count(), 0);
+            let manifest = Manifest {
+                name: "p.n.1".to_owned(),
+                compression,
+                database_size: snapshot().len() as u64,
+                ..Manifest::empty()
+            };
+            let manifest = manifest.encrypted_to(vec![recipient.to_owned()]);
+            let stored = store(&at.snapshot_dir, (raw, false), manifest).unwrap();
+            assert_eq!(at.files(), [stored.file(), "p.n.1.json".to_owned()]);
+            let bytes = std::fs::read(at.dir.path().join("srv/backups").join(stored.file()));
+            let bytes = bytes.unwrap();
+            assert_eq!(stored.sha256, hex(&Sha256::digest(&bytes)));
+            let mut rest = &bytes[..];
+            let header = read_header(&mut rest).unwrap();
+            let key = file_key(&header, identity).unwrap();
+            let mut plain = Vec::new();
+            Decryptor::new(rest, &header, &key).unwrap().read_to_end(&mut plain).unwrap();
+            if compression == Compression::Zstd {
+                plain = zstd::decode_all(&plain[..]).unwrap();
+            }
+            assert_eq!(plain, snapshot());
+            prove(&mut &bytes[..bytes.len() - 1], compression, Some(&key)).unwrap_err();
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use formats::backup::{Found, Keys, Schedule, Selection, Settings, surplus};
+use formats::backup::{Found, Keys, Manifest, Schedule, Selection, Settings, surplus};
 
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
-use super::take::{blocking, note};
+use super::take::{Outcome, blocking, note};
 use crate::daemon::log;
 use crate::error::{AgentError, chain};
 use crate::files::observe;
@@ -14,7 +14,7 @@ use crate::files::path_handle::{HostPath, Root};
 
 const MAX_KEYS: u64 = 64 << 10;
 
-/// Uploads all pending snapshots, newest first. Returns the names of the snapshots that another host had already uploaded.
+/// Uploads all pending snapshots, newest first. Returns the result for each snapshot of the current cluster.
 ///
 /// # Guarantees
 /// A local snapshot is deleted only when the store has a snapshot of that name, including its data. Only after that are snapshots beyond
@@ -23,7 +23,7 @@ pub(super) async fn upload(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
-) -> Result<Vec<String>, AgentError> {
+) -> Result<Vec<(Manifest, Brought)>, AgentError> {
     let path = HostPath::parse(settings.directory.as_bytes())?;
     let (at, own) = (Arc::clone(root), settings.clone());
     let observation = move || {
@@ -42,13 +42,31 @@ pub(super) async fn upload(
     done
 }
 
+/// Brings a new unscheduled snapshot to its destination, and returns its manifest with the name that it has there.
+pub(super) async fn deliver(
+    root: &Arc<Root>,
+    settings: &Settings,
+    schedule: &Schedule,
+    taken: Outcome,
+) -> Result<Manifest, AgentError> {
+    let Outcome::Stored(manifest) = taken else {
+        return Err(AgentError::Refused("another host has a newer snapshot".to_owned()));
+    };
+    if settings.store.is_none() {
+        return Ok(*manifest);
+    }
+    Box::pin(upload(root, settings, schedule)).await?;
+    // The service may have been the first to upload the snapshot, so the result above need not include it.
+    open(root, settings).await?.locate(&manifest).await
+}
+
 async fn upload_waiting(
     root: &Arc<Root>,
     settings: &Settings,
     schedule: &Schedule,
     snapshot_dir: &Arc<SnapshotDir>,
     waiting: Vec<Found>,
-) -> Result<Vec<String>, AgentError> {
+) -> Result<Vec<(Manifest, Brought)>, AgentError> {
     // Do not contact the store if there is nothing to upload.
     if waiting.is_empty() {
         return Ok(Vec::new());
@@ -60,24 +78,27 @@ async fn upload_waiting(
         let (at, own) = (Arc::clone(snapshot_dir), manifest.clone());
         // The service and a client's backup call upload concurrently, so the other may already have uploaded this snapshot.
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
-        match store.upload(data, &manifest).await {
-            Ok(Brought::Stored) => {
-                log(&format!("uploaded {} to the object store", manifest.name));
-                // A snapshot of an earlier cluster does not cover a slot of the current cluster.
-                if manifest.cluster_resource == settings.cluster.resource {
-                    note(root, settings, &manifest).await;
-                }
-            }
-            Ok(Brought::OnOtherHost) => {
-                log(&format!("another host has already uploaded {}", manifest.name));
-                uploaded.push(manifest.name);
-            }
+        let brought = match store.upload(data, &manifest).await {
+            Ok(brought) => brought,
             // This error concerns only this snapshot, so continue with the others.
             Err(error @ AgentError::Refused(_)) => {
                 refused.get_or_insert(error);
                 continue;
             }
             Err(error) => return Err(error),
+        };
+        match &brought {
+            Brought::Stored(name) => log(&format!("uploaded {name} to the object store")),
+            Brought::OnOtherHost => {
+                log(&format!("another host has already uploaded {}", manifest.name));
+            }
+        }
+        // A snapshot of an earlier cluster does not cover a slot of the current cluster.
+        if manifest.cluster_resource == settings.cluster.resource {
+            if brought != Brought::OnOtherHost {
+                note(root, settings, &manifest).await;
+            }
+            uploaded.push((manifest, brought));
         }
         let at = Arc::clone(snapshot_dir);
         blocking(move || at.forget(&found)).await?;
@@ -97,7 +118,8 @@ async fn tidy(store: &Store, settings: &Settings, schedule: &Schedule) -> Result
     Ok(())
 }
 
-async fn open(root: &Arc<Root>, settings: &Settings) -> Result<Store, AgentError> {
+/// Creates the client for the store in the settings.
+pub(super) async fn open(root: &Arc<Root>, settings: &Settings) -> Result<Store, AgentError> {
     let store = settings.store.clone();
     let store =
         store.ok_or_else(|| AgentError::Invalid("no object store is configured".to_owned()))?;

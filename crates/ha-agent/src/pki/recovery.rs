@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use agent_api::file::Kind;
 use agent_api::{SealFilesReply, SealFilesRequest};
-use formats::recovery::{Bundle, Recipient, RecipientError, Share, seal};
-use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
-use ring::rand::{SecureRandom as _, SystemRandom};
+use formats::recovery::{Bundle, Recipient, RecipientError, seal_to};
 
 use crate::error::AgentError;
 use crate::files::observe;
@@ -25,13 +23,13 @@ pub(crate) async fn seal_files(
     let recipients: Result<Vec<Recipient>, _> =
         request.recipients.iter().map(|it| it.parse()).collect();
     let recipients = recipients.map_err(invalid)?;
-    host.blocking(move |it| sealed(&it.root, request, recipients)).await
+    host.blocking(move |it| sealed(&it.root, request, &recipients)).await
 }
 
 fn sealed(
     root: &Root,
     request: SealFilesRequest,
-    recipients: Vec<Recipient>,
+    recipients: &[Recipient],
 ) -> Result<SealFilesReply, AgentError> {
     let mut files = Vec::new();
     for file in request.files {
@@ -39,8 +37,7 @@ fn sealed(
     }
     let bundle = Bundle::new(request.kind, request.name, request.id, files);
     let plain = bundle.print().map_err(AgentError::failed("serialise the recovery bundle"))?;
-    let shares = recipients.into_iter().map(share).collect::<Result<Vec<_>, _>>()?;
-    let bundle = seal(&plain, &random()?, &random()?, &shares);
+    let bundle = seal_to(&plain, recipients);
     Ok(SealFilesReply { bundle: bundle.map_err(|it| AgentError::Refused(it.to_string()))? })
 }
 
@@ -52,28 +49,6 @@ fn text(root: &Root, path: &HostPath) -> Result<String, AgentError> {
         return Err(missing());
     }
     String::from_utf8(content).map_err(|_| AgentError::Refused(format!("{path} is not UTF-8 text")))
-}
-
-/// Performs an X25519 key agreement with a recipient, using an ephemeral key that is then discarded.
-fn share(to: Recipient) -> Result<Share, AgentError> {
-    let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(unspecified)?;
-    let public = own.compute_public_key().map_err(unspecified)?;
-    let public = public.as_ref().try_into().map_err(|_| unspecified(ring::error::Unspecified))?;
-    let theirs = UnparsedPublicKey::new(&X25519, to.bytes().to_vec());
-    agree_ephemeral(own, &theirs, |secret| Share::new(to, public, secret)).map_err(unspecified)
-}
-
-fn random() -> Result<[u8; 16], AgentError> {
-    let mut bytes = [0; 16];
-    SystemRandom::new().fill(&mut bytes).map_err(unspecified)?;
-    Ok(bytes)
-}
-
-/// Converts an error from `ring`, which carries no details.
-fn unspecified(_: ring::error::Unspecified) -> AgentError {
-    AgentError::failed("encrypt the recovery bundle")(std::io::Error::other(
-        "the cipher or the random number generator failed",
-    ))
 }
 
 #[cfg(test)]
@@ -96,13 +71,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("sa.key"), "hunter2").unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
-        let to = || vec![PUBLIC.parse().unwrap()];
-        let one = sealed(&root, request("/sa.key"), to()).unwrap().bundle;
-        let other = sealed(&root, request("/sa.key"), to()).unwrap().bundle;
+        let to: [Recipient; 1] = [PUBLIC.parse().unwrap()];
+        let one = sealed(&root, request("/sa.key"), &to).unwrap().bundle;
+        let other = sealed(&root, request("/sa.key"), &to).unwrap().bundle;
         assert!(one.starts_with("-----BEGIN AGE ENCRYPTED FILE-----") && one != other, "{one}");
-        let error = |path, to| sealed(&root, request(path), to).unwrap_err().to_string();
-        assert_eq!(error("/absent", to()), "/absent does not exist");
-        assert_eq!(error("/sa.key", vec![]), "the bundle has no recipient");
+        let error = |path: &str, to: &[Recipient]| {
+            sealed(&root, request(path), to).unwrap_err().to_string()
+        };
+        assert_eq!(error("/absent", &to), "/absent does not exist");
+        assert_eq!(error("/sa.key", &[]), "the bundle has no recipient");
     }
 
     #[test]
@@ -111,7 +88,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("sa.key"), "hunter2").unwrap();
         let root = Root::open(Some(dir.path())).unwrap();
-        let bundle = sealed(&root, request("/sa.key"), vec![PUBLIC.parse().unwrap()]).unwrap();
+        let bundle = sealed(&root, request("/sa.key"), &[PUBLIC.parse().unwrap()]).unwrap();
         let opened = open(&bundle.bundle, &secret.parse::<Identity>().unwrap()).unwrap();
         assert_eq!((opened.kind.as_str(), opened.files["sa.key"].as_str()), ("k", "hunter2"));
     }

@@ -1,6 +1,6 @@
 //! Restoration of the etcd member on this host from a snapshot.
 //!
-//! `unpack` verifies and decompresses a stored snapshot, `transfer` copies it between hosts, `member` builds a data directory from it,
+//! `unpack` verifies and unpacks a snapshot of any origin, `transfer` copies it between hosts, `member` builds a data directory from it,
 //! and `switch` replaces the existing directory with the new one. `temp_file` is the temporary file that `unpack` and `transfer` write.
 
 mod member;

@@ -162,6 +162,19 @@ pub(crate) fn try_hold(root: &Root, lock: &str) -> Result<Option<File>, AgentErr
     }
 }
 
+/// Takes a lock like [`try_hold`], for a longer task of a service. The lock is marked as ending, so that a run waits for it.
+pub(crate) fn hold_for_service(
+    root: &Root,
+    lock: &str,
+    asker: &Asker,
+) -> Result<Option<File>, AgentError> {
+    let Some(mut file) = try_hold(root, lock)? else { return Ok(None) };
+    note_holder(&mut file, 0, asker)
+        .and_then(|()| file.write_all(format!("{ENDING}\n").as_bytes()))
+        .map_err(AgentError::failed(format!("record the holder of the lock {lock}")))?;
+    Ok(Some(file))
+}
+
 fn open(root: &Root, lock: &str) -> Result<File, AgentError> {
     let handle = directory::handle(root, DIRECTORY, &format!("{lock}.lock"))?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -356,5 +369,20 @@ mod tests {
         assert!(matches!(ask(&Locks::default(), &root, 0, "bert"), Outcome::Taken(_)));
         drop(step);
         assert_eq!(generation(&ask(&Locks::default(), &root, 0, "bert")), Some(2));
+    }
+
+    #[test]
+    fn makes_run_wait_for_service() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = Root::open(Some(directory.path())).unwrap();
+        let service = Asker { caller: "a service".to_owned(), process: 7, now: 0 };
+        let held = hold_for_service(&root, "x", &service).unwrap();
+        assert!(held.is_some());
+        let claim = Claim { lock: "x".to_owned(), generation: 0 };
+        let run = Asker { caller: "a run".to_owned(), ..service.clone() };
+        let outcome = Locks::default().take(&root, &claim, &run).unwrap();
+        let Outcome::Taken(holder) = outcome else { panic!("{outcome:?}") };
+        assert_eq!((holder.caller.as_str(), holder.ending), ("a service", true));
+        assert!(hold_for_service(&root, "x", &service).unwrap().is_none());
     }
 }

@@ -3,14 +3,16 @@
 //! # Requirements for observations
 //! - A host that did not answer completely counts as unobserved.
 //! - `former` has every host that is in the state but not in the configuration.
-//! - `needs_snapshot` is true until this run has taken the requested snapshot.
+//! - `needs_snapshot` is true until this run has taken the requested snapshot, and `drills.is_requested` until a drill has passed in it.
+//! - `drills.failed` is empty while the backup has no drills configured.
 //!
 //! # Requirements for steps
 //! | step | guarantee |
 //! |---|---|
 //! | `TakeOwnership` | the host record, with the ID and marked as unfinished, is on disk before any other file |
-//! | `Write` | the settings, the unit and, if it was missing, the agent are completely written; nothing reads them yet |
+//! | `Write` | the settings, the unit and, if it was missing, the agent are completely written but not read yet; stale metrics are removed |
 //! | `Take` | either a verified snapshot is stored, or nothing is kept |
+//! | `Drill` | as `Take`; the step succeeds only if the snapshot was restored, which clears the host's failed drill |
 //! | `UpdateAgent` | the agent of this provider version is installed and the service runs it; no other service restarts |
 //! | `Start` | the service is enabled, and the running process has read the current files |
 //! | `Decommission`, `Destroy` | the service stops first, the record is removed last; snapshots stay unless `Destroy` purges |
@@ -40,6 +42,17 @@ pub struct Observed {
     pub is_known: bool,
     /// True if a snapshot must be taken now, regardless of the schedule.
     pub needs_snapshot: bool,
+    /// The restore drills that are due in this run.
+    pub drills: Drills,
+}
+
+/// Restore drills that a run must perform, regardless of their schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Drills {
+    /// True if one drill must run on any host, because drills were just turned on.
+    pub is_requested: bool,
+    /// Configured hosts whose last drill failed.
+    pub failed: BTreeSet<Name>,
 }
 
 /// Observed state of a host that answered completely.
@@ -61,6 +74,13 @@ pub struct Facts {
     pub has_member: bool,
     /// The disk of the snapshot directory, if it is not mounted.
     pub missing_disk: Option<MissingDisk>,
+}
+
+impl Facts {
+    /// Returns true if the host's member is running and its snapshot disk is not missing.
+    pub fn can_take_snapshot(&self) -> bool {
+        self.has_member && self.missing_disk.is_none()
+    }
 }
 
 /// Version of the agent binary that the service runs, identified by its digest.

@@ -15,6 +15,8 @@ use crate::name::{Name, OnDestroy};
 ///   apply reveals settings that do not work.
 /// - Agents are updated one host at a time, and only while all previously updated services run. While one service restarts, the others
 ///   take any snapshot that is due.
+/// - A failed drill is repeated last, so that a drill that keeps failing delays no other change on the hosts. A host that cannot take a
+///   snapshot keeps its failed drill.
 /// - A host in the desired state is not touched. When all hosts are in that state, the planner is done.
 pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if let Some(refusal) = refuse(observed) {
@@ -44,17 +46,31 @@ pub fn next(observed: &Observed) -> Next<Step, Refusal> {
     if !former_hosts.is_empty() {
         return Next::Act(Step::Decommission(former_hosts));
     }
+    let can_repeat =
+        |it: &(&Name, &Facts)| observed.drills.failed.contains(it.0) && it.1.can_take_snapshot();
+    if let Some((host, _)) = seen(&observed.hosts).find(can_repeat) {
+        return Next::Act(Step::Drill { host: host.clone(), has_failed: true });
+    }
+    if observed.drills.is_requested {
+        return take(observed);
+    }
     match hosts_where(|it| it.owner != Owner::Ours { is_current: true }) {
         Some(hosts) => Next::Act(Step::Record(hosts)),
         None => Next::Done,
     }
 }
 
-/// Chooses a host for the requested snapshot: one whose member is running and whose snapshot disk is not missing.
+/// Chooses a host for the requested snapshot or drill: one whose member is running and whose snapshot disk is not missing.
 fn take(observed: &Observed) -> Next<Step, Refusal> {
     let members = || seen(&observed.hosts).filter(|it| it.1.has_member);
-    if let Some((host, _)) = members().find(|it| it.1.missing_disk.is_none()) {
-        return Next::Act(Step::Take(host.clone()));
+    if let Some((host, _)) = members().find(|it| it.1.can_take_snapshot()) {
+        let (host, has_failed) = (host.clone(), observed.drills.failed.contains(host));
+        let is_drill = observed.drills.is_requested;
+        return Next::Act(if is_drill {
+            Step::Drill { host, has_failed }
+        } else {
+            Step::Take(host)
+        });
     }
     let missing = members().find_map(|(name, it)| Some((name.clone(), it.missing_disk.clone()?)));
     Next::Refuse(match missing {
@@ -102,6 +118,10 @@ pub fn predict(observed: &mut Observed, step: &Step) {
             on(&mut observed.hosts, names, |it| (it.is_written, it.runs) = (true, false));
         }
         Step::Take(_) => observed.needs_snapshot = false,
+        Step::Drill { host, .. } => {
+            (observed.needs_snapshot, observed.drills.is_requested) = (false, false);
+            observed.drills.failed.remove(host);
+        }
         Step::UpdateAgent(name) => {
             let updated = |it: &mut Facts| (it.agent, it.runs) = (Agent::Current, true);
             on(&mut observed.hosts, std::slice::from_ref(name), updated);
@@ -157,6 +177,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::backup::Drills;
 
     fn name(text: &str) -> Name {
         text.parse().unwrap()
@@ -182,6 +203,7 @@ mod tests {
             former: BTreeMap::new(),
             is_known: true,
             needs_snapshot: false,
+            drills: Drills::default(),
         }
     }
 
@@ -352,14 +374,65 @@ mod tests {
         assert_eq!(steps_until_done(found, next), [refused]);
     }
 
+    #[test]
+    fn drills_first_snapshot() {
+        let unowned = |it: &str| Some(facts(it, Owner::Unowned));
+        let mut new = observed(&[("a", unowned("1")), ("b", unowned("2"))]);
+        (new.is_known, new.needs_snapshot, new.drills.is_requested) = (false, true, true);
+        let all = [
+            "write the backup's ownership record on a, b",
+            "write the backup settings and unit on a, b",
+            "take a snapshot and run a restore drill on a",
+            "start the backup service on a, b with the current settings",
+            "record the applied configuration on a, b",
+        ];
+        assert_eq!(steps_until_done(new, next), all);
+    }
+
+    #[test]
+    fn repeats_failed_drills_last() {
+        let check = |change: fn(&mut Observed), expected: &[&str]| {
+            let ours = |it: &str| Some(facts(it, OURS));
+            let mut found = observed(&[("a", ours("1")), ("b", ours("2")), ("c", ours("3"))]);
+            found.drills.failed = [name("b"), name("c")].into();
+            change(&mut found);
+            assert_eq!(steps_until_done(found, next), expected);
+        };
+        let on_b = "take a snapshot and run a restore drill on b: its last drill failed";
+        let on_c = "take a snapshot and run a restore drill on c: its last drill failed";
+        check(|_| {}, &[on_b, on_c]);
+        // A repeated drill also serves as the requested one.
+        check(|it| it.drills.is_requested = true, &[on_b, on_c]);
+        check(|it| it.needs_snapshot = true, &["take a snapshot on a", on_b, on_c]);
+        check(|it| drop(it.hosts.insert(name("b"), None)), &[on_c]);
+        check(|it| it.hosts.values_mut().flatten().for_each(|it| it.has_member = false), &[]);
+        check(
+            |it| {
+                it.hosts.insert(name("a"), Some(Facts { runs: false, ..facts("1", OURS) }));
+                it.former.insert(name("d"), Some(facts("4", OURS)));
+            },
+            &[
+                "start the backup service on a with the current settings",
+                "remove the backup service from d and keep the snapshots: no longer in `cluster.hosts`",
+                on_b,
+                on_c,
+            ],
+        );
+        check(
+            |it| it.drills = Drills { is_requested: true, ..Drills::default() },
+            &["take a snapshot and run a restore drill on a"],
+        );
+    }
+
     proptest! {
         #[test]
         fn converges_without_unreachable_hosts(
-            hosts in prop::collection::vec((0..5_u8, any::<[bool; 5]>()), 1..6), needs_snapshot: bool,
+            hosts in prop::collection::vec((0..5_u8, any::<[bool; 6]>()), 1..6), needs_snapshot: bool, needs_drill: bool,
         ) {
             let mut it = observed(&[]);
-            it.needs_snapshot = needs_snapshot;
-            for (at, (owner, [is_written, runs, has_member, is_former, is_outdated])) in hosts.iter().enumerate() {
+            (it.needs_snapshot, it.drills.is_requested) = (needs_snapshot, needs_drill);
+            for (at, (owner, [is_written, runs, has_member, is_former, is_outdated, has_failed])) in hosts.iter().enumerate() {
+                it.drills.failed.extend(has_failed.then(|| name(&format!("h{at}"))));
                 let owners = [Owner::Unowned, Owner::Unfinished, OURS, Owner::Ours { is_current: false }];
                 // The fifth case, which has no owner, is an unreachable host.
                 let owner = owners.get(usize::from(*owner)).cloned();

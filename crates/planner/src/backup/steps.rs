@@ -14,6 +14,13 @@ pub enum Step {
     Write(Vec<Name>),
     /// Take a snapshot now.
     Take(Name),
+    /// Take a snapshot now, and restore it into a temporary etcd on the same host.
+    Drill {
+        /// The host.
+        host: Name,
+        /// True if the last drill on this host failed.
+        has_failed: bool,
+    },
     /// Replace the agent with that of this provider version, and restart the service that runs it.
     UpdateAgent(Name),
     /// Start or restart the service with the files that are on the host.
@@ -40,7 +47,9 @@ impl Step {
             | Self::Decommission(hosts)
             | Self::Record(hosts)
             | Self::Destroy { hosts, .. } => hosts,
-            Self::Take(host) | Self::UpdateAgent(host) => std::slice::from_ref(host),
+            Self::Take(host) | Self::Drill { host, .. } | Self::UpdateAgent(host) => {
+                std::slice::from_ref(host)
+            }
         }
     }
 }
@@ -48,9 +57,11 @@ impl Step {
 impl crate::Step for Step {
     fn kind(&self) -> Kind {
         match self {
-            Self::TakeOwnership(_) | Self::Write(_) | Self::Take(_) | Self::Record(_) => {
-                Kind::Prepare
-            }
+            Self::TakeOwnership(_)
+            | Self::Write(_)
+            | Self::Take(_)
+            | Self::Drill { .. }
+            | Self::Record(_) => Kind::Prepare,
             Self::Start(_) => Kind::Join,
             Self::UpdateAgent(_) => Kind::Restart,
             Self::Decommission(_) | Self::Destroy { .. } => Kind::Remove,
@@ -73,6 +84,10 @@ impl fmt::Display for Step {
             Self::TakeOwnership(_) => write!(f, "write the backup's ownership record on {hosts}"),
             Self::Write(_) => write!(f, "write the backup settings and unit on {hosts}"),
             Self::Take(host) => write!(f, "take a snapshot on {host}"),
+            Self::Drill { host, has_failed } => {
+                let reason = if *has_failed { ": its last drill failed" } else { "" };
+                write!(f, "take a snapshot and run a restore drill on {host}{reason}")
+            }
             Self::UpdateAgent(host) => {
                 write!(f, "update and restart the backup agent on {host}: provider version changed")
             }

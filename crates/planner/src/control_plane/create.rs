@@ -29,7 +29,7 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     let recovers = observed.recovery.is_some() && !all_hosts(observed).any(|(_, it)| holds(it));
     if !is_begun && !recovers {
         match observed.data {
-            Data::Absent => {}
+            Data::Absent | Data::Adoptable => {}
             Data::Present => return Next::Refuse(Refusal::ForeignData(prefix(view))),
             Data::Unknown => {
                 return Next::Wait(format!(

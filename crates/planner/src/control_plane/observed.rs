@@ -154,6 +154,8 @@ pub enum Data {
     Absent,
     /// Objects exist. They may belong to any control plane.
     Present,
+    /// Objects exist that were restored from another tool's snapshot. They need no encryption key, and belong to no other control plane.
+    Adoptable,
 }
 
 /// The holders of the leader leases.

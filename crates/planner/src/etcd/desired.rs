@@ -64,6 +64,8 @@ pub struct Spec {
     pub quota: u64,
     /// The retention period for automatic compaction. `None` leaves compaction to clients.
     pub auto_compaction: Option<Duration>,
+    /// The schedule of defragmentation between applies, if any.
+    pub defragmentation: Option<formats::defragmentation::Policy>,
     /// The address on which the metrics port listens in addition to loopback.
     pub metrics: Metrics,
     /// Extra command-line arguments for all members.

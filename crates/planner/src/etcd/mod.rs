@@ -47,9 +47,11 @@
 //! | `Snapshot` | The host's agent streams its member's data into a file with mode 0600 in [`snapshots`], named after the version and revision. Once the size and the trailing digest are verified, this file and the previous snapshot are kept. Does not start if the disk lacks space. |
 //! | `Rewrite` | Writes the files and the unit as rendered. Restarts nothing. |
 //! | `Disarm` | Clears the CORRUPT alarm of this id. |
-//! | `Compact` | Calls `Compact` with this revision and waits until the called member has finished. An already compacted revision is not an error. |
-//! | `Defragment` | Calls `Defragment` on this member only, and waits until it has finished. |
+//! | `RemoveCopies` | Deletes only the copies that were seen before their member answered a read, so none is still being written. |
+//! | `Compact` | Calls `Compact` with this revision and waits until every voter has finished and reports its free pages. An already compacted revision is not an error. |
+//! | `Defragment` | Calls `Defragment` on this member only, and waits until it has finished. Is not repeated after etcd has reported a failure or has exited. |
 //! | `AcceptWrites` | Clears every active NOSPACE alarm. |
+//! | `Schedule` | Installs, updates or removes the defragmentation service. Does not restart etcd. |
 //! | `Record` | Marks the record complete and stores the spec in it. Preserves the consumers. |
 //! | `Destroy` | Acts like `Decommission` on all hosts at once. Deletes the data if a purge was requested. |
 

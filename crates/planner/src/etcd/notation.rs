@@ -31,6 +31,7 @@ pub(super) fn spec(names: &str, version: &str) -> Spec {
         quota: 2 << 30,
         metrics: Metrics::Loopback,
         auto_compaction: None,
+        defragmentation: None,
         arguments: Arguments::default(),
         environment: Environment::default(),
         secrets: formats::service::Secrets::default(),
@@ -120,7 +121,8 @@ impl Machine {
         self.facts.unit = unit;
         self.facts.running = self.facts.on_disk.filter(|_| !unit.is_down());
         let (raft_index, revision, db_size) = (100, 10, 1);
-        let status = Status { is_leader: false, version, raft_index, revision, db_size };
+        let status =
+            Status { is_leader: false, version, raft_index, revision, db_size, db_size_in_use: 1 };
         self.member.status = (unit == Unit::Running).then_some(status);
     }
 
@@ -131,6 +133,10 @@ impl Machine {
 
     fn status(&mut self, edit: fn(&mut Status)) {
         self.member.status.iter_mut().for_each(edit);
+    }
+
+    fn size(&mut self, db_size: u64, db_size_in_use: u64) {
+        self.member.status = self.member.status.map(|it| Status { db_size, db_size_in_use, ..it });
     }
 
     fn settings(&mut self, edit: impl Fn(&mut Settings)) {
@@ -247,8 +253,15 @@ const MACHINE: &Words<Machine> = &[
     // Alarms, database size and memory.
     ("corrupt", |it| it.alarm = Some(Alarm::Corrupt)),
     ("out of space", |it| it.alarm = Some(Alarm::NoSpace)),
-    ("2 GiB of data", |it| it.status(|status| status.db_size = 2 << 30)),
-    ("almost 2 GiB of data", |it| it.status(|status| status.db_size = (2 << 30) - 1)),
+    ("2 GiB of data", |it| it.size(2 << 30, 2 << 30)),
+    ("almost 2 GiB of data", |it| it.size((2 << 30) - 1, (2 << 30) - 1)),
+    ("a full file", |it| it.size(2 << 30, 800 << 20)),
+    ("a file at 80 %", |it| it.size((2 << 30) / 5 * 4, 800 << 20)),
+    ("a file at 81 %", |it| it.size((2 << 30) / 100 * 81, 800 << 20)),
+    ("900 MiB for a copy", |it| it.facts.data_free_space = Some(900 << 20)),
+    ("1 GiB for a copy", |it| it.facts.data_free_space = Some(1 << 30)),
+    ("a leftover copy", |it| it.facts.database_copies = vec!["db.tmp.1".to_owned()]),
+    ("an outdated schedule", |it| it.facts.is_schedule_outdated = true),
     ("2 GiB of memory", |it| it.facts.memory = Some(2 << 30)),
     ("more than 2 GiB of memory", |it| it.facts.memory = Some((2 << 30) + 1)),
 ];

@@ -128,8 +128,14 @@ pub struct Facts {
     pub exit: Option<Exit>,
     /// A path in the data directories that does not belong to the user of the member.
     pub misowned: Option<String>,
-    /// Available bytes on the file system of the data directory, if known.
+    /// Available bytes on the fuller of the file systems of the data directory and the WAL directory, if known.
     pub free_space: Option<u64>,
+    /// Available bytes on the file system of the data directory, if known.
+    pub data_free_space: Option<u64>,
+    /// The paths of the copies of the database (`db.tmp.*`) that defragmentations have begun.
+    pub database_copies: Vec<String>,
+    /// True if the service for scheduled defragmentation must be installed, updated, started or removed.
+    pub is_schedule_outdated: bool,
 }
 
 /// An etcd member id. Unlike a member name, it is never reused.
@@ -229,6 +235,8 @@ pub struct Status {
     pub revision: u64,
     /// The size of the database in bytes.
     pub db_size: u64,
+    /// The bytes of the database that are not free pages. They include history until the member has finished compacting it.
+    pub db_size_in_use: u64,
 }
 
 impl Host {
@@ -278,6 +286,9 @@ impl Facts {
             exit: None,
             misowned: None,
             free_space: None,
+            data_free_space: None,
+            database_copies: Vec::new(),
+            is_schedule_outdated: false,
         }
     }
 

@@ -76,10 +76,9 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
                 clean(facts);
             }
         }
-        Step::Snapshot { .. }
-        | Step::ForceRaftSnapshot { .. }
-        | Step::Compact { .. }
-        | Step::Defragment { .. } => {}
+        Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::Compact { .. } => {}
+        Step::RemoveCopies { hosts } => on(observed, hosts, &forget_copies),
+        Step::Schedule { hosts, .. } => on(observed, hosts, &|it| it.is_schedule_outdated = false),
         Step::Rewrite { hosts } => put(desired, observed, hosts, desired.version),
         Step::Record { hosts } => {
             on(observed, hosts, &|it| it.owner = Owner::Ours { is_current: true });
@@ -100,6 +99,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
         | Step::RemoveMember { .. }
         | Step::MoveLeader { .. }
         | Step::UpdatePeerUrl { .. }
+        | Step::Defragment { .. }
         | Step::AcceptWrites
         | Step::Disarm { .. } => update_member_list(observed, step),
     }
@@ -108,7 +108,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     }
 }
 
-/// Applies a step's effect on the member list and the alarms.
+/// Applies a step's effect on the member list, the members' status and the alarms.
 fn update_member_list(observed: &mut Observed, step: &Step) {
     match step {
         Step::AddLearner { peer_url, .. } => {
@@ -152,6 +152,9 @@ fn update_member_list(observed: &mut Observed, step: &Step) {
                 cluster.alarms.remove(&(*member, Alarm::Corrupt));
             }
         }
+        Step::Defragment { member, .. } => edit(observed, *member, |it| {
+            it.status = it.status.map(|status| Status { db_size: status.db_size_in_use, ..status });
+        }),
         Step::AcceptWrites => {
             if let Some(cluster) = &mut observed.cluster {
                 cluster.alarms.retain(|(_, it)| *it != Alarm::NoSpace);
@@ -166,6 +169,11 @@ fn edit(observed: &mut Observed, id: MemberId, edit: impl FnOnce(&mut Member)) {
     if let Some(member) = members.find(|it| it.id == id) {
         edit(member);
     }
+}
+
+/// Removes the copies of the database. Their size is unknown, and so is the free space afterwards.
+fn forget_copies(facts: &mut Facts) {
+    (facts.database_copies, facts.data_free_space) = (Vec::new(), None);
 }
 
 fn clean(facts: &mut Facts) {
@@ -204,7 +212,8 @@ fn run(observed: &mut Observed, host: &Name) {
             version: settings.version,
             raft_index: ahead,
             revision: 0,
-            db_size: 0,
+            db_size: it.status.map_or(0, |status| status.db_size),
+            db_size_in_use: it.status.map_or(0, |status| status.db_size_in_use),
         });
     });
 }
@@ -222,6 +231,7 @@ fn bootstrap(desired: &Desired, observed: &mut Observed) {
             raft_index: 0,
             revision: 0,
             db_size: 0,
+            db_size_in_use: 0,
         }),
     });
     let members: Vec<_> = members.collect();

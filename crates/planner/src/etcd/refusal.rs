@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 
+use formats::defragmentation::Shortage;
+
 use super::arguments::ArgumentError;
 use super::damage::Obstacle;
-use super::desired::{MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, Name, Port};
+use super::desired::{DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, Name, Port};
 use super::observed::{ClusterId, Disk};
 use super::subject::Subject;
 use super::timing::TimingError;
@@ -278,6 +280,20 @@ pub enum Refusal {
         /// The configured quota in bytes.
         quota: u64,
     },
+    /// A member's disk has no room for the copy that its defragmentation would write.
+    #[error(
+        "{name} must be defragmented to clear the NOSPACE alarm, but {directory} has no room for a copy of its live data: {shortage}. Free that space or enlarge the disk{}, and apply again", quota_remedy(*.enough_quota)
+    )]
+    NoRoom {
+        /// The host.
+        name: Name,
+        /// The data directory.
+        directory: DirPath,
+        /// The needed and the available space.
+        shortage: Shortage,
+        /// The lowest quota with which no member needs a defragmentation.
+        enough_quota: u64,
+    },
     /// A member with damaged data cannot be rebuilt safely.
     #[error("the data of {name} is damaged ({line}). It cannot be rebuilt, because {obstacle}")]
     Damaged {
@@ -318,6 +334,14 @@ fn space_remedy(quota: u64) -> &'static str {
     if quota < MAX_QUOTA { "raise the quota or delete keys" } else { "delete keys" }
 }
 
+/// Returns the advice to avoid a defragmentation by raising the quota, if that quota is allowed.
+fn quota_remedy(quota: u64) -> String {
+    if MAX_QUOTA < quota {
+        return String::new();
+    }
+    format!(", or raise `quota_backend_bytes` to at least {quota}")
+}
+
 impl Refusal {
     /// Returns the attribute that the refusal concerns.
     pub fn subject(&self) -> Subject {
@@ -348,6 +372,7 @@ impl Refusal {
             | Self::Newer { name, .. }
             | Self::ForeignData { name }
             | Self::DiskMissing { name, .. }
+            | Self::NoRoom { name, .. }
             | Self::Damaged { name, .. }
             | Self::KeepsExiting { name, .. }
             | Self::WrongMachine(name) => Subject::Member(name.clone()),

@@ -58,6 +58,7 @@ impl Refusal {
             Self::HalfRestored(_) => "An etcd restore is unfinished",
             Self::Unhealthy(_) => "Unhealthy etcd members block the change",
             Self::Full { .. } => "The etcd database is full",
+            Self::NoRoom { .. } => "Too little disk space to defragment an etcd member",
             Self::Damaged { .. } => "A damaged etcd member cannot be rebuilt",
             Self::KeepsExiting { .. } => "An etcd member exits at every start",
             Self::UnreachableAtDestroy(_) => "Unreachable etcd hosts block the destroy",

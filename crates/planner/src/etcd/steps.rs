@@ -61,12 +61,16 @@ pub enum Step {
     Rewrite { hosts: Vec<Name> },
     /// Clear the CORRUPT alarm of a member that has been removed.
     Disarm { member: MemberId },
+    /// Delete the copies of the database that failed defragmentations have left.
+    RemoveCopies { hosts: Vec<Name> },
     /// Discard the history of all keys before this revision.
     Compact { revision: u64 },
     /// Release a member's unused database space.
     Defragment { label: String, member: MemberId, host: Option<Name> },
     /// Clear the alarm that makes the cluster refuse writes.
     AcceptWrites,
+    /// Install or update the service for scheduled defragmentation, or remove it if `is_enabled` is false.
+    Schedule { hosts: Vec<Name>, is_enabled: bool },
     /// Store the applied spec in the hosts' records.
     Record { hosts: Vec<Name> },
     /// Destroy the cluster on these hosts.
@@ -126,8 +130,10 @@ impl crate::Step for Step {
             | Self::Rewrite { .. }
             | Self::CorrectOwner { .. }
             | Self::Disarm { .. }
+            | Self::RemoveCopies { .. }
             | Self::Compact { .. }
             | Self::AcceptWrites
+            | Self::Schedule { .. }
             | Self::Record { .. } => Kind::Prepare,
             Self::Bootstrap { .. }
             | Self::AddLearner { .. }
@@ -160,6 +166,8 @@ impl crate::Step for Step {
             | Self::ForceRaftSnapshot { hosts, .. }
             | Self::Rewrite { hosts }
             | Self::CorrectOwner { hosts }
+            | Self::RemoveCopies { hosts }
+            | Self::Schedule { hosts, .. }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
             Self::Restart { host }
@@ -258,6 +266,13 @@ impl fmt::Display for Step {
             }
             Self::Disarm { member } => {
                 write!(f, "clear the CORRUPT alarm of the removed member {member}")
+            }
+            Self::RemoveCopies { hosts } => {
+                write!(f, "delete the `db.tmp.*` of failed defragmentations on {}", List(hosts))
+            }
+            Self::Schedule { hosts, is_enabled } => {
+                let verb = if *is_enabled { "set up" } else { "remove" };
+                write!(f, "{verb} scheduled defragmentation on {}", List(hosts))
             }
             Self::Compact { .. } => f.write_str("compact the history of all keys"),
             Self::Defragment { label, .. } => {

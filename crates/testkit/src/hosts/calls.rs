@@ -297,9 +297,7 @@ impl Agent for Calls {
     }
 
     async fn back_up(&self, request: Request<BackUpRequest>) -> Answer<BackUpReply> {
-        let BackUpRequest { claim, settings } = request.into_inner();
-        let line = format!("take a snapshot with {}", text(&settings));
-        self.change(claim, line, |_| Ok(BackUpReply::default())).await
+        self.take_snapshot(request.into_inner()).await
     }
 
     async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Answer<ListBackupsReply> {
@@ -359,9 +357,10 @@ impl Agent for Calls {
     }
 
     async fn fetch_backup(&self, request: Request<FetchBackupRequest>) -> Answer<FetchBackupReply> {
-        let FetchBackupRequest { claim, name, directory, .. } = request.into_inner();
+        let FetchBackupRequest { claim, name, directory, foreign, .. } = request.into_inner();
         let line = format!("download the snapshot {name} from a store");
-        self.change(claim, line, |it| it.fetch_backup(&name, &text(&directory))).await
+        let fetch = if foreign { State::fetch_foreign } else { State::fetch_backup };
+        self.change(claim, line, |it| fetch(it, &name, &text(&directory))).await
     }
 
     async fn forget_backups(

@@ -3,6 +3,7 @@
 //! The real client talks to it over a pipe, so a test of a planner and its actions also covers that client. The host itself runs no
 //! programs and serves no sockets; an [`Around`] can simulate them.
 
+mod backup;
 mod calls;
 mod change;
 mod facts;

@@ -1,11 +1,18 @@
-//! Snapshots and restores on a fake host. The content of a snapshot is never parsed.
+//! Snapshots and restores on a fake host. A snapshot is any content, which may be encrypted with age.
+//!
+//! If the content is a JSON object, its fields describe the database: `etcd_version`, `secrets` as a list of `[provider, key, count]`,
+//! `"damaged": true` and `"checksum": false`.
+
+use std::io::{self, Read as _};
 
 use agent_api::put_snapshot_request::Message;
 use agent_api::{
     Backup, FetchBackupReply, ListBackupsReply, PrepareMemberReply, PrepareMemberRequest,
-    PutSnapshotOpen, PutSnapshotRequest, SwitchMemberReply, SwitchMemberRequest,
+    PutSnapshotOpen, PutSnapshotRequest, SecretEncryption, SwitchMemberReply, SwitchMemberRequest,
     UnpackSnapshotReply, UnpackSnapshotRequest,
 };
+use formats::recovery::{Decryptor, FileKey, is_encrypted, read_header};
+use serde_json::Value as Json;
 use sha256::Sha256;
 use tonic::{Status, Streaming};
 
@@ -34,6 +41,15 @@ pub(super) async fn received(
     Ok((open, content))
 }
 
+/// Decrypts an age file.
+fn decrypt(mut file: &[u8], key: &[u8]) -> io::Result<Vec<u8>> {
+    let header = read_header(&mut file)?;
+    let key = FileKey::try_from(key).map_err(io::Error::other)?;
+    let mut content = Vec::new();
+    Decryptor::new(file, &header, &key)?.read_to_end(&mut content)?;
+    Ok(content)
+}
+
 impl State {
     /// Lists a backup for every manifest in the directory, without verifying it.
     pub(super) fn backups(&self, directory: &str) -> ListBackupsReply {
@@ -48,12 +64,18 @@ impl State {
         ListBackupsReply { backups: backups.collect(), ..ListBackupsReply::default() }
     }
 
-    /// Copies a snapshot and its manifest from the object store into `directory`.
+    /// Copies a snapshot and its manifest from the object store into `directory`. An object with exactly this name is another
+    /// tool's, and is copied alone.
     pub(super) fn fetch_backup(
         &mut self,
         name: &str,
         directory: &str,
     ) -> Result<FetchBackupReply, Status> {
+        let object = self.files.get(&format!("{STORE}/{name}")).map(|it| it.content.clone());
+        if let Some(content) = object {
+            let changed = self.put(format!("{directory}/snapshot"), &content, 0o600);
+            return Ok(FetchBackupReply { changed, ..FetchBackupReply::default() });
+        }
         let begin = format!("{STORE}/{name}.");
         let found = self.files.iter().filter_map(|(path, entry)| {
             Some((path.strip_prefix(&begin)?.to_owned(), entry.content.clone()))
@@ -80,16 +102,46 @@ impl State {
             let entry = self.files.get(&text(path));
             entry.map(|it| it.content.clone()).ok_or_else(|| Status::internal("it is not there"))
         };
-        let content = read(&request.path)?;
+        let refused = |why: String| {
+            let path = text(&request.path);
+            Status::failed_precondition(format!("{path} cannot be restored: {why}"))
+        };
+        let mut content = read(&request.path)?;
+        if is_encrypted(&content) {
+            if request.file_key.is_empty() {
+                let header =
+                    read_header(&mut &content[..]).map_err(|it| refused(it.to_string()))?;
+                let age_header = header.into();
+                return Ok(UnpackSnapshotReply { age_header, ..UnpackSnapshotReply::default() });
+            }
+            content = decrypt(&content, &request.file_key).map_err(|it| refused(it.to_string()))?;
+        }
+        let database: Json = serde_json::from_slice(&content).unwrap_or_default();
+        if database["damaged"] == true {
+            return Err(refused("it is damaged".to_owned()));
+        }
+        if database["checksum"] == false && !request.allow_missing_checksum {
+            return Err(refused("it has no checksum".to_owned()));
+        }
+        let secrets: Vec<(String, String, u64)> =
+            serde_json::from_value(database["secrets"].clone()).unwrap_or_default();
+        let secrets = secrets.into_iter().map(|(provider, key, count)| SecretEncryption {
+            provider,
+            key,
+            count,
+        });
         let manifest =
             if request.manifest.is_empty() { Vec::new() } else { read(&request.manifest)? };
-        let reported: serde_json::Value = serde_json::from_slice(&manifest).unwrap_or_default();
+        let reported: Json = serde_json::from_slice(&manifest).unwrap_or_default();
         self.put(text(&request.into), &content, 0o600);
         Ok(UnpackSnapshotReply {
             manifest: manifest.into(),
             digest: Sha256::digest(&content).to_vec().into(),
             size: content.len() as u64,
             revision: reported["revision"].as_u64().unwrap_or(7),
+            etcd_version: database["etcd_version"].as_str().unwrap_or_default().to_owned(),
+            secrets: secrets.collect(),
+            ..UnpackSnapshotReply::default()
         })
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Cluster {
     /// The total size of the current values of all keys, in bytes.
     pub(super) live: u64,
     pub(super) is_compacted: bool,
+    /// The error with which every defragmentation fails.
+    pub(super) disk_error: Option<&'static str>,
     /// The database size in bytes of each member whose database is larger than `live`.
     pub(super) sizes: BTreeMap<u64, u64>,
 }

@@ -57,6 +57,13 @@ impl Machines {
             cluster.sizes = cluster.members.keys().map(|id| (*id, MAX_QUOTA)).collect();
         }
     }
+
+    /// Makes every defragmentation fail with this error, or succeed again.
+    pub(crate) fn set_disk_error(&self, error: Option<&'static str>) {
+        for cluster in self.programs().clusters.values_mut() {
+            cluster.disk_error = error;
+        }
+    }
 }
 
 impl Programs {

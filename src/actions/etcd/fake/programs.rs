@@ -318,6 +318,7 @@ impl Programs {
                 header: Some(header),
                 version: process.flags.version.to_string(),
                 db_size: i64::try_from(cluster.size(own)).unwrap_or(i64::MAX),
+                db_size_in_use: i64::try_from(cluster.in_use(own)).unwrap_or(i64::MAX),
                 leader: cluster.leader.unwrap_or_default(),
                 raft_index: 9,
                 is_learner: !cluster.is_voter(own),
@@ -359,10 +360,7 @@ impl Programs {
                 cluster.is_compacted = true;
                 Ok(())
             }
-            Question::Defragment => {
-                cluster.defragment(own);
-                Ok(())
-            }
+            Question::Defragment => cluster.defragment(own),
             Question::Disarm(id, alarm) => {
                 self.disarm(&mut cluster, id, alarm);
                 Ok(())

@@ -1,6 +1,7 @@
 //! Database sizes, defragmentation and the NOSPACE alarm in the simulated etcd.
 
 use clients::etcd::AlarmType;
+use tonic::Status;
 
 use super::cluster::Cluster;
 use super::programs::Programs;
@@ -14,11 +15,20 @@ impl Cluster {
         self.sizes.get(&id).copied().unwrap_or(self.live.max(EMPTY))
     }
 
+    /// Returns the bytes of a member's database that are not free pages.
+    pub(super) fn in_use(&self, id: u64) -> u64 {
+        if self.is_compacted { self.live.max(EMPTY) } else { self.size(id) }
+    }
+
     /// Shrinks the member's database, but only if the history has been compacted.
-    pub(super) fn defragment(&mut self, id: u64) {
+    pub(super) fn defragment(&mut self, id: u64) -> Result<(), Status> {
+        if let Some(error) = self.disk_error {
+            return Err(Status::unknown(error));
+        }
         if self.is_compacted {
             self.sizes.remove(&id);
         }
+        Ok(())
     }
 }
 

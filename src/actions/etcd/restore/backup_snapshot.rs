@@ -1,93 +1,153 @@
-//! Selection of a snapshot from a backup directory or an object store, and its verification on a host.
+//! Retrieval of a snapshot from a backup directory or an object store, and its verification on a host.
 
-use formats::backup::{Manifest, ObjectStore, Selection};
+use formats::backup::Manifest;
 use host::HostError;
-use host::messages::UnpackSnapshotReply;
-use planner::etcd::restore::are_related;
 
 use super::Restore;
-use crate::actions::backup::{Stored, message, stored, stored_in};
+use super::notices::{LATEST, SKIPPED, now};
+use super::selection::{Candidates, Location, named};
+use super::verification::{Verified, damage};
+use crate::actions::backup::message;
+
+/// The maximum number of snapshots that `latest` tries. Each attempt reads a whole snapshot.
+const MAX_ATTEMPTS: usize = 10;
 
 impl Restore<'_, '_> {
-    pub(super) async fn in_directory(
+    /// Selects and verifies the snapshot with this name, or else the newest intact snapshot of the cluster.
+    pub(super) async fn in_location(
         &mut self,
-        directory: &str,
+        location: Location<'_>,
         snapshot: Option<&str>,
-    ) -> Result<(String, UnpackSnapshotReply), HostError> {
-        let found = stored(self.cluster.fleet, directory, Selection::default()).await;
-        let (key, manifest) =
-            self.select_snapshot(found, snapshot, "no reachable host has a verified snapshot")?;
-        let path = format!("{directory}/{}", manifest.file());
-        let manifest_file = format!("{directory}/{}", Manifest::file_name_of(&manifest.name));
-        let reply = self.verify(&key, &path, &manifest_file).await?;
-        Ok((key, reply))
+    ) -> Result<Verified, HostError> {
+        let cluster = self.cluster.run_config.desired.name.to_string();
+        let found = location.list(self.cluster.fleet, &cluster, snapshot).await;
+        let found = found.map_err(|it| self.failed(&it))?;
+        // The host that could list a store also downloads from it.
+        let through = found.through.clone();
+        let Some(name) = snapshot else {
+            let resource = self.requested.wanted.resource.as_deref();
+            let candidates = Candidates::of(found, location, &cluster, resource);
+            let candidates = candidates.map_err(|it| self.failed(&it))?;
+            return self.newest_intact(location, through.as_deref(), &candidates).await;
+        };
+        // A named snapshot may belong to any cluster. The planner checks its origin after verification.
+        match named(found, name).map_err(|it| self.failed(&it))? {
+            Some((key, manifest)) => self.listed(location, through.unwrap_or(key), &manifest).await,
+            None => self.unlisted(location, through.unwrap_or_default(), name).await,
+        }
     }
 
-    /// Selects a snapshot in an object store. The host that could list the store downloads and verifies the snapshot.
-    pub(super) async fn in_store(
+    /// Verifies the candidates from the newest to the oldest, until one is intact. Only damage is a reason to try an older one.
+    async fn newest_intact(
         &mut self,
-        store: &ObjectStore,
-        snapshot: Option<&str>,
-    ) -> Result<(String, UnpackSnapshotReply), HostError> {
-        // The name of every snapshot begins with the name of its cluster, which never changes.
-        let cluster = self.cluster.run_config.desired.name.to_string();
-        let of = Selection { cluster: &cluster, ..Selection::default() };
-        let found = stored_in(self.cluster.fleet, store, of).await;
-        let Some(key) = found.through.clone() else {
-            let why: Vec<_> = found.unreachable.into_values().collect();
-            return Err(self.failed(&why.join("; ")));
+        location: Location<'_>,
+        through: Option<&str>,
+        candidates: &Candidates,
+    ) -> Result<Verified, HostError> {
+        let mut damaged = Vec::new();
+        for (key, manifest) in candidates.verified.iter().take(MAX_ATTEMPTS) {
+            let key = through.unwrap_or(key).to_owned();
+            let error = match self.listed(location, key, manifest).await {
+                Ok(verified) => {
+                    self.notify(LATEST, candidates.describe(manifest, now()));
+                    let skipped = |(name, why): &(&str, String)| {
+                        format!("The newer snapshot {name} is damaged and is skipped: {why}")
+                    };
+                    self.notify(SKIPPED, damaged.iter().map(skipped).collect());
+                    return Ok(verified);
+                }
+                Err(error) => error,
+            };
+            let Some(why) = damage(&error) else { return Err(error) };
+            tracing::warn!(snapshot = manifest.name, reason = why, "the snapshot is damaged");
+            damaged.push((manifest.name.as_str(), why.to_owned()));
+        }
+        let reasons: Vec<_> = damaged.iter().map(|(name, why)| format!("{name}: {why}")).collect();
+        Err(self.failed(&format!(
+            "every snapshot that was tried is damaged ({}). Name an intact one with `restore.snapshot` or `restore.file`",
+            reasons.join("; ")
+        )))
+    }
+
+    /// Verifies a snapshot that has a manifest on the host `key`, which downloads it first if it is in a store.
+    async fn listed(
+        &mut self,
+        location: Location<'_>,
+        key: String,
+        manifest: &Manifest,
+    ) -> Result<Verified, HostError> {
+        let store = match location {
+            Location::Directory(directory) => {
+                let path = format!("{directory}/{}", manifest.file());
+                return self.verify(key, &path, Some(manifest)).await;
+            }
+            Location::Store(store) => store,
         };
-        let (_, manifest) =
-            self.select_snapshot(found, snapshot, "the store has no verified snapshot")?;
         let dir = self.staging_dir();
         let brought = self.cluster.fleet.one(&key, async |_, host| {
             host.fetch_backup(message(store), &manifest.name, &dir).await
         });
-        let brought = brought.await.map(drop);
-        let path = format!("{dir}/{}", manifest.file());
-        let manifest_file = format!("{dir}/{}", Manifest::file_name_of(&manifest.name));
-        self.verify_staged(key, brought, (&path, &manifest_file)).await
+        let brought = brought.await.map(|_| format!("{dir}/{}", manifest.file()));
+        self.verify_staged(key, brought, Some(manifest)).await
     }
 
-    /// Selects the snapshot to restore, and returns it with its location. `none` is the beginning of the error message if no snapshot
-    /// matches.
-    fn select_snapshot(
-        &self,
-        mut found: Stored,
-        snapshot: Option<&str>,
-        none: &str,
-    ) -> Result<(String, Manifest), HostError> {
-        if let Some(name) = snapshot {
-            // A named snapshot may belong to any cluster. The planner checks its origin after verification.
-            let named = found.snapshots.into_iter().find(|it| it.1.name == name);
-            return named.ok_or_else(|| {
-                self.failed(&match found.unverified.remove(name) {
-                    Some((_, why)) => format!("{name} is not a verified snapshot: {why}"),
-                    None => format!("{none} named {name}"),
-                })
-            });
-        }
-        let cluster = self.cluster.run_config.desired.name.to_string();
-        let resource = self.requested.wanted.resource.as_ref();
-        let has_own = found.snapshots.iter().any(|it| Some(&it.1.cluster_resource) == resource);
-        let is_ours = |it: &Manifest| match resource {
-            Some(resource) if has_own => it.cluster_resource == *resource,
-            Some(resource) => are_related(resource, &it.cluster_resource),
-            None => it.cluster == cluster,
+    /// Verifies a file that has no manifest. `through` is the host that can read the store, if the location is one.
+    async fn unlisted(
+        &mut self,
+        location: Location<'_>,
+        through: String,
+        name: &str,
+    ) -> Result<Verified, HostError> {
+        let missing = location.lacks(&format!("named {name}"));
+        let store = match location {
+            Location::Directory(directory) => {
+                let verified = self.file_on_hosts(directory, name).await?;
+                return verified
+                    .ok_or_else(|| self.failed(&format!("{missing}, or a file of that name")));
+            }
+            Location::Store(store) => store,
         };
-        found.snapshots.retain(|it| is_ours(&it.1));
-        let newest = found.snapshots.pop();
-        // If the snapshots come from several clusters, the newest may belong to a clone that runs elsewhere.
-        let is_other = |it: &&(String, Manifest)| {
-            newest.as_ref().is_some_and(|newest| newest.1.cluster_resource != it.1.cluster_resource)
+        let dir = self.staging_dir();
+        let brought = self
+            .cluster
+            .fleet
+            .one(&through, async |_, host| host.fetch_object(message(store), name, &dir).await);
+        let brought = match brought.await {
+            Err(HostError::Failed { reason, .. }) => Err(self.failed(&format!(
+                "{missing}. The download of an object with exactly that name failed: {reason}"
+            ))),
+            other => other.map(Option::unwrap_or_default),
         };
-        if let Some((_, other)) = found.snapshots.iter().find(is_other) {
-            let why = format!(
-                "{} and the newest snapshot come from two different clusters named {cluster}. Set `restore.snapshot` to the snapshot to restore",
-                other.name
-            );
-            return Err(self.failed(&why));
+        self.verify_staged(through, brought, None).await
+    }
+
+    /// Verifies the file on each host that has it. Fails if two hosts have different snapshots under that name.
+    async fn file_on_hosts(
+        &mut self,
+        directory: &str,
+        name: &str,
+    ) -> Result<Option<Verified>, HostError> {
+        let listed = self.cluster.fleet.observe(async |_, host| host.names(directory).await).await;
+        let mut holders = Vec::new();
+        for (key, names) in listed {
+            if names.is_ok_and(|all| all.iter().any(|it| it == name)) {
+                holders.push(key);
+            }
         }
-        newest.ok_or_else(|| self.failed(&format!("{none} of the cluster {cluster}")))
+        let (path, mut first) = (format!("{directory}/{name}"), None::<Verified>);
+        for key in holders {
+            let verified = self.verify(key, &path, None).await?;
+            let Some(first) = &first else {
+                first = Some(verified);
+                continue;
+            };
+            if first.reply.digest != verified.reply.digest {
+                return Err(self.failed(&format!(
+                    "{} and {} have different snapshots named {name}. Rename the file that you want to restore, and set `restore.snapshot` to the new name",
+                    first.key, verified.key
+                )));
+            }
+        }
+        Ok(first)
     }
 }

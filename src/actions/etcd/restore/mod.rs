@@ -1,12 +1,18 @@
 //! Restore of an etcd cluster: observation of its progress, and execution of the restore planner's steps.
 //!
-//! A run converges [`Restore`] before it converges the cluster itself. `source` fetches and verifies the snapshot, and `backup_snapshot`
-//! selects it from a backup.
+//! A run converges [`Restore`] before it converges the cluster itself. `source` finds the snapshot: `local_file` uploads it, or
+//! `backup_snapshot` fetches the one that `selection` chooses. `verification` has a host decrypt and verify it, and `secrets` checks which
+//! keys it needs. `notices` has the warnings of the plan and the apply.
 
 mod backup_snapshot;
 mod clients;
+mod local_file;
+mod notices;
 mod perform;
+mod secrets;
+mod selection;
 mod source;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,6 +22,7 @@ use formats::backup::ObjectStore;
 use host::HostError;
 use planner::etcd::restore::{Found, Observed, Refusal, Step, Wanted, next};
 use planner::{Kind, Next, Step as _};
+use tfplugin::value::Secret;
 
 use self::clients::Client;
 pub use self::clients::ConnectFn;
@@ -30,29 +37,35 @@ pub enum Source {
     Directory {
         /// The absolute path of the directory.
         path: String,
-        /// The name of the snapshot. `None` selects the newest verified snapshot.
+        /// The name of the snapshot, or of another tool's file. `None` selects the newest verified snapshot.
         snapshot: Option<String>,
     },
     /// An object store. Only the hosts connect to it.
     Store {
         /// The location and credentials of the store.
         store: Arc<ObjectStore>,
-        /// The name of the snapshot. `None` selects the newest verified snapshot.
+        /// The name of the snapshot, or of another tool's file. `None` selects the newest verified snapshot.
         snapshot: Option<String>,
     },
-    /// A file on the machine that runs Terraform, with its manifest next to it.
+    /// A file on the machine that runs Terraform. It may have a manifest next to it.
     File(PathBuf),
     /// The surviving member with the most recent data.
     Survivor,
 }
 
 /// The restore that the user has configured.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct RestoreRequest {
     /// The request in the form that the planner reads.
     pub wanted: Wanted,
     /// The location of the snapshot that `wanted.source` describes.
     pub source: Source,
+    /// The age identity for an encrypted snapshot, if the provider has one.
+    pub identity: Option<Secret<String>>,
+    /// True if a database without etcd's trailing checksum is accepted.
+    pub allows_missing_checksum: bool,
+    /// True if a snapshot without a manifest is accepted although no control plane can decrypt its Secrets.
+    pub allows_unreadable_secrets: bool,
 }
 
 /// A restore during one run. It implements [`World`] for the restore planner.
@@ -66,8 +79,10 @@ pub struct Restore<'a, 'b> {
     clients: BTreeMap<String, Client>,
     /// This run has started the API servers again.
     are_started: bool,
-    /// Warnings about Secrets in the snapshot that cannot be decrypted.
-    unreadable: Vec<String>,
+    /// True if a new control plane may adopt the objects in the snapshot.
+    is_adoptable: bool,
+    /// The paragraphs of the warnings about the snapshot, by title.
+    notices: BTreeMap<&'static str, Vec<String>>,
 }
 
 impl<'a, 'b> Restore<'a, 'b> {
@@ -78,12 +93,13 @@ impl<'a, 'b> Restore<'a, 'b> {
         reach: ConnectFn<'a>,
     ) -> Self {
         let (found, clients, are_started) = (None, BTreeMap::new(), false);
-        Self { cluster, requested, found, reach, clients, are_started, unreadable: Vec::new() }
+        let (is_adoptable, notices) = (false, BTreeMap::new());
+        Self { cluster, requested, found, reach, clients, are_started, is_adoptable, notices }
     }
 
-    /// Returns a warning for each encryption key that the snapshot's Secrets need and that their control plane is known to lack.
-    pub fn unreadable(&self) -> &[String] {
-        &self.unreadable
+    /// Returns the title and the paragraphs of each warning about the snapshot.
+    pub fn into_notices(self) -> Vec<(&'static str, Vec<String>)> {
+        self.notices.into_iter().collect()
     }
 
     /// Returns true if the cluster is being created, and no host has recorded its ID.

@@ -13,6 +13,7 @@ use super::super::HostObservation;
 use super::super::host_state::{Restoring, first_ids};
 use super::super::layout::{Initial, USER};
 use super::Restore;
+use crate::actions::control_plane::offer_adoption;
 use crate::actions::{former_key, is_former, random_id};
 use crate::engine::most_severe;
 
@@ -99,6 +100,16 @@ impl Restore<'_, '_> {
             }
             (None, None) => return Err(self.restore_error("no snapshot was found")),
         };
+        if like.is_none() {
+            // This comes before the journals, because a resumed restore does not inspect the snapshot again.
+            let cluster = &self.cluster.run_config.desired.name;
+            let offered = self.is_adoptable.then_some(begun.generation);
+            let written = self
+                .cluster
+                .fleet
+                .some(keys, async |_, host| offer_adoption(&host, cluster, offered).await);
+            most_severe(written.await)?;
+        }
         let holder = has_file.and_then(|it| self.cluster.layouts.get(&it));
         let holder = holder.map(|it| it.name.clone());
         self.cluster

@@ -1,45 +1,44 @@
 //! Retrieval of the snapshot to restore. It is verified on one host, from which the other hosts later copy it.
 
-use std::path::Path;
-
-use formats::backup::{Compression, MAX_MANIFEST, Manifest};
-use formats::consumers::Consumers;
-use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply, UnpackSnapshotRequest};
-use host::{Feed, File, Host, HostError, local_file_digest, read_local_file};
+use formats::backup::Manifest;
+use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply};
+use host::{Feed, Host, HostError};
 use planner::artifacts::Digest;
-use planner::control_plane::Kms;
 use planner::etcd::restore::{
-    Found, Origin, descendant_id, must_stop_survivors, verified_snapshot_path,
+    Foreign, Found, Origin, descendant_id, must_stop_survivors, verified_snapshot_path,
 };
 use planner::etcd::state_directory;
 
+use super::notices::{UNCERTAIN_KEYS, UNENCRYPTED, UNREADABLE};
+use super::secrets::{Secrets, missing_keys};
+use super::selection::Location;
+use super::verification::Verified;
 use super::{Restore, Source};
 use crate::actions::is_former;
 use crate::engine::most_severe;
 
 impl Restore<'_, '_> {
     pub(super) async fn find(&mut self) -> Result<(), HostError> {
-        let (key, reply) = match self.requested.source.clone() {
+        // The step is repeated after a lost connection.
+        self.notices.clear();
+        let Verified { key, reply } = match self.requested.source.clone() {
             Source::Directory { path, snapshot } => {
-                self.in_directory(&path, snapshot.as_deref()).await?
+                self.in_location(Location::Directory(&path), snapshot.as_deref()).await?
             }
-            Source::Store { store, snapshot } => self.in_store(&store, snapshot.as_deref()).await?,
+            Source::Store { store, snapshot } => {
+                self.in_location(Location::Store(&store), snapshot.as_deref()).await?
+            }
             Source::File(path) => self.upload_file(&path).await?,
             Source::Survivor => self.snapshot_survivor().await?,
         };
         let digest = reply.digest.to_vec().try_into().map(Digest::new);
         let digest = digest.map_err(|_| self.failed("the agent returned an invalid digest"))?;
-        let origin = match &reply.manifest[..] {
-            [] => None,
-            text => {
-                let name = serde_json::from_slice::<Manifest>(text).map(|it| it.name);
-                let name = name.map_err(|it| self.failed(&it.to_string()))?;
-                let manifest = Manifest::parse(text, &name);
-                let manifest = manifest.map_err(|it| self.failed(&it.to_string()))?;
-                self.unreadable = unreadable(&manifest, &self.known_clients());
-                Some(origin(manifest))
-            }
+        let (origin, foreign) = match &reply.manifest[..] {
+            [] if self.requested.wanted.is_from_survivor => (None, None),
+            [] => (None, Some(self.inspect_foreign(&reply)?)),
+            _ => (Some(self.inspect_own(&reply)?), None),
         };
+        // A snapshot without a manifest names no ancestor, so a cluster that is created from it keeps its random ID.
         if let Some(origin) = origin.as_ref().filter(|_| self.has_no_id_yet()) {
             let own = &mut self.cluster.run_config.own;
             own.id = descendant_id(&origin.resource, &own.id);
@@ -48,9 +47,71 @@ impl Restore<'_, '_> {
         let (size, revision) = (reply.size, reply.revision);
         let key =
             if is_former(&key) { self.move_snapshot(&key, (&digest, size)).await? } else { key };
-        let found = Found { digest: digest.to_string(), size, revision, origin };
+        let found = Found { digest: digest.to_string(), size, revision, origin, foreign };
         self.found = Some((found, key));
         Ok(())
+    }
+
+    /// Reads the origin of a snapshot from its manifest, and warns of Secrets that cannot be decrypted.
+    fn inspect_own(&mut self, reply: &UnpackSnapshotReply) -> Result<Origin, HostError> {
+        let name = serde_json::from_slice::<Manifest>(&reply.manifest).map(|it| it.name);
+        let name = name.map_err(|it| self.failed(&it.to_string()))?;
+        let manifest = Manifest::parse(&reply.manifest, &name);
+        let manifest = manifest.map_err(|it| self.failed(&it.to_string()))?;
+        let known = self.known_clients();
+        self.notify(UNREADABLE, missing_keys(&manifest, &known));
+        self.warn_of_unreadable(&Secrets::of(&reply.secrets, &known));
+        Ok(Origin {
+            name: manifest.name,
+            cluster: manifest.cluster,
+            resource: manifest.cluster_resource,
+            version: manifest.etcd_version.parse().ok(),
+        })
+    }
+
+    /// Reads the version and the Secrets of a snapshot that has no manifest, and warns of problems that the planner does not refuse.
+    fn inspect_foreign(&mut self, reply: &UnpackSnapshotReply) -> Result<Foreign, HostError> {
+        let minor = match reply.etcd_version.as_str() {
+            "" => None,
+            version => {
+                let minor = version.strip_prefix("3.").and_then(|it| it.parse().ok());
+                let why = format!("it was taken with etcd {version}, which is not supported");
+                Some(minor.ok_or_else(|| self.failed(&why))?)
+            }
+        };
+        let known = self.known_clients();
+        let mut secrets = Secrets::of(&reply.secrets, &known);
+        let has_clients = self.cluster.observations.values().any(|it| !it.consumers.is_empty());
+        self.is_adoptable = !has_clients && secrets.are_all_unencrypted();
+        if self.requested.allows_unreadable_secrets {
+            self.warn_of_unreadable(&secrets);
+            secrets.unreadable.clear();
+        }
+        if !secrets.uncertain.is_empty() {
+            let line = format!(
+                "The snapshot has encrypted Secrets ({}), and no manifest that identifies their keys. They are readable only if the snapshot is from a control plane that uses this cluster",
+                secrets.uncertain.join(", ")
+            );
+            self.notify(UNCERTAIN_KEYS, vec![line]);
+        }
+        if 0 < secrets.unencrypted && secrets.unreadable.is_empty() {
+            let line = format!(
+                "Unencrypted Secrets in the snapshot: {}. API servers can read them. To encrypt them, raise `rotations.encryption_key` of the control plane after this apply",
+                secrets.unencrypted
+            );
+            self.notify(UNENCRYPTED, vec![line]);
+        }
+        Ok(Foreign { minor, unreadable: secrets.unreadable })
+    }
+
+    fn warn_of_unreadable(&mut self, secrets: &Secrets) {
+        if !secrets.unreadable.is_empty() {
+            let line = format!(
+                "No control plane that is recorded on the etcd hosts has the key for these Secrets: {}. API servers can read them only if `recover_from` of `ha_control_plane` brings that key",
+                secrets.unreadable.join(", ")
+            );
+            self.notify(UNREADABLE, vec![line]);
+        }
     }
 
     /// Moves the verified snapshot from a host that is being removed to a configured host. Returns the key of that host.
@@ -91,37 +152,7 @@ impl Restore<'_, '_> {
         format!("{}/unproven", state_directory(&self.cluster.run_config.desired.name))
     }
 
-    async fn upload_file(
-        &mut self,
-        path: &Path,
-    ) -> Result<(String, UnpackSnapshotReply), HostError> {
-        let shown = path.display();
-        let unreadable = |it: std::io::Error| self.failed(&format!("{shown}: {it}"));
-        let file = path.file_name().map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
-        let name = Compression::before_end(&file)
-            .ok_or_else(|| self.failed("the file name must end with `.db` or `.db.zst`"))?;
-        let manifest_file = path.with_file_name(Manifest::file_name_of(name));
-        let manifest = read_local_file(&manifest_file, MAX_MANIFEST).await.map_err(|it| {
-            self.failed(&format!("cannot read its manifest {}: {it}", manifest_file.display()))
-        })?;
-        let parsed = Manifest::parse(&manifest, name);
-        parsed.map_err(|it| self.failed(&format!("{}: {it}", manifest_file.display())))?;
-        let sum = local_file_digest(path).await.map_err(unreadable)?;
-        let first = self.cluster.observations.keys().find(|it| !is_former(it)).cloned();
-        let key = first.ok_or_else(|| self.failed("no host in `members` is reachable"))?;
-        let dir = self.staging_dir();
-        let (stored, description) =
-            (format!("{dir}/{file}"), format!("{dir}/{}", Manifest::file_name_of(name)));
-        let brought = self.cluster.fleet.one(&key, async |_, host| {
-            host.put_snapshot(&stored, (&sum.0, sum.1), Feed::Here(path.to_owned())).await?;
-            let (path, content) = (description.clone(), manifest.clone());
-            host.put(File { path, content, mode: 0o600, ..File::default() }).await
-        });
-        let brought = brought.await.map(drop);
-        self.verify_staged(key, brought, (&stored, &description)).await
-    }
-
-    async fn snapshot_survivor(&mut self) -> Result<(String, UnpackSnapshotReply), HostError> {
+    async fn snapshot_survivor(&mut self) -> Result<Verified, HostError> {
         let (desired, wanted) = (&self.cluster.run_config.desired, &self.requested.wanted);
         if must_stop_survivors(desired, wanted, &self.cluster.assemble()) {
             return self.snapshot_stopped_survivor().await;
@@ -137,15 +168,13 @@ impl Restore<'_, '_> {
         let dir = self.staging_dir();
         let saved =
             self.cluster.save_snapshot_on(&key, (&dir, "survivor"), (status.revision, 1)).await;
-        self.verify_staged(key, saved, (&format!("{dir}/survivor.db"), "")).await
+        self.verify_staged(key, saved.map(|()| format!("{dir}/survivor.db")), None).await
     }
 
     /// Stops all members and uses the database with the highest revision. This is needed when the members could still accept writes,
     /// and when no member answers: a member that was started without a quorum serves no client (`ReadyNotify` in etcd's
     /// `embed/serve.go`).
-    async fn snapshot_stopped_survivor(
-        &mut self,
-    ) -> Result<(String, UnpackSnapshotReply), HostError> {
+    async fn snapshot_stopped_survivor(&mut self) -> Result<Verified, HostError> {
         let all = self.cluster.observations.iter();
         let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
         let keys = holders.map(|it| it.0.clone()).collect();
@@ -168,119 +197,11 @@ impl Restore<'_, '_> {
         for other in keys.iter().filter(|it| **it != key) {
             self.clear(other, &dir).await?;
         }
-        self.verify_staged(key, Ok(()), (&format!("{dir}/survivor.db"), "")).await
+        self.verify_staged(key, Ok(format!("{dir}/survivor.db")), None).await
     }
 
-    pub(super) async fn verify(
-        &mut self,
-        key: &str,
-        path: &str,
-        manifest: &str,
-    ) -> Result<UnpackSnapshotReply, HostError> {
-        let into = verified_snapshot_path(&self.cluster.run_config.desired.name);
-        let proven = self.cluster.fleet.one(key, async |_, host| {
-            let request = UnpackSnapshotRequest {
-                path: path.to_owned().into(),
-                manifest: manifest.to_owned().into(),
-                into: into.clone().into(),
-                ..UnpackSnapshotRequest::default()
-            };
-            host.unpack_snapshot(request).await
-        });
-        proven
-            .await?
-            .ok_or_else(|| self.failed("the host that has the snapshot is no longer available"))
-    }
-
-    /// Verifies a snapshot in the staging directory, unless `brought` says that fetching it failed. Removes the staging directory in
-    /// either case.
-    pub(super) async fn verify_staged(
-        &mut self,
-        key: String,
-        brought: Result<(), HostError>,
-        (path, manifest): (&str, &str),
-    ) -> Result<(String, UnpackSnapshotReply), HostError> {
-        let reply = match brought {
-            Ok(()) => self.verify(&key, path, manifest).await,
-            Err(error) => Err(error),
-        };
-        let dir = self.staging_dir();
-        let swept = self.clear(&key, &dir).await;
-        let reply = reply?;
-        swept.map(|()| (key, reply))
-    }
-
-    async fn clear(&mut self, key: &str, dir: &str) -> Result<(), HostError> {
+    pub(super) async fn clear(&mut self, key: &str, dir: &str) -> Result<(), HostError> {
         let cleared = self.cluster.fleet.one(key, async |_, host| host.remove(dir, true).await);
         cleared.await.map(drop)
-    }
-}
-
-/// Returns a warning for each encryption key in the manifest that the control plane no longer has. Both key lists are comma-separated.
-fn unreadable(manifest: &Manifest, known: &Consumers) -> Vec<String> {
-    let (known, snapshot) = (known.encryption_keys(), &manifest.name);
-    let mut found = Vec::new();
-    for (control_plane, keys) in &manifest.encryption_keys {
-        let Some(now) = known.get(control_plane) else { continue };
-        let missing = keys.split(',').filter(|key| !now.split(',').any(|it| it == *key));
-        found.extend(missing.map(|key| match key {
-            Kms::NAME => format!(
-                "the Secrets of {control_plane} in {snapshot} are encrypted by a KMS plugin. Run the plugin, and keep `kms.socket` set until an apply has re-encrypted them"
-            ),
-            key => format!(
-                "the Secrets of {control_plane} in {snapshot} are encrypted with the key {key}, but its nodes only have {now}. To read them, restore that key from a recovery bundle that was made at the time of the snapshot"
-            ),
-        }));
-    }
-    found
-}
-
-fn origin(manifest: Manifest) -> Origin {
-    Origin {
-        name: manifest.name,
-        cluster: manifest.cluster,
-        resource: manifest.cluster_resource,
-        version: manifest.etcd_version.parse().ok(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use formats::consumers::Consumer;
-
-    use super::*;
-
-    #[test]
-    fn reports_changed_secrets_key() {
-        let key = |it: &str| BTreeMap::from([("prod".to_owned(), it.to_owned())]);
-        let of = |keys| Manifest {
-            name: "p.n.1".to_owned(),
-            encryption_keys: keys,
-            ..Manifest::empty()
-        };
-        let known = |key: Option<&str>| {
-            let (name, hosts) = ("prod".to_owned(), serde_json::Map::new());
-            let encryption_key = key.map(str::to_owned);
-            Consumers([("1".to_owned(), Consumer { name, hosts, encryption_key })].into())
-        };
-        let reported = unreadable(&of(key("old")), &known(Some("new")));
-        assert!(
-            reported[0].starts_with("the Secrets of prod in p.n.1 are encrypted with"),
-            "{reported:?}"
-        );
-        let reported = unreadable(&of(key("ha-kms,one")), &known(Some("one")));
-        assert!(matches!(&reported[..], [it] if it.contains("`kms.socket`")), "{reported:?}");
-        assert_eq!(unreadable(&of(key("two,one")), &known(Some("one"))).len(), 1);
-        for (manifest, known) in [
-            (of(key("one")), known(Some("two,one"))),
-            (of(key("one")), known(Some("one"))),
-            (of(key("one")), known(None)),
-            (of(key("one")), Consumers::default()),
-            (of(BTreeMap::new()), known(Some("one"))),
-        ] {
-            assert_eq!(unreadable(&manifest, &known), [""; 0]);
-        }
     }
 }

@@ -12,6 +12,32 @@ async fn keeps_foreign_objects() {
     assert_eq!(machines.checkpoints().remove(0).picture(), before);
 }
 
+#[tokio::test(start_paused = true)]
+async fn adopts_only_offered_objects() {
+    let (machines, mut engine) = (Machines::with_etcd(&HOSTS), new_engine());
+    machines.write_foreign_objects();
+    let directory = planner::etcd::state_directory(&"store".parse().unwrap());
+    let offer = |it: Json| {
+        machines.host(ETCD).edit(&format!("{directory}/adoption.json"), it.to_string().as_bytes());
+    };
+    let mut config = plain("a1");
+    config["etcd"]["generation"] = 2.into();
+    for unfit in [json!({"generation": 1}), json!({"generation": 2, "taken_by": "another"})] {
+        offer(unfit);
+        let why = engine.apply(&machines, Some(&config)).await.unwrap_err();
+        assert!(why.contains("etcd already holds objects below /registry"), "{why}");
+    }
+    offer(json!({"generation": 2}));
+    engine.apply(&machines, Some(&config)).await.unwrap();
+    assert!(engine.has_empty_plan(&machines, Some(&config)).await);
+
+    // The objects now need the keys of the first control plane.
+    engine.apply(&machines, None).await.unwrap();
+    config["nodes"] = plain("b2")["nodes"].clone();
+    let why = new_engine().apply(&machines, Some(&config)).await.unwrap_err();
+    assert!(why.contains("etcd already holds objects below /registry"), "{why}");
+}
+
 /// Overwriting the added key would make the objects that it encrypts unreadable.
 #[tokio::test(start_paused = true)]
 async fn keeps_added_encryption_key() {

@@ -7,6 +7,8 @@ mod health;
 mod instances;
 mod restores;
 mod scenarios;
+mod snapshot_sources;
+mod space;
 
 use std::collections::BTreeMap;
 

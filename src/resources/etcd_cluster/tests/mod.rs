@@ -6,6 +6,7 @@ mod predicted;
 mod refusals;
 mod replacements;
 mod restores;
+mod space;
 
 use serde_json::{Value as Json, json};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};

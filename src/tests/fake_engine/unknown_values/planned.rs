@@ -9,7 +9,7 @@ use tfplugin::value::Datum;
 
 use super::{Case, assert_none, try_plan};
 use crate::provider::Client;
-use crate::provider::tests::{USUAL, client};
+use crate::provider::tests::offline_client;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::control_plane::tests::etcd;
 use crate::resources::dns_record::DnsRecord;
@@ -121,7 +121,7 @@ async fn failures(
         "connections": {"edge": {"user": "ops", "agent": true}},
         "object_stores": {"s": {"s3": {"bucket": "b", "access_key": "x", "secret_key": "y"}}},
     });
-    let client = client(provider.clone(), USUAL);
+    let client = offline_client(provider.clone());
     let (mut terraform, mut failures) = (Terraform::new(resource, provider), Vec::new());
     for (name, edit) in edits {
         config = edited(config, edit);
@@ -283,6 +283,8 @@ async fn plans_etcd_backup() {
         "name": "nightly", "cluster": on("a b c"), "schedule": "0 2 * * *",
         "time_zone": "Europe/Berlin", "store": "s", "retention": {"last": 0, "daily": 7},
         "compression": "none", "triggers": {"now": "1"}, "lost_hosts": ["c"],
+        "encryption": {"recipients": [RECIPIENT]}, "restore_drill": {"schedule": "0 4 * * 1"},
+        "metrics_directory": "/metrics", "on_failure": {"command": ["/bin/page", "{message}"]},
     });
     let update = json!({"cluster": on("a b d"), "store": null, "directory": "/srv/etcd"});
     let edits = [("create", json!({})), ("update", update)];

@@ -3,6 +3,7 @@
 use prost::Message as _;
 use prost::bytes::Bytes;
 
+use super::survey::Surveyor;
 use super::walk::Leaf;
 use super::{Damage, Source};
 
@@ -31,8 +32,8 @@ pub struct Facts {
 
 #[derive(Debug, Default)]
 pub(super) struct Reading {
-    has_keys: bool,
-    has_meta: bool,
+    /// Collects more than the facts, if the caller asks for that.
+    pub(super) surveyor: Option<Surveyor>,
     last: u64,
     compacted: u64,
     changes: u64,
@@ -42,10 +43,15 @@ pub(super) struct Reading {
     raised: Option<(u64, u64)>,
 }
 
+/// Checks that a database with these buckets is one of etcd. Other programs also use bbolt.
+pub(super) fn require_buckets(names: &[&[u8]]) -> Result<(), Damage> {
+    let missing = [KEY, META].into_iter().find(|it| !names.contains(&it.as_bytes()));
+    missing.map_or(Ok(()), |it| Err(Damage::Bucket(it)))
+}
+
 impl Reading {
-    pub(super) fn bucket(&mut self, name: &[u8]) {
-        self.has_keys |= name == KEY.as_bytes();
-        self.has_meta |= name == META.as_bytes();
+    pub(super) fn surveying() -> Self {
+        Self { surveyor: Some(Surveyor::default()), ..Self::default() }
     }
 
     /// Checks and records one key and value of `bucket`.
@@ -67,8 +73,10 @@ impl Reading {
                     return Ok(());
                 }
                 let change = KeyValue::decode(Bytes::from(value)).ok();
-                if !change.is_some_and(|it| it.fits(main, is_tombstone)) {
-                    return Err(Damage::Change(leaf.page(), main));
+                let change = change.filter(|it| it.fits(main, is_tombstone));
+                let change = change.ok_or(Damage::Change(leaf.page(), main))?;
+                if let Some(surveyor) = &mut self.surveyor {
+                    surveyor.change(&change.key, (!is_tombstone).then_some(&change.value[..]));
                 }
                 self.last = self.last.max(main);
                 self.changes += 1;
@@ -77,18 +85,16 @@ impl Reading {
                 self.compacted = self.compacted.max(revision(&leaf.value()?)?.0);
             }
             (Ok(CLUSTER), b"clusterVersion") => self.version = version(&leaf.value()?),
-            _ => {}
+            (name, _) => {
+                if let (Ok(name), Some(surveyor)) = (name, &mut self.surveyor) {
+                    surveyor.setting(name, leaf)?;
+                }
+            }
         }
         Ok(())
     }
 
-    pub(super) fn facts(self, size: u64) -> Result<Facts, Damage> {
-        if !self.has_keys {
-            return Err(Damage::Bucket(KEY));
-        }
-        if !self.has_meta {
-            return Err(Damage::Bucket(META));
-        }
+    pub(super) fn facts(&self, size: u64) -> Result<Facts, Damage> {
         if let Some((main, page)) = self.raised.filter(|it| self.compacted < it.0) {
             return Err(Damage::Change(page, main));
         }

@@ -1,5 +1,7 @@
 //! The two meta pages at the start of a bbolt database, which point to the root of its trees.
 
+use std::io;
+
 use super::{Damage, Number, Source};
 
 const MAGIC: u32 = 0xED0C_DAED;
@@ -52,10 +54,71 @@ impl Meta {
 pub fn snapshot_head(database: &impl Source) -> Result<Vec<u8>, Damage> {
     let first = one(database, 0, 0)?;
     let second = one(database, 1, first.page)?;
-    let mut page = vec![0; usize::try_from(first.page).unwrap_or(HEAD + BYTES)];
-    database
-        .read(if first.transaction < second.transaction { first.page } else { 0 }, &mut page)?;
-    let last = first.transaction.max(second.transaction);
+    if first.transaction < second.transaction {
+        head_of(database, second, first.page)
+    } else {
+        head_of(database, first, 0)
+    }
+}
+
+/// The start of a database, from a snapshot or from a member's data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// The two meta pages that a snapshot of the database has.
+    pub meta_pages: Vec<u8>,
+    /// Total size of all pages in bytes, including the meta pages. A member's file is larger, because bbolt allocates ahead.
+    pub size: u64,
+}
+
+impl Head {
+    /// Number of bytes that contain both meta pages at any page size.
+    pub const BYTES: u64 = 128 << 10;
+
+    /// Parses the first [`Self::BYTES`] of a file. Like bbolt, it uses the newer of the valid meta pages, because a crash or a copy
+    /// can tear the page that is being written. Returns `None` if the file is not a bbolt database.
+    pub fn parse(start: &[u8]) -> Option<Result<Self, Damage>> {
+        let source = Prefix(start);
+        let second = |offset: u64| {
+            one(&source, 1, offset).ok().filter(|it| it.page == offset).map(|it| (it, offset))
+        };
+        let mut offsets = (SIZES.start().ilog2()..=SIZES.end().ilog2()).map(|it| 1_u64 << it);
+        let (meta, offset) = match one(&source, 0, 0) {
+            Ok(first) => second(first.page)
+                .filter(|it| first.transaction < it.0.transaction)
+                .unwrap_or((first, 0)),
+            Err(damage) => match offsets.find_map(second) {
+                Some(found) => found,
+                None => return (u32_at(start, HEAD) == MAGIC).then_some(Err(damage)),
+            },
+        };
+        let size = meta.high.saturating_mul(meta.page);
+        if meta.high <= 2 {
+            return Some(Err(Damage::Meta(offset / meta.page, "refers to an invalid root page")));
+        }
+        if (start.len() as u64) < 2 * meta.page {
+            return Some(Err(Damage::Size { pages: size, found: start.len() as u64 }));
+        }
+        Some(head_of(&source, meta, offset).map(|meta_pages| Self { meta_pages, size }))
+    }
+}
+
+/// The first bytes of a file.
+struct Prefix<'a>(&'a [u8]);
+
+impl Source for Prefix<'_> {
+    fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        let rest = usize::try_from(offset).ok().and_then(|it| self.0.get(it..));
+        let found = rest.and_then(|it| it.get(..into.len()));
+        into.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+}
+
+/// Builds the two meta pages of a snapshot from the meta page at `offset`.
+fn head_of(database: &impl Source, meta: Meta, offset: u64) -> Result<Vec<u8>, Damage> {
+    let mut page = vec![0; usize::try_from(meta.page).unwrap_or(HEAD + BYTES)];
+    database.read(offset, &mut page)?;
+    let last = meta.transaction;
     let numbered = |number: Number| {
         page[..8].copy_from_slice(&number.to_le_bytes());
         let meta = &mut page[HEAD..HEAD + BYTES];

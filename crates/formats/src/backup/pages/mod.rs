@@ -8,14 +8,16 @@
 mod content;
 mod meta;
 mod run;
+mod survey;
 mod walk;
 
 use std::io;
 
 pub use self::content::Facts;
-use self::content::Reading;
+use self::content::{Reading, require_buckets};
 use self::meta::Meta;
-pub use self::meta::snapshot_head;
+pub use self::meta::{Head, snapshot_head};
+pub use self::survey::{SecretEncryption, Survey};
 use self::walk::Walk;
 
 /// A page number in the database.
@@ -68,8 +70,22 @@ pub enum Damage {
 /// # Errors
 /// Returns the first damage found.
 pub fn check(source: &impl Source, size: u64) -> Result<Facts, Damage> {
+    read_all(source, size, &mut Reading::default())
+}
+
+/// Performs [`check`], and also reports the content that decides whether another cluster can use the database. Needs about 40 more bytes
+/// of memory for each Kubernetes Secret.
+///
+/// # Errors
+/// Returns the first damage found.
+pub fn survey(source: &impl Source, size: u64) -> Result<(Facts, Survey), Damage> {
+    let mut reading = Reading::surveying();
+    let facts = read_all(source, size, &mut reading)?;
+    Ok((facts, reading.surveyor.unwrap_or_default().finish()))
+}
+
+fn read_all(source: &impl Source, size: u64, reading: &mut Reading) -> Result<Facts, Damage> {
     let meta = Meta::read(source, size)?;
-    let mut reading = Reading::default();
     let mut walk = Walk::new(source, meta);
     // Each leaf element of the root tree is a bucket with a tree of its own.
     let mut buckets = Vec::new();
@@ -77,8 +93,8 @@ pub fn check(source: &impl Source, size: u64) -> Result<Facts, Damage> {
         buckets.push(leaf.bucket()?);
         Ok(())
     })?;
+    require_buckets(&buckets.iter().map(|it| it.0.as_slice()).collect::<Vec<_>>())?;
     for (name, bucket) in buckets {
-        reading.bucket(&name);
         bucket.walk(&mut walk, &mut |leaf| reading.take(&name, leaf))?;
     }
     reading.facts(meta.high * meta.page)

@@ -69,9 +69,69 @@ pub(super) fn meta(number: u64, transaction: u64, high: u64) -> Vec<u8> {
 
 /// Returns [`image`] followed by its digest, as a member sends it.
 pub fn snapshot() -> Vec<u8> {
-    let mut data = image();
-    data.extend(Sha256::digest(&data));
-    data
+    with_digest(image())
+}
+
+/// Appends the digest to a database.
+pub fn with_digest(mut database: Vec<u8>) -> Vec<u8> {
+    database.extend(Sha256::digest(&database));
+    database
+}
+
+/// Returns [`image`] as a file in a member's data directory: the second meta page is the newer one, and unused space follows the pages.
+pub fn member_file() -> Vec<u8> {
+    let mut file = image();
+    file[..80].copy_from_slice(&meta(0, 11, 5));
+    file[PAGE..PAGE + 80].copy_from_slice(&meta(1, 12, 8));
+    file.resize(64 * PAGE, 0);
+    file
+}
+
+/// Returns the start of a database whose meta pages state a size that no disk has.
+pub fn oversized() -> Vec<u8> {
+    let mut file = image();
+    file[..80].copy_from_slice(&meta(0, 12, 1 << 50));
+    file[PAGE..PAGE + 80].copy_from_slice(&meta(1, 11, 1 << 50));
+    file
+}
+
+/// A bucket's name, and its keys and values in the order of the keys.
+pub type SampleBucket<'a> = (&'a str, Vec<(Vec<u8>, Vec<u8>)>);
+
+/// Returns a database with these buckets. Each must fit into one page.
+pub fn database(mut buckets: Vec<SampleBucket<'_>>) -> Vec<u8> {
+    buckets.sort();
+    let high = 3 + buckets.len() as u64;
+    let roots: Vec<_> = (3..).zip(&buckets).map(|(root, it)| bucket(it.0, root, b"")).collect();
+    let mut pages = vec![meta(0, 12, high), meta(1, 11, high), page(2, false, &roots)];
+    for (number, (_, entries)) in (3..).zip(&buckets) {
+        let leaves: Vec<_> = entries.iter().map(|(key, value)| leaf(key, value)).collect();
+        pages.push(page(number, false, &leaves));
+    }
+    for page in &mut pages {
+        assert!(page.len() <= PAGE);
+        page.resize(PAGE, 0);
+    }
+    pages.concat()
+}
+
+/// Returns the bucket `key` with one revision for each change, from revision 2. A change without a value is a deletion.
+pub fn history(changes: &[(&str, Option<&str>)]) -> SampleBucket<'static> {
+    let entry = |(main, (key, value)): (i64, &(&str, Option<&str>))| {
+        let deleted = KeyValue { key: key.as_bytes().to_vec().into(), ..KeyValue::default() };
+        let Some(value) = value else {
+            return ([&revision(main)[..], b"t"].concat(), deleted.encode_to_vec());
+        };
+        let value = value.as_bytes().to_vec().into();
+        let change = KeyValue { created: 2, modified: main, version: 1, value, ..deleted };
+        (revision(main), change.encode_to_vec())
+    };
+    ("key", (2..).zip(changes).map(entry).collect())
+}
+
+/// Returns a bucket with one key.
+pub fn single<'a>(name: &'a str, key: &[u8], value: &[u8]) -> SampleBucket<'a> {
+    (name, vec![(key.to_vec(), value.to_vec())])
 }
 
 /// Returns a sample database. Page 2 lists the buckets, and page 3 is the branch of the bucket `key`. Its leaves are page 4 and page 5,

@@ -5,8 +5,10 @@ use std::io;
 use testkit::Rng;
 
 use super::meta::fnv;
-use super::sample::{PAGE, bucket, change, image, leaf, meta, page, revision};
-use super::{Damage, Facts, Source, check};
+use super::sample::{
+    PAGE, bucket, change, database, history, image, leaf, member_file, meta, page, revision, single,
+};
+use super::{Damage, Facts, Head, Source, Survey, check, survey};
 
 impl Source for Vec<u8> {
     fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
@@ -43,6 +45,89 @@ fn makes_snapshot_of_last_transaction() {
     database.rotate_left(PAGE);
     database.swap(0, PAGE);
     assert!(super::snapshot_head(&database).unwrap() == snapshot);
+}
+
+#[test]
+fn uses_newer_valid_meta_page() {
+    let head = |file: &[u8]| Head::parse(file).map(|it| it.map_err(|it| it.to_string()));
+    let newest = Head { meta_pages: image()[..2 * PAGE].to_vec(), size: 8 * 4096 };
+    assert_eq!(head(&image()), Some(Ok(newest.clone())));
+    assert_eq!(head(&member_file()), Some(Ok(newest.clone())));
+    let torn = |places: &[usize]| {
+        let mut file = member_file();
+        for at in places {
+            file[*at] ^= 1;
+        }
+        head(&file)
+    };
+    assert_eq!(torn(&[16]), Some(Ok(newest)));
+    assert_eq!(torn(&[PAGE + 60]).unwrap().unwrap().size, 5 * 4096);
+    let both = "database page 0 has a wrong checksum".to_owned();
+    assert_eq!(torn(&[60, PAGE + 60]), Some(Err(both)));
+    assert_eq!(head(b"<html>"), None);
+    assert_eq!(head(&[0; 3 * PAGE]), None);
+}
+
+#[test]
+fn refuses_database_of_other_program() {
+    let mut other = database(vec![single("containers", b"a", b"b")]);
+    // Unlike etcd, other programs nest their buckets.
+    put(&mut other, 3, 16, &[1]);
+    let expected = "the file has no bucket \"key\", so it is not an etcd database";
+    assert_eq!(checked(&other).unwrap_err().to_string(), expected);
+}
+
+fn surveyed(image: &Vec<u8>) -> (Facts, Survey) {
+    survey(image, image.len() as u64).unwrap()
+}
+
+#[test]
+fn counts_current_secrets_by_key() {
+    let changes = history(&[
+        ("/registry/secrets/a/rotated", Some("k8s:enc:aescbc:v1:old:data")),
+        ("/registry/secrets/a/deleted", Some("k8s:enc:aesgcm:v1:gone:data")),
+        ("/registry/secrets/a/again", Some("k8s:enc:aesgcm:v1:gone:data")),
+        ("/registry/secrets/a/rotated", Some("k8s:enc:secretbox:v1:new:da:ta")),
+        ("/registry/secrets/a/deleted", None),
+        ("/registry/secrets/a/again", None),
+        ("/registry/secrets/a/again", Some("k8s:enc:secretbox:v1:new:data")),
+        ("/registry/secrets/b/plain", Some("k8s\0a:b:c:d:e:f")),
+        ("/registry/secrets/b/kms", Some("k8s:enc:kms:v2:vault:data")),
+        ("/registry/secrets/b/cut", Some("k8s:enc:aescbc")),
+        ("/registry/configmaps/a/other", Some("k8s:enc:aescbc:v1:other:data")),
+    ]);
+    let found = surveyed(&database(vec![changes, ("meta", vec![])])).1.secrets;
+    let found: Vec<_> = found.iter().map(|it| (&*it.provider, &*it.key, it.count)).collect();
+    let expected =
+        [("identity", "", 1), ("kms", "vault", 1), ("secretbox", "new", 2), ("unknown", "", 1)];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn surveys_every_bucket_of_etcd() {
+    let with = |auth: u8, downgrade: &str| {
+        let cluster = vec![
+            (b"clusterVersion".to_vec(), b"3.5.0".to_vec()),
+            (b"downgrade".to_vec(), downgrade.as_bytes().to_vec()),
+        ];
+        surveyed(&database(vec![
+            single("alarm", b"\x08\x07\x10\x01", b""),
+            single("auth", b"authEnabled", &[auth]),
+            single("authRoles", b"root", b"\n\x04root"),
+            single("authUsers", b"alice", b"\n\x05alice"),
+            ("cluster", cluster),
+            history(&[("/a", Some("b"))]),
+            single("lease", &7_u64.to_be_bytes(), b"\x08\x07\x10\x3c"),
+            single("members", b"7", b"{}"),
+            ("members_removed", vec![]),
+            single("meta", b"finishedCompactRev", &revision(40)),
+        ]))
+    };
+    let (facts, found) = with(0, r#"{"target-version":"","enabled":false}"#);
+    assert_eq!((facts.revision, facts.version), (40, Some((3, 5))));
+    assert_eq!((found.has_auth, found.downgrade), (false, None));
+    let (_, found) = with(1, r#"{"target-version":"3.5.0","enabled":true}"#);
+    assert_eq!((found.has_auth, found.downgrade.as_deref()), (true, Some("3.5.0")));
 }
 
 /// Uses the layout that `etcdutl snapshot restore` leaves when it bumps the revision.

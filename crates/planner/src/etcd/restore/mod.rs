@@ -17,7 +17,7 @@
 //! | step | required guarantee |
 //! |---|---|
 //! | `PrepareHost` | The same as in the cluster planner. |
-//! | `Find` | Reads the whole snapshot and verifies its digests, pages and manifest. Stops all members first if [`must_stop_survivors`] is true, or if no survivor answers. |
+//! | `Find` | Reads the whole snapshot and verifies its digests, its pages and its manifest, if it has one. Stops all members first if [`must_stop_survivors`] is true, or if no survivor answers. |
 //! | `Begin` | Copies another host's restore into the journals, or records the snapshot with a new token. Drops any earlier one. |
 //! | `CopySnapshot` | Puts the file with the expected digest on each host, and records that in the journal. |
 //! | `Prepare` | Writes the directories, the unit and the restored data, owned by etcd's user and synced. Writes the marker last. |
@@ -136,8 +136,19 @@ pub struct Found {
     pub size: u64,
     /// The latest revision in the snapshot.
     pub revision: u64,
-    /// The origin according to the manifest. `None` if the snapshot was just taken from a member of this cluster.
+    /// The origin according to the manifest. `None` if the snapshot has no manifest.
     pub origin: Option<Origin>,
+    /// The facts from the file itself. `None` if the snapshot has a manifest, or was just taken from a member of this cluster.
+    pub foreign: Option<Foreign>,
+}
+
+/// The facts about a snapshot without a manifest, such as one that `etcdctl` took. Its cluster is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Foreign {
+    /// The minor version of the etcd cluster that wrote the database: the 6 of 3.6. `None` if the database records none.
+    pub minor: Option<u16>,
+    /// A description of the Secrets of each key that no control plane has. Empty if the user has accepted such Secrets.
+    pub unreadable: Vec<String>,
 }
 
 /// The origin of a snapshot, according to its manifest.

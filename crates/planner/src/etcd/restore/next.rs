@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use super::{
-    Begun, Found, Observed, Progress, Refusal, Step, Wanted, are_related, must_stop_survivors,
+    Begun, Foreign, Found, Observed, Progress, Refusal, Step, Wanted, are_related,
+    must_stop_survivors,
 };
 use crate::Next;
 use crate::etcd::bootstrap::{names_of, prepare_hosts, too_small};
@@ -247,6 +248,9 @@ fn relocate<'a>(
 
 /// Returns a refusal if the snapshot belongs to an unrelated cluster or to another minor version.
 fn refuse_snapshot(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<Refusal> {
+    if let Some(foreign) = &found.foreign {
+        return refuse_foreign(desired, foreign);
+    }
     let origin = found.origin.as_ref()?;
     let is_same = match &wanted.resource {
         Some(resource) => are_related(resource, &origin.resource),
@@ -260,6 +264,18 @@ fn refuse_snapshot(desired: &Desired, wanted: &Wanted, found: &Found) -> Option<
     let is_fit = origin.version.is_some_and(|it| it.minor == desired.version.minor);
     let (version, wanted) = (origin.version, desired.version);
     (!is_fit).then_some(Refusal::OtherMinor { name, version, wanted })
+}
+
+/// Returns a refusal if etcd cannot start from a snapshot without a manifest, or if no API server can read its Secrets. As in an
+/// upgrade, etcd reads the data of its own minor version and of the one before.
+fn refuse_foreign(desired: &Desired, foreign: &Foreign) -> Option<Refusal> {
+    let wanted = desired.version;
+    match foreign.minor {
+        Some(minor) if wanted.minor < minor => Some(Refusal::NewerMinor { minor, wanted }),
+        Some(minor) if 1 < wanted.minor - minor => Some(Refusal::OlderMinor { minor, wanted }),
+        _ if foreign.unreadable.is_empty() => None,
+        _ => Some(Refusal::UnreadableSecrets(foreign.unreadable.clone())),
+    }
 }
 
 /// Returns the next of the steps that run while the cluster keeps serving.

@@ -19,7 +19,8 @@ pub fn predict(desired: &Desired, wanted: &Wanted, observed: &mut Observed, step
         Step::PrepareHost(step) => etcd::predict(desired, &mut observed.etcd, step),
         Step::Find { .. } => {
             let digest = String::new();
-            observed.found = Some(Found { digest, size: 0, revision: 0, origin: None });
+            observed.found =
+                Some(Found { digest, size: 0, revision: 0, origin: None, foreign: None });
         }
         Step::Begin { hosts, .. } => {
             on(observed, hosts, &|it| {

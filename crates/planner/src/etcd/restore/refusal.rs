@@ -64,6 +64,34 @@ pub enum Refusal {
         /// The configured version.
         wanted: Version,
     },
+    /// A snapshot without a manifest was written by a newer minor version of etcd.
+    #[error(
+        "the snapshot was taken with etcd 3.{minor}, and `version` {wanted} cannot read the data of a newer minor version: {}",
+        version_advice(*minor)
+    )]
+    NewerMinor {
+        /// The minor version that wrote the snapshot.
+        minor: u16,
+        /// The configured version.
+        wanted: Version,
+    },
+    /// A snapshot without a manifest is more than one minor version older than the configured etcd.
+    #[error(
+        "the snapshot was taken with etcd 3.{minor}, and `version` {wanted} is more than one minor version newer: {}",
+        version_advice(*minor)
+    )]
+    OlderMinor {
+        /// The minor version that wrote the snapshot.
+        minor: u16,
+        /// The configured version.
+        wanted: Version,
+    },
+    /// A snapshot without a manifest has Secrets whose keys no control plane of the cluster has.
+    #[error(
+        "the snapshot has encrypted Secrets ({}), and no control plane that uses this cluster has their key: decrypt the Secrets in the original cluster and take a new snapshot. If `recover_from` of `ha_control_plane` brings the key, or the Secrets may stay unreadable, set `restore.allow_unreadable_secrets = true`",
+        .0.join(", ")
+    )]
+    UnreadableSecrets(Vec<String>),
     /// No surviving member has data from which to take a snapshot.
     #[error("no reachable host has data of the cluster: restore from a snapshot instead")]
     NoSurvivor,
@@ -73,6 +101,19 @@ pub enum Refusal {
         .0 + 1
     )]
     OtherMembers(u64),
+}
+
+/// Returns the next action for a snapshot of etcd 3.`minor`.
+fn version_advice(minor: u16) -> String {
+    let lowest = |minor| Version::new(minor, 0).lowest();
+    match lowest(minor).or_else(|| lowest(minor.saturating_add(1))) {
+        Some(it) => format!("set `version` to {it} or a later release of 3.{}", it.minor),
+        None if minor < 4 => {
+            "upgrade the cluster that it came from to etcd 3.4 or later, and take a new snapshot"
+                .to_owned()
+        }
+        None => format!("this provider does not support etcd 3.{minor}, so upgrade the provider"),
+    }
 }
 
 impl Refusal {
@@ -85,7 +126,12 @@ impl Refusal {
             Self::Unreachable(_) => "Hosts to restore are unreachable",
             Self::Clients(_) => "API servers cannot be stopped for the restore",
             Self::OtherCluster { .. } => "The snapshot belongs to another etcd cluster",
-            Self::OtherMinor { .. } => "The snapshot does not match the etcd version",
+            Self::OtherMinor { .. } | Self::NewerMinor { .. } | Self::OlderMinor { .. } => {
+                "The snapshot does not match the etcd version"
+            }
+            Self::UnreadableSecrets(_) => {
+                "No control plane can decrypt the Secrets in the snapshot"
+            }
             Self::NoSurvivor => "No surviving etcd member to restore from",
             Self::OtherMembers(_) => "`members` changed during a restore",
         }
@@ -100,7 +146,10 @@ impl Refusal {
             Self::HasQuorum => Subject::Restore(Some("discard_current_data")),
             Self::Clients(_) => Subject::Restore(Some("clients_stopped")),
             Self::OtherCluster { .. } => Subject::Restore(None),
-            Self::OtherMinor { .. } => Subject::Cluster(etcd::Subject::Version),
+            Self::OtherMinor { .. } | Self::NewerMinor { .. } | Self::OlderMinor { .. } => {
+                Subject::Cluster(etcd::Subject::Version)
+            }
+            Self::UnreadableSecrets(_) => Subject::Restore(Some("allow_unreadable_secrets")),
             Self::OtherMembers(_) => Subject::Restore(Some("generation")),
             Self::NoSurvivor => Subject::Restore(Some("from")),
         }

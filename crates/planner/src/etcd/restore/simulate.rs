@@ -128,6 +128,7 @@ impl World {
                 raft_index: 1,
                 revision: 1,
                 db_size: 1,
+                db_size_in_use: 1,
             }),
         };
         let cluster = quorate.map(|id| Cluster {
@@ -167,7 +168,7 @@ impl World {
         if let Step::Find { .. } = step {
             self.verified += 1;
             let digest = format!("{}", self.verified / 3);
-            self.found = Some(Found { digest, size: 1, revision: 1, origin: None });
+            self.found = Some(Found { digest, size: 1, revision: 1, origin: None, foreign: None });
         }
         if let Step::Begin { like, .. } = step {
             let found = self.found.clone();
@@ -340,7 +341,7 @@ fn restores_every_fleet_to_one_cluster() {
 fn judge_detects_violations() {
     let mut world = World::new(0);
     let hosts: Vec<Name> = world.desired.members.keys().cloned().collect();
-    let found = Found { digest: "1".to_owned(), size: 1, revision: 1, origin: None };
+    let found = Found { digest: "1".to_owned(), size: 1, revision: 1, origin: None, foreign: None };
     world.found = Some(found);
     let printed = |world: &mut World, step: Step| world.perform(&step, usize::MAX).unwrap_err();
     let stop = || Step::Stop { hosts: hosts.clone(), former: Vec::new() };

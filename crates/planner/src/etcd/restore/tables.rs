@@ -119,7 +119,8 @@ fn refuses_before_any_change() {
             let (resource, origin_version) = (resource.clone(), version);
             let origin = Origin { name, cluster, resource, version: origin_version };
             let digest = String::new();
-            it.found = Some(Found { digest, size: 1, revision: 1, origin: Some(origin) });
+            it.found =
+                Some(Found { digest, size: 1, revision: 1, origin: Some(origin), foreign: None });
         }
     };
     check(all, &of("8", "3.6.14"), "the snapshot s belongs to another cluster (name prod, id 8)");
@@ -129,6 +130,30 @@ fn refuses_before_any_change() {
         "the snapshot s was taken with etcd 3.5.33, but `version` is 3.6.16",
     );
     check(all, &of("7", "?"), "the snapshot s was taken with an unknown version of etcd");
+}
+
+#[test]
+fn checks_snapshot_without_manifest() {
+    let check = |version: &str, minor: Option<u16>, unreadable: &[&str], expected: &str| {
+        let mut observed = observed("a empty, b empty, c empty");
+        let unreadable = unreadable.iter().map(|it| (*it).to_owned()).collect();
+        let foreign = Some(Foreign { minor, unreadable });
+        let digest = String::new();
+        observed.found = Some(Found { digest, size: 1, revision: 1, origin: None, foreign });
+        let (steps, end) = steps(&want("a b c", version), &wanted(), observed);
+        assert!(end.contains(expected), "{version}, {minor:?}: {end}");
+        assert_eq!(steps.is_empty(), expected != "done", "{steps:?}");
+    };
+    for minor in [None, Some(5), Some(6)] {
+        check("3.6", minor, &[], "done");
+    }
+    check("3.5", Some(4), &[], "done");
+    check("3.6", Some(7), &[], "set `version` to 3.7.1 or a later release of 3.7");
+    check("3.7.1", Some(8), &[], "this provider does not support etcd 3.8");
+    check("3.7.1", Some(5), &[], "set `version` to 3.5.33 or a later release of 3.5");
+    check("3.6", Some(4), &[], "set `version` to 3.5.33 or a later release of 3.5");
+    check("3.5", Some(3), &[], "upgrade the cluster that it came from to etcd 3.4");
+    check("3.6", Some(6), &["3 with the aescbc key"], "(3 with the aescbc key)");
 }
 
 fn on(observed: &mut Observed, name: &str, edit: impl Fn(&mut Facts)) {
@@ -240,7 +265,13 @@ fn accepts_only_quorum_of_its_own_making() {
         assert!(!is_refused(&survivor, &observed));
         assert!(must_stop_survivors(&desired, &survivor, &observed.etcd));
         assert!(is_refused(&Wanted { discards: false, ..wanted() }, &observed));
-        observed.found = Some(Found { digest: String::new(), size: 1, revision: 1, origin: None });
+        observed.found = Some(Found {
+            digest: String::new(),
+            size: 1,
+            revision: 1,
+            origin: None,
+            foreign: None,
+        });
         assert!(is_refused(&survivor, &observed));
     }
 }

@@ -262,6 +262,22 @@ fn catches_early_disarm() {
 }
 
 #[test]
+fn catches_defragmentation_without_room() {
+    check(
+        |desired, observed, _| {
+            seen_as(desired, observed, |seen| {
+                for host in seen.hosts.values_mut() {
+                    if let Host::Seen(facts) = host {
+                        facts.data_free_space = None;
+                    }
+                }
+            })
+        },
+        "defragments without room for the copy",
+    );
+}
+
+#[test]
 fn catches_defragmented_leader() {
     check(
         |desired, observed, _| {

@@ -57,13 +57,14 @@ impl World {
                 }
             },
             11 => self.spoil(),
-            _ => self.fill(),
+            _ => self.fill(at),
         }
     }
 
-    /// Simulates clients that write until the quota is exhausted.
-    fn fill(&mut self) {
+    /// Simulates clients that write until the quota is exhausted, and the disk of the machine `tight` with it.
+    fn fill(&mut self, tight: usize) {
         let Some(own) = self.living() else { return };
+        self.machines[tight].facts.data_free_space = Some(0);
         let holders: Vec<_> =
             self.rings[own].peers.iter().filter_map(|it| self.holder(own, it.id)).collect();
         for at in holders {
@@ -71,6 +72,11 @@ impl World {
         }
         let ring = &mut self.rings[own];
         (ring.full, ring.has_history) = (ring.leader, true);
+    }
+
+    /// Returns true if the machine's disk has no room for a defragmentation.
+    pub(super) fn is_tight(&self, at: usize) -> bool {
+        self.machines[at].facts.data_free_space == Some(0)
     }
 
     /// Makes a learner's data unusable, so that only a reset of the learner helps.
@@ -169,6 +175,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         for machine in &mut self.machines {
             (machine.answers, machine.has_power) = (true, true);
+            machine.facts.data_free_space = None;
         }
     }
 
@@ -234,6 +241,9 @@ impl World {
                 names.iter().all(|it| lacks(std::slice::from_ref(it)))
             }
             Refusal::Unhealthy(_) => is_down,
+            Refusal::NoRoom { .. } => {
+                (0..self.machines.len()).any(|at| self.is_tight(at) && self.machines[at].is_full)
+            }
             Refusal::WouldLoseQuorum { .. } => is_down || self.is_final(refusal),
             Refusal::QuorumLost { .. } | Refusal::NothingLeft | Refusal::FormerUnreachable(_) => {
                 (0..self.rings.len()).all(|it| {

@@ -78,6 +78,7 @@ impl World {
                 raft_index: if peer.behind == 0 { 100 } else { 10 },
                 revision: 1,
                 db_size: if is_full { MAX_QUOTA } else { 1 },
+                db_size_in_use: 1,
             };
             Member {
                 id: peer.id,

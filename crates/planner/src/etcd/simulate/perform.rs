@@ -40,16 +40,7 @@ impl World {
             ats.filter(|it| world.is_visible(*it)).collect()
         };
         match step {
-            Step::TakeOwnership { hosts: names } => {
-                let machines = self.locations.values().map(|it| &self.machines[it.0]);
-                let token = machines.filter_map(|it| it.facts.token.clone()).min();
-                let token = token.filter(|it| !it.0.is_empty());
-                let token = token.unwrap_or_else(|| Token(self.id().to_string()));
-                for at in hosts(self, names) {
-                    let facts = &mut self.machines[at].facts;
-                    (facts.owner, facts.token) = (Owner::Unfinished, Some(token.clone()));
-                }
-            }
+            Step::TakeOwnership { hosts: names } => self.claim(hosts(self, names)),
             Step::CleanUp { hosts: names } => {
                 for at in hosts(self, names) {
                     self.clean(at);
@@ -89,7 +80,11 @@ impl World {
             | Step::MoveAside { .. }
             | Step::Decommission { .. }
             | Step::Defragment { .. } => self.work_on_one(step, is_whole),
-            Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::CorrectOwner { .. } => {}
+            Step::Snapshot { .. }
+            | Step::ForceRaftSnapshot { .. }
+            | Step::CorrectOwner { .. }
+            | Step::RemoveCopies { .. }
+            | Step::Schedule { .. } => {}
             Step::Rewrite { hosts: names } => {
                 for (at, name) in hosts(self, names).into_iter().zip(names) {
                     self.machines[at].on_disk = Some(self.conf_of(name, self.version));
@@ -262,6 +257,8 @@ impl World {
             Step::Restart { host } => self.may_pause(self.at(host)),
             Step::Defragment { member, .. } => {
                 let at = ring.and_then(|it| self.holder(it, *member));
+                let is_tight = at.is_some_and(|it| self.is_visible(it) && self.is_tight(it));
+                ensure(!is_tight, "defragments without room for the copy")?;
                 at.map_or(Ok(()), |it| self.may_pause(it))
             }
             Step::AcceptWrites => {

@@ -363,4 +363,16 @@ impl World {
             ring.leader = fit.first().copied();
         }
     }
+
+    /// Marks these machines as owned, all with the same token.
+    pub(super) fn claim(&mut self, hosts: Vec<usize>) {
+        let machines = self.locations.values().map(|it| &self.machines[it.0]);
+        let token = machines.filter_map(|it| it.facts.token.clone()).min();
+        let token = token.filter(|it| !it.0.is_empty());
+        let token = token.unwrap_or_else(|| Token(self.id().to_string()));
+        for at in hosts {
+            let facts = &mut self.machines[at].facts;
+            (facts.owner, facts.token) = (Owner::Unfinished, Some(token.clone()));
+        }
+    }
 }
