@@ -14,6 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, fsync, openat, statat, unli
 use rustix::io::Errno;
 
 use crate::backup::partial_file::{Part, names, unique};
+use crate::backup::private_dir::try_lock;
 use crate::error::AgentError;
 use crate::facts::disk;
 use crate::files::owner::Owner;
@@ -66,6 +67,11 @@ pub(super) fn note_disk(root: &Root, path: &HostPath) -> Result<(), AgentError> 
 }
 
 impl SnapshotDir {
+    /// Locks the directory until this value is dropped. Returns false if someone else has the lock.
+    pub(super) fn try_lock(&self) -> Result<bool, AgentError> {
+        try_lock(&self.directory).map_err(AgentError::failed(format!("lock {}", self.path)))
+    }
+
     /// Opens the directory. Returns `None` if it does not exist.
     pub(super) fn open(root: &Root, path: &HostPath) -> Result<Option<Self>, AgentError> {
         match root.directory(path) {

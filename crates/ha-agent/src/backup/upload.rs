@@ -1,8 +1,10 @@
 //! Upload of local snapshots to the store. A snapshot is deleted from disk once the store has it, and otherwise waits for a retry.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use formats::backup::{Found, Keys, Manifest, Schedule, Selection, Settings, surplus};
+use tokio::time::sleep;
 
 use super::snapshot_dir::SnapshotDir;
 use super::store::{Brought, Store};
@@ -13,6 +15,8 @@ use crate::files::observe;
 use crate::files::path_handle::{HostPath, Root};
 
 const MAX_KEYS: u64 = 64 << 10;
+/// The delay between attempts to lock the snapshot directory.
+const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Uploads all pending snapshots, newest first. Returns the result for each snapshot of the current cluster.
 ///
@@ -25,14 +29,19 @@ pub(super) async fn upload(
     schedule: &Schedule,
 ) -> Result<Vec<(Manifest, Brought)>, AgentError> {
     let path = HostPath::parse(settings.directory.as_bytes())?;
-    let (at, own) = (Arc::clone(root), settings.clone());
-    let observation = move || {
-        let Some(snapshot_dir) = SnapshotDir::open(&at, &path)? else { return Ok(None) };
-        // Also upload snapshots left by an earlier cluster of the same name.
-        let all = snapshot_dir.list(&at, Selection { resource: "", ..own.selection() })?;
-        Ok(Some((Arc::new(snapshot_dir), all)))
+    let at = Arc::clone(root);
+    let Some(snapshot_dir) = blocking(move || SnapshotDir::open(&at, &path)).await? else {
+        return Ok(Vec::new());
     };
-    let Some((snapshot_dir, all)) = blocking(observation).await? else { return Ok(Vec::new()) };
+    // The service and a client's backup call would otherwise upload the same snapshot at the same time.
+    while !snapshot_dir.try_lock()? {
+        sleep(LOCK_INTERVAL).await;
+    }
+    let snapshot_dir = Arc::new(snapshot_dir);
+    let (at, dir, own) = (Arc::clone(root), Arc::clone(&snapshot_dir), settings.clone());
+    // Also upload snapshots left by an earlier cluster of the same name.
+    let all =
+        blocking(move || dir.list(&at, Selection { resource: "", ..own.selection() })).await?;
     let mut waiting: Vec<_> = all.into_iter().filter(|it| it.manifest.is_ok()).collect();
     waiting.reverse();
     let done = upload_waiting(root, settings, schedule, &snapshot_dir, waiting).await;
@@ -76,7 +85,7 @@ async fn upload_waiting(
     for found in waiting {
         let Ok(manifest) = found.manifest.clone() else { continue };
         let (at, own) = (Arc::clone(snapshot_dir), manifest.clone());
-        // The service and a client's backup call upload concurrently, so the other may already have uploaded this snapshot.
+        // The retention may have deleted this snapshot since the listing.
         let Some(data) = blocking(move || at.data(&own)).await? else { continue };
         let brought = match store.upload(data, &manifest).await {
             Ok(brought) => brought,
@@ -149,6 +158,17 @@ mod tests {
     use super::*;
     use crate::backup::fake_bucket::{bucket, keys, service};
     use crate::backup::snapshot_dir::tests::{Fixture, settings};
+
+    #[tokio::test]
+    async fn waits_for_running_upload() {
+        let at = Fixture::new();
+        let (settings, schedule) = settings();
+        assert!(at.snapshot_dir.try_lock().unwrap());
+        let mut second = Box::pin(upload(&at.root, &settings, &schedule));
+        assert!(tokio::time::timeout(LOCK_INTERVAL * 3, &mut second).await.is_err());
+        drop(at.snapshot_dir);
+        assert!(second.await.unwrap().is_empty());
+    }
 
     #[tokio::test]
     async fn keeps_refused_snapshot() {

@@ -4,13 +4,13 @@ use std::fs::File;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, Mode, OFlags, flock, fstat, mkdirat, openat};
+use rustix::fs::{Mode, OFlags, fstat, mkdirat, openat};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
 use crate::artifacts::{available, full};
 use crate::backup::partial_file::SPARE;
-use crate::backup::private_dir::{private_directory, private_path};
+use crate::backup::private_dir::{private_directory, private_path, try_lock};
 use crate::daemon::log;
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
@@ -93,13 +93,6 @@ pub(super) fn remove_leftover(root: &Root) -> Result<(), AgentError> {
     match removed {
         Err(Errno::NOENT) => Ok(()),
         other => other.map_err(AgentError::failed(format!("clean up {path}"))),
-    }
-}
-
-fn try_lock(parent: &OwnedFd) -> rustix::io::Result<bool> {
-    match flock(parent, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => Ok(false),
-        locked => locked.map(|()| true),
     }
 }
 
