@@ -81,7 +81,7 @@ variable "kubeconfig" {
 }
 
 variable "deletion_protection" {
-  description = "If `true`, the etcd cluster, the control plane and the node pools cannot be destroyed."
+  description = "If `true`, the cluster cannot be destroyed. Workers can still be removed."
   type        = bool
   default     = true
 }

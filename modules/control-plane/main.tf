@@ -4,11 +4,10 @@
 # there. Use it only for names, for the existence of resources, and for outputs that cannot contain a secret.
 
 locals {
-  host_names   = nonsensitive(sensitive(keys(var.hosts)))
-  worker_names = nonsensitive(sensitive(keys(var.nodes)))
+  host_names = nonsensitive(sensitive(keys(var.hosts)))
 
-  # The address of each machine, or null. `lookup` is no substitute: one unknown element makes its result unknown for every key.
-  cluster_addresses = merge({ for name in setunion(local.host_names, local.worker_names) : name => null }, var.addresses)
+  # The address of each host, or null. `lookup` is no substitute: one unknown element makes its result unknown for every key.
+  cluster_addresses = merge({ for name in local.host_names : name => null }, var.addresses)
 }
 
 # The etcd cluster.
@@ -288,51 +287,77 @@ resource "ha_etcd_backup" "this" {
   depends_on = [ha_control_plane.this]
 }
 
-# Nodes, and the maintenance of all hosts.
-
-locals {
-  control_plane_role = "node-role.kubernetes.io/control-plane"
-  pool_nodes         = { workers = keys(var.nodes), control-plane = local.control_plane_nodes }
-
-  # The addresses of the workers that are not also in `hosts`.
-  worker_addresses = {
-    for name in setsubtract(nonsensitive(sensitive(keys(var.addresses))), local.host_names) : name => var.addresses[name]
-  }
-}
+# Nodes, and the maintenance of all hosts. node_pools.tf has the local values.
 
 resource "ha_node_pool" "this" {
-  for_each = toset(compact([
-    length(local.worker_names) == 0 ? "" : "workers",
-    nonsensitive(sensitive(var.control_plane_as_nodes)) ? "control-plane" : "",
-  ]))
+  for_each = local.pool_names
 
   name          = each.key
   control_plane = ha_control_plane.this.access
-  version       = coalesce(var.node_pool.version, var.kubernetes_version)
+  version       = coalesce(local.pool_settings[each.key].version, var.kubernetes_version)
 
   nodes = {
-    for name in local.pool_nodes[each.key] : name => {
-      host    = each.key == "workers" ? var.nodes[name] : var.hosts[name]
-      address = local.cluster_addresses[name]
+    for name, node in local.pool_nodes[each.key] : name => {
+      host        = node.host
+      address     = node.address
+      labels      = node.labels
+      taints      = node.taints
+      provider_id = node.provider_id
     }
   }
 
-  labels = each.key == "workers" ? var.node_pool.labels : { (local.control_plane_role) = "" }
-  taints = each.key == "workers" ? var.node_pool.taints : [{ key = local.control_plane_role, value = null, effect = "NoSchedule" }]
+  labels          = local.pool_settings[each.key].labels
+  taints          = local.pool_settings[each.key].taints
+  startup_taints  = local.pool_settings[each.key].startup_taints
+  cloud_provider  = local.pool_settings[each.key].cloud_provider
+  max_unavailable = local.pool_settings[each.key].max_unavailable
+  drain           = local.pool_settings[each.key].drain
+  kubelet         = local.pool_settings[each.key].kubelet
+  packages        = local.pool_settings[each.key].packages
+  image_archives  = local.pool_settings[each.key].image_archives
 
-  max_unavailable   = var.node_pool.max_unavailable
-  drain             = var.node_pool.drain
-  kubelet           = var.node_pool.kubelet
-  container_runtime = var.node_pool.container_runtime
-  packages          = var.node_pool.packages
-  registry          = var.node_pool.registry
-  image_archives    = var.node_pool.image_archives
-  network_addons    = var.node_pool.network_addons
-  kube_proxy        = var.node_pool.kube_proxy
+  container_runtime = local.pool_settings[each.key].container_runtime == null ? null : {
+    version             = local.pool_runtimes[each.key].version
+    runc_version        = local.pool_runtimes[each.key].runc_version
+    cni_plugins_version = local.pool_runtimes[each.key].cni_plugins_version
+    config              = local.pool_runtimes[each.key].config
+    proxy               = local.pool_runtimes[each.key].proxy
 
-  lost_hosts          = var.lost_hosts
-  deletion_protection = var.deletion_protection
-  timeouts            = var.node_pool.timeouts
+    # Built field by field, for the same reason as the authorization webhooks.
+    registries = local.pool_runtimes[each.key].registries == null ? null : {
+      for name, it in local.pool_runtimes[each.key].registries : name => {
+        mirrors             = merge(local.empty_registry, it).mirrors
+        ca_certificate      = merge(local.empty_registry, it).ca_certificate
+        username            = merge(local.empty_registry, it).username
+        password_wo_version = merge(local.empty_registry, it).password_wo_version
+
+        password_wo = merge(local.empty_registry, it).username == null ? null : lookup(
+          var.registry_passwords_wo, "${each.key}/${name}", lookup(var.registry_passwords_wo, name, null)
+        )
+      }
+    }
+  }
+
+  # All pools describe the same add-ons, so it does not matter which pool installs them.
+  registry       = var.node_pool.registry
+  network_addons = var.node_pool.network_addons
+  kube_proxy     = var.node_pool.kube_proxy
+
+  # Terraform destroys a pool when its entry or its last worker is removed, so a pool cannot be protected. etcd and the control plane
+  # refuse the plan of a destroy of the module, before any pool is touched. While they do, a destroyed pool leaves a running cluster
+  # and has to be drained. In a destroy of the module, a drain would wait for pods that have no other node.
+  deletion_protection = false
+  drain_on_destroy    = coalesce(local.pool_settings[each.key].drain_on_destroy, var.deletion_protection)
+
+  lost_hosts = var.lost_hosts
+  timeouts   = local.pool_settings[each.key].timeouts
+
+  lifecycle {
+    precondition {
+      condition     = length(local.duplicate_node_names[each.key]) == 0
+      error_message = "The pool ${each.key} shares node names with another pool: ${join(", ", local.duplicate_node_names[each.key])}. Give each node a name that is unique in `nodes`, `node_pools` and, with `control_plane_as_nodes`, the control plane."
+    }
+  }
 
   # Kubelets connect to the endpoint.
   depends_on = [ha_load_balancer.this, ha_dns_record.this, var.endpoint_depends_on]
@@ -350,7 +375,7 @@ resource "ha_maintenance" "this" {
   etcd          = ha_etcd_cluster.this.access
   control_plane = ha_control_plane.this.access
   load_balancer = one(ha_load_balancer.this[*].access)
-  nodes         = { for name in keys(var.nodes) : name => { host = var.nodes[name], address = try(local.worker_addresses[name], null) } }
+  nodes         = { for name, node in local.workers : name => { host = node.host, address = node.address } }
 
   depends_on = [ha_node_pool.this, ha_etcd_backup.this, var.endpoint_depends_on]
 }

@@ -91,6 +91,11 @@ output "dns_name" {
   value       = one(ha_dns_record.this[*].fqdn)
 }
 
+output "node_pools" {
+  description = "Sorted names of the Kubernetes nodes, keyed by pool: `workers` for `nodes`, `control-plane`, and each entry of `node_pools`."
+  value       = { for name, pool in ha_node_pool.this : name => nonsensitive(sensitive(keys(pool.nodes))) }
+}
+
 output "tolerated_failures" {
   description = "Number of hosts that can currently fail without an API outage: the minimum over etcd, the control plane and the load balancer."
   value = min(

@@ -32,14 +32,16 @@ variable "hosts" {
 }
 
 variable "addresses" {
-  description = "IP address that the cluster uses for a host, keyed by its name in `hosts` or `nodes`, if it differs from the SSH address. Required for a host whose SSH address is a DNS name."
+  description = "IP address that the cluster uses for a host, keyed by its name in `hosts`, `nodes` or `node_pools`, if it differs from the SSH address. Required for a host whose SSH address is a DNS name."
   type        = map(string)
   default     = {}
   nullable    = false
 
   validation {
-    condition     = length(setsubtract(keys(var.addresses), concat(keys(var.hosts), keys(var.nodes)))) == 0
-    error_message = "Every key of `addresses` must be a key of `hosts` or `nodes`."
+    condition = length(setsubtract(keys(var.addresses), flatten([
+      keys(var.hosts), keys(var.nodes), [for pool in var.node_pools : keys(pool.nodes)]
+    ]))) == 0
+    error_message = "Every key of `addresses` must be the name of a machine in `hosts`, `nodes` or `node_pools`."
   }
 }
 
@@ -778,7 +780,7 @@ variable "ca_private_keys_wo" {
 ## Nodes and maintenance
 
 variable "nodes" {
-  description = "Worker machines, keyed by their Kubernetes node name. The values have the same fields as in `hosts`."
+  description = "Worker machines of the pool `workers`, keyed by their Kubernetes node name. The values have the fields of `hosts`, and the node's own `labels`, `taints` and `provider_id`."
   type = map(object({
     address     = string
     port        = optional(number)
@@ -788,6 +790,9 @@ variable "nodes" {
     transport   = optional(string)
     root        = optional(string)
     instance_id = optional(string)
+    labels      = optional(map(string))
+    taints      = optional(list(object({ key = string, value = optional(string), effect = string })))
+    provider_id = optional(string)
   }))
   default  = {}
   nullable = false
@@ -806,32 +811,108 @@ variable "control_plane_as_nodes" {
   nullable    = false
 }
 
+variable "control_plane_node_settings" {
+  description = "Labels, taints and provider IDs of single nodes of `control_plane_as_nodes`, keyed by their names in `hosts`."
+  type = map(object({
+    labels      = optional(map(string))
+    taints      = optional(list(object({ key = string, value = optional(string), effect = string })))
+    provider_id = optional(string)
+  }))
+  default  = {}
+  nullable = false
+
+  validation {
+    condition     = length(setsubtract(keys(var.control_plane_node_settings), keys(var.hosts))) == 0
+    error_message = "Every key of `control_plane_node_settings` must be a key of `hosts`."
+  }
+}
+
 variable "node_pool" {
-  description = "Settings for all Kubernetes nodes, with the same meaning as in `ha_node_pool`. `labels` and `taints` apply only to the workers in `nodes`. `version` defaults to `kubernetes_version`."
+  description = "Settings for all Kubernetes nodes, with the same meaning as in `ha_node_pool`. `labels` and `taints` apply only to the workers in `nodes`. `version` defaults to `kubernetes_version`, and `drain_on_destroy` to `deletion_protection`. Passwords of registries go in `registry_passwords_wo`."
   type = object({
-    version           = optional(string)
-    labels            = optional(map(string))
-    taints            = optional(list(object({ key = string, value = optional(string), effect = string })))
-    max_unavailable   = optional(number)
-    drain             = optional(object({ timeout = optional(string), force = optional(bool) }))
-    container_runtime = optional(object({ version = optional(string), config = optional(string) }))
-    packages          = optional(list(string))
-    registry          = optional(string)
-    image_archives    = optional(map(string))
-    network_addons    = optional(bool)
-    kube_proxy        = optional(bool)
-    timeouts          = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
+    version          = optional(string)
+    labels           = optional(map(string))
+    taints           = optional(list(object({ key = string, value = optional(string), effect = string })))
+    startup_taints   = optional(list(object({ key = string, value = optional(string), effect = string })))
+    cloud_provider   = optional(string)
+    max_unavailable  = optional(number)
+    drain            = optional(object({ timeout = optional(string), force = optional(bool) }))
+    drain_on_destroy = optional(bool)
+    packages         = optional(list(string))
+    registry         = optional(string)
+    image_archives   = optional(map(string))
+    network_addons   = optional(bool)
+    kube_proxy       = optional(bool)
+    timeouts         = optional(object({ create = optional(string), update = optional(string), read = optional(string), delete = optional(string) }))
 
     kubelet = optional(object({
       max_pods        = optional(number)
       cgroup_driver   = optional(string)
       system_reserved = optional(map(string))
       eviction_hard   = optional(map(string))
+      extra_args      = optional(list(string))
       config          = optional(any)
+    }))
+
+    container_runtime = optional(object({
+      version             = optional(string)
+      runc_version        = optional(string)
+      cni_plugins_version = optional(string)
+      config              = optional(string)
+      proxy               = optional(object({ url = string, no_proxy = optional(list(string)) }))
+
+      registries = optional(map(object({
+        mirrors             = optional(list(string))
+        ca_certificate      = optional(string)
+        username            = optional(string)
+        password_wo_version = optional(number)
+      })))
     }))
   })
   default  = {}
   nullable = false
+}
+
+# The type is not `map(object(…))`, because Terraform would convert `kubelet.config` of all pools to one type, and so turn numbers and
+# booleans into strings.
+variable "node_pools" {
+  description = "More pools of workers, keyed by pool name, such as `{ gpu = { nodes = { g1 = { address = \"10.0.0.41\" } } } }`. Each has `nodes` like the variable `nodes`, and may have `labels` and `taints`. Any other attribute of `node_pool` replaces that value as a whole for this pool, except `registry`, `network_addons` and `kube_proxy`, which apply to all pools."
+  type        = any
+  default     = {}
+  nullable    = false
+
+  validation {
+    condition     = can([for pool in values(var.node_pools) : [for node in values(pool.nodes) : tostring(node.address)]])
+    error_message = "`node_pools` must be a map of pools. Each pool needs a map `nodes`, and each node an `address`."
+  }
+
+  validation {
+    condition = try(length(setsubtract(flatten([for pool in var.node_pools : keys(pool)]), [
+      "nodes", "labels", "taints", "version", "cloud_provider", "startup_taints", "max_unavailable", "drain", "drain_on_destroy",
+      "kubelet", "container_runtime", "packages", "image_archives", "timeouts",
+    ])) == 0, true)
+    error_message = "A pool in `node_pools` has an unknown attribute. Use `nodes` and the attributes of `node_pool`, except `registry`, `network_addons` and `kube_proxy`, which can only be set there."
+  }
+
+  validation {
+    condition = try(length(setsubtract(flatten([for pool in var.node_pools : [for node in pool.nodes : keys(node)]]), [
+      "address", "port", "user", "connection", "host_key", "transport", "root", "instance_id", "labels", "taints", "provider_id",
+    ])) == 0, true)
+    error_message = "A node in `node_pools` has an unknown attribute. Use the fields of `hosts`, and `labels`, `taints` and `provider_id`."
+  }
+
+  validation {
+    condition     = try(length(setintersection(keys(var.node_pools), ["control-plane", length(keys(var.nodes)) == 0 ? "" : "workers"])) == 0, true)
+    error_message = "Choose another name for the pool in `node_pools`: `control-plane` is reserved, and so is `workers` unless `nodes` is empty."
+  }
+}
+
+variable "registry_passwords_wo" {
+  description = "Passwords for `container_runtime.registries`, keyed by the name of the registry, such as `docker.io`, or by `<pool>/<registry>` for one pool. They are not stored in the state. Increase the registry's `password_wo_version` to send a new password."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+  ephemeral   = true
 }
 
 variable "maintenance" {
@@ -912,7 +993,7 @@ variable "recover_from" {
 }
 
 variable "deletion_protection" {
-  description = "If `true`, the etcd cluster, the control plane and the node pools cannot be destroyed."
+  description = "If `true`, the etcd cluster and the control plane cannot be destroyed, and so neither can the module. Workers and node pools can still be removed, and are drained first."
   type        = bool
   default     = true
   nullable    = false

@@ -4,9 +4,9 @@
 //! records the digest of the file that each binary came from, and this module compares that digest with the source.
 
 use futures_util::future::join_all;
-use host::messages::{FactsReply, FactsRequest};
+use host::messages::{FactsReply, FactsRequest, InstalledFile};
 use host::{HostError, Locked};
-use planner::artifacts::{Architecture, Digest, Project, Release};
+use planner::artifacts::{Architecture, Digest, Project, Release, Version};
 use planner::control_plane::Component;
 
 use super::programs::Programs;
@@ -19,6 +19,8 @@ pub(super) enum Binaries<'a> {
     ControlPlane(&'a [Component]),
     Kubelet,
     Containerd,
+    Runc,
+    CniPlugins,
 }
 
 impl Binaries<'_> {
@@ -27,6 +29,8 @@ impl Binaries<'_> {
             Self::Etcd => Project::Etcd,
             Self::ControlPlane(_) | Self::Kubelet => Project::Kubernetes,
             Self::Containerd => Project::Containerd,
+            Self::Runc => Project::Runc,
+            Self::CniPlugins => Project::CniPlugins,
         }
     }
 
@@ -34,9 +38,16 @@ impl Binaries<'_> {
     fn releases(self, version: &str, facts: &FactsReply) -> Vec<Release> {
         let architecture = Architecture::of_kernel(&facts.architecture);
         let (Ok(version), Some(on)) = (version.parse(), architecture) else { return Vec::new() };
+        self.for_architecture(version, on)
+    }
+
+    /// Returns the release files of a version for an architecture.
+    pub(super) fn for_architecture(self, version: Version, on: Architecture) -> Vec<Release> {
         match self {
             Self::Etcd => vec![Release::etcd(version, on)],
             Self::Containerd => vec![Release::containerd(version, on)],
+            Self::Runc => vec![Release::runc(version, on)],
+            Self::CniPlugins => vec![Release::cni_plugins(version, on)],
             Self::Kubelet => vec![Release::kubernetes(version, on, "kubelet")],
             Self::ControlPlane(components) => {
                 let of = |it: &Component| Release::kubernetes(version.clone(), on, it.program());
@@ -48,13 +59,16 @@ impl Binaries<'_> {
 
 /// Returns whether a binary of the release is installed, and came from a file with another digest than `expected`.
 fn differs(facts: &FactsReply, release: &Release, expected: Digest) -> bool {
+    installed_files(facts, release).iter().any(|it| *it.artifact != *expected.bytes())
+}
+
+fn installed_files<'a>(facts: &'a FactsReply, release: &Release) -> Vec<&'a InstalledFile> {
     let members = release.members();
     let projects = facts.projects.iter().filter(|it| it.name == release.project().name());
     let versions = projects.flat_map(|it| &it.versions);
     let files =
         versions.filter(|it| it.name == release.version().as_str()).flat_map(|it| &it.files);
-    let mut files = files.filter(|file| members.iter().any(|it| it.name == file.name));
-    files.any(|it| *it.artifact != *expected.bytes())
+    files.filter(|file| members.iter().any(|it| it.name == file.name)).collect()
 }
 
 impl Programs {
@@ -95,7 +109,8 @@ impl Programs {
         let done = fleet.some(&keys, async |_, host| {
             let projects = vec![binaries.project().name().to_owned()];
             let facts = host.facts(FactsRequest { projects, ..FactsRequest::default() }).await?;
-            let releases = binaries.releases(&version, &facts);
+            let mut releases = binaries.releases(&version, &facts);
+            releases.retain(|it| !installed_files(&facts, it).is_empty());
             // Checksum files are fetched together, so that an unreachable mirror costs one timeout.
             let checksums = join_all(releases.iter().map(|it| self.checksum(it))).await;
             for (release, checksum) in releases.iter().zip(checksums) {
@@ -147,11 +162,13 @@ mod tests {
     use crate::actions::programs::{By, ChecksumFiles};
 
     const VERSION: &str = "1.2.3";
-    const ALL: [(Binaries<'static>, &str); 4] = [
+    const ALL: [(Binaries<'static>, &str); 6] = [
         (Binaries::Etcd, "etcd"),
         (Binaries::ControlPlane(&[Component::Scheduler]), "kube-scheduler"),
         (Binaries::Kubelet, "kubelet"),
         (Binaries::Containerd, "containerd"),
+        (Binaries::Runc, "runc"),
+        (Binaries::CniPlugins, "cni-plugins"),
     ];
 
     /// A host, and a directory as the source of one release.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use clients::fetch;
 use clients::http::Route;
-use host::{HostError, Locked, Origin, messages};
+use host::{Host, HostError, Locked, Origin, messages};
 use planner::artifacts::{
     self, Architecture, Artifact, Checksum, Digest, Located, Release, Source, Version, find,
+    is_loopback,
 };
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -65,8 +66,9 @@ impl Downloads {
             return Ok(file.clone());
         }
         tracing::info!(file = located.file, "downloading a release file");
-        let file =
-            fetch::file(&located.url, route, digest.bytes()).await.map_err(|it| chain(&it))?;
+        let file = fetch::file(&located.url, route, digest.bytes())
+            .await
+            .map_err(|it| on_this_machine(&chain(&it)))?;
         files.insert(digest, file.clone());
         Ok(file)
     }
@@ -87,12 +89,7 @@ impl Programs {
         architecture: Option<Architecture>,
         releases: impl FnOnce(Version, Architecture) -> Vec<Release>,
     ) -> Result<(), HostError> {
-        let (parsed, architecture) =
-            version.parse().ok().zip(architecture).ok_or_else(|| HostError::Failed {
-                host: host.name().clone(),
-                call: format!("install version {version}"),
-                reason: "there is no release for the architecture of the host".to_owned(),
-            })?;
+        let (parsed, architecture) = parse_target(host, version, architecture)?;
         for release in releases(parsed, architecture) {
             self.install(host, &release).await?;
         }
@@ -113,8 +110,7 @@ impl Programs {
         let digest = match &located.checksum {
             Checksum::Given(digest) => *digest,
             Checksum::Published(url) => {
-                let text = self.published(url).await.map_err(failed)?;
-                self.checksum_files.0.lock().await.insert(url.clone(), Ok(text.clone()));
+                let text = self.checksum_file(host, url).await?.map_err(failed)?;
                 find(&text, &located.file).map_err(|it| failed(it.to_string()))?
             }
         };
@@ -146,6 +142,52 @@ impl Programs {
         })
     }
 
+    /// Returns false if the release files come from a local directory that does not contain this release.
+    pub(super) async fn may_offer(&self, release: &Release) -> bool {
+        let By::Directory(directory) = &self.by else { return true };
+        let path = directory.join(self.source.locate(release).file);
+        tokio::fs::try_exists(path).await.unwrap_or(true)
+    }
+
+    /// Returns the text of a checksum file, or the reason why it cannot be read. The outer error is a lost connection to the host.
+    ///
+    /// A host that downloads its own releases also downloads the checksum file if this machine cannot. That text is never cached, so one
+    /// host cannot choose the binaries of another.
+    async fn checksum_file(
+        &self,
+        host: &Host,
+        url: &str,
+    ) -> Result<Result<String, String>, HostError> {
+        let (proxy, ca_bundle) = match &self.by {
+            // On the host, a loopback URL would name another server than the one that the user trusts.
+            By::Host { proxy, ca_bundle } if !is_loopback(url) => (proxy, ca_bundle),
+            _ => return Ok(self.remember(url).await),
+        };
+        // After one failure the host is asked first, so that an unreachable mirror does not cost a timeout for each file.
+        let has_failed = self.checksum_files.0.lock().await.values().any(Result::is_err);
+        let first = if has_failed { None } else { Some(self.remember(url).await) };
+        if let Some(Ok(text)) = first {
+            return Ok(Ok(text));
+        }
+        let on_host = match host.fetch_checksums(url, proxy, ca_bundle).await {
+            Ok(text) => return Ok(Ok(text)),
+            Err(HostError::Failed { reason, .. }) => reason,
+            Err(lost) => return Err(lost),
+        };
+        let here = match first {
+            Some(failed) => failed,
+            None => self.remember(url).await,
+        };
+        Ok(here.map_err(|here| format!("on {}: {on_host}; {here}", host.name())))
+    }
+
+    /// Reads a checksum file on this machine, and stores the result for the rest of the run.
+    async fn remember(&self, url: &str) -> Result<String, String> {
+        let read = self.published(url).await;
+        self.checksum_files.0.lock().await.insert(url.to_owned(), read.clone());
+        read
+    }
+
     /// Returns the checksum that the source has for a release. Fails if the checksum file cannot be read within a short timeout.
     pub(super) async fn checksum(&self, release: &Release) -> Result<Digest, String> {
         let located = self.source.locate(release);
@@ -168,7 +210,7 @@ impl Programs {
     /// Downloads the checksum file at `url`. If the release files come from a local directory, reads it from that directory instead.
     async fn published(&self, url: &str) -> Result<String, String> {
         let By::Directory(directory) = &self.by else {
-            return fetch::text(url, &self.route).await.map_err(|it| chain(&it));
+            return fetch::text(url, &self.route).await.map_err(|it| on_this_machine(&chain(&it)));
         };
         let file = directory.join(url.rsplit('/').next().unwrap_or_default());
         let read = tokio::fs::read(&file).await;
@@ -177,6 +219,23 @@ impl Programs {
         formats::text::decode_lossy(&bytes)
             .ok_or_else(|| format!("{} is not a text file", file.display()))
     }
+}
+
+/// Returns the version and the architecture of the release that a host needs.
+pub(super) fn parse_target(
+    host: &Host,
+    version: &str,
+    architecture: Option<Architecture>,
+) -> Result<(Version, Architecture), HostError> {
+    version.parse().ok().zip(architecture).ok_or_else(|| HostError::Failed {
+        host: host.name().clone(),
+        call: format!("install version {version}"),
+        reason: "there is no release for the architecture of the host".to_owned(),
+    })
+}
+
+fn on_this_machine(reason: &str) -> String {
+    format!("on the machine that runs Terraform: {reason}")
 }
 
 fn message(it: &Artifact) -> messages::Artifact {

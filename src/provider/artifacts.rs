@@ -1,4 +1,4 @@
-//! The `artifacts` attribute of the provider block: download sources and checksums of etcd and Kubernetes binaries.
+//! The `artifacts` attribute of the provider block: download sources and checksums of binaries.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,13 +13,22 @@ use super::unresolved::{Unknown, Unresolved};
 use crate::shared::{checks, pem};
 
 model! {
-    /// Download sources of etcd and Kubernetes binaries.
+    /// Download sources of etcd, Kubernetes, containerd, runc and the CNI plugins.
     pub struct ArtifactsSettings {
         /// URL template of etcd's archives. The placeholders are `{version}`, `{os}`, `{arch}` and `{name}`.
         etcd_url: Value<String> = optional().check(checks::url()),
         /// URL template of the Kubernetes binaries. The placeholders are `{version}`, `{os}`, `{arch}` and `{name}`.
         kubernetes_url: Value<String> = optional().check(checks::url()),
-        /// URL templates of checksum files, by project: `etcd` or `kubernetes`. They have the same placeholders as `etcd_url`.
+        /// URL template of containerd's static archives, for pools that set `container_runtime.version`. It has the same placeholders as
+        /// `etcd_url`.
+        containerd_url: Value<String> = optional().check(checks::url()),
+        /// URL template of the runc binaries that are installed with a containerd release. It has the same placeholders as `etcd_url`.
+        runc_url: Value<String> = optional().check(checks::url()),
+        /// URL template of the archives of the CNI plugins that are installed with a containerd release. It has the same placeholders as
+        /// `etcd_url`.
+        cni_plugins_url: Value<String> = optional().check(checks::url()),
+        /// URL templates of checksum files, by project: `etcd`, `kubernetes`, `containerd`, `runc` or `cni_plugins`. They have the same
+        /// placeholders as `etcd_url`.
         checksums_url: Value<BTreeMap<String, String>> = optional(),
         /// Hexadecimal SHA-256 digests by file name. They take precedence over checksum files.
         checksums: Value<BTreeMap<String, String>> = optional(),
@@ -42,6 +51,12 @@ pub struct Artifacts {
     pub etcd_url: Option<String>,
     /// URL template of the Kubernetes binaries.
     pub kubernetes_url: Option<String>,
+    /// URL template of containerd's archives.
+    pub containerd_url: Option<String>,
+    /// URL template of the runc binaries.
+    pub runc_url: Option<String>,
+    /// URL template of the archives of the CNI plugins.
+    pub cni_plugins_url: Option<String>,
     /// URL templates of checksum files, by project.
     pub checksums_url: BTreeMap<String, String>,
     /// SHA-256 digests by file name, as 64 lower-case hexadecimal digits.
@@ -65,7 +80,7 @@ pub enum FetchFrom {
     Provider,
 }
 
-const PROJECTS: [&str; 2] = ["etcd", "kubernetes"];
+const PROJECTS: [&str; 5] = ["etcd", "kubernetes", "containerd", "runc", "cni_plugins"];
 
 impl Artifacts {
     pub(super) fn read(
@@ -87,6 +102,9 @@ impl Artifacts {
         let artifacts = Self {
             etcd_url: reader.known("etcd_url", &settings.etcd_url),
             kubernetes_url: reader.known("kubernetes_url", &settings.kubernetes_url),
+            containerd_url: reader.known("containerd_url", &settings.containerd_url),
+            runc_url: reader.known("runc_url", &settings.runc_url),
+            cni_plugins_url: reader.known("cni_plugins_url", &settings.cni_plugins_url),
             checksums_url: checksums_url(settings, &mut reader),
             checksums: checksums(settings, &mut reader),
             directory: reader.path("directory", &settings.directory),
@@ -111,7 +129,8 @@ fn checksums_url(
     for (project, url) in &urls {
         let at = reader.at().attribute("checksums_url").key(project);
         if !PROJECTS.contains(&project.as_str()) {
-            let detail = "The valid keys are `etcd` and `kubernetes`.";
+            let detail =
+                "The valid keys are `etcd`, `kubernetes`, `containerd`, `runc` and `cni_plugins`.";
             reader.error_at(at, Diagnostic::error(format!("Unknown project {project:?}"), detail));
         } else if !checks::url().accepts(&url.as_str().into()) {
             let detail = format!("`{at}` must be {}.", checks::url().wanted());

@@ -14,7 +14,7 @@ use tfplugin::value::{Datum, Value};
 
 use super::load_balancer::BalancerAccessModel;
 use super::load_balancer_status;
-use super::node_pool::{DrainModel, PoolNodeModel};
+use super::node_pool::{DrainModel, NodeHostModel};
 use crate::actions::maintenance::{KIND, Maintenance, RunConfig};
 use crate::actions::random_id;
 use crate::engine::{ApprovedChanges, Fleet, converge};
@@ -52,7 +52,7 @@ model! {
         /// The `access` attribute of the `ha_load_balancer`.
         load_balancer: Value<BalancerAccessModel> = optional().from_resource().records_change(),
         /// The `nodes` attribute of an `ha_node_pool`, or the merged `nodes` of several pools. These hosts are maintained last.
-        nodes: Value<BTreeMap<String, PoolNodeModel>> = optional().records_change(),
+        nodes: Value<BTreeMap<String, NodeHostModel>> = optional().records_change(),
         /// Settings for draining the hosts that are Kubernetes nodes.
         drain: Value<DrainModel> = optional().default(Datum::Map(BTreeMap::new())).records_change(),
         /// Steps that the apply of this plan performs, in order. Unlike the warning that lists them, they are part of a saved plan.

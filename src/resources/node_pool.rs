@@ -1,22 +1,28 @@
 //! The `ha_node_pool` resource: kubelets on hosts, and the Kubernetes objects that they need.
 
 mod checks;
+#[cfg(test)]
+mod fault_injection;
 mod model;
+mod runtime;
 mod spec;
 mod step_plan;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use planner::Kind;
+use planner::artifacts::Project;
 use planner::name::Name;
 use planner::node_pool::{Files, Health, HostSettings, Observed, Refusal};
 use serde::{Deserialize, Serialize};
 use tfplugin::api::Planning;
-use tfplugin::diagnostics::Diagnostics;
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
 
-pub(crate) use self::model::{DrainModel, PoolNodeModel};
+pub(crate) use self::model::{DrainModel, NodeHostModel};
 use self::model::{NodePoolModel, nodes};
 use crate::actions::OwnedResource;
 use crate::actions::health::Layer;
@@ -33,10 +39,14 @@ use crate::shared::host_resource::{
     join, uncleaned_host_warnings, with_recorded,
 };
 use crate::shared::hosts::{HostConfig, check_connections, cluster_address};
+use crate::shared::node_hosts::{check_network, warn_of_unsupported_runtime};
+use crate::shared::programs::warn_of_unverified_download;
 use crate::shared::recorded_config::applied;
 
 /// Disk space in bytes that a kubelet and a containerd release need.
 const REQUIRED_DISK_BYTES: u64 = 300 << 20;
+/// Further disk space in bytes that the releases of runc and the CNI plugins need on a new host.
+const TOOLS_DISK_BYTES: u64 = 150 << 20;
 
 pub(crate) struct NodePool;
 
@@ -52,20 +62,22 @@ pub(crate) struct PrivateState {
 enum Need {
     Start,
     Drain,
+    Rewrite,
 }
 
 impl HostResource for NodePool {
     const NAME: &'static str = "ha_node_pool";
     const KIND: &'static str = KIND;
     const DISPLAY_NAME: &'static str = "node pool";
-    const CREATE_LEFTOVERS: &'static str = "`kubelet.service` and `containerd.service` in /etc/systemd/system, /etc/kubelet and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
+    const CREATE_LEFTOVERS: &'static str = "`kubelet.service` and `containerd.service` in /etc/systemd/system, /etc/kubelet, the registry credentials in /etc/containerd/certs.d and /var/lib/kubelet/config.json, and the record of the pool in /var/lib/ha-agent/records on each host, and its Node objects";
     const DESTROY_CONSEQUENCE: Option<&'static str> =
         Some("all pods on its nodes would be stopped");
     type Model = NodePoolModel;
     type Private = PrivateState;
     type RunConfig = RunConfig;
     type HostLayout = HostSettings;
-    type Extra = ();
+    /// True if the run creates the pool, or changes a version or the set of nodes. Only such a run warns of an unsupported containerd.
+    type Extra = bool;
     type Observed = Observed;
     type HostObservation = HostObservation;
 
@@ -94,6 +106,14 @@ impl HostResource for NodePool {
         with_recorded(from, of)
     }
 
+    fn with_secrets(planned: &NodePoolModel, config: &NodePoolModel) -> NodePoolModel {
+        let mut model = planned.clone();
+        if let Some(it) = model.container_runtime.known_mut() {
+            it.take_passwords(&config.container_runtime.or_default());
+        }
+        model
+    }
+
     fn check(config: &NodePoolModel) -> Diagnostics {
         checks::check(config)
     }
@@ -112,6 +132,18 @@ impl HostResource for NodePool {
             let title = "A node pool cannot move to another control plane";
             errors.push(refused(title, Some(Path::root("control_plane")), why));
         }
+        let [was, is] = [prior, Some(planned)]
+            .map(|it| it.map(|it| it.container_runtime.or_default()).unwrap_or_default());
+        errors.extend(runtime::check_new_mirrors(&was, &is));
+        errors.extend(checks::check_new_cloud_taint(prior, planned));
+        let download = warn_of_unverified_download(
+            client,
+            Project::Containerd,
+            Some(&was.version),
+            &is.version,
+        );
+        errors
+            .extend(download.map(|it| it.at(Path::root("container_runtime").attribute("version"))));
         if let Some(plan) = step_plan::step_plan(prior, planned, &change.private.needs) {
             change.steps = plan_lines(&plan.steps);
             errors.extend(
@@ -150,6 +182,8 @@ impl HostResource for NodePool {
                 private.needs.insert(key, Need::Drain);
             } else if it.facts.health == Health::Down {
                 private.needs.insert(key, Need::Start);
+            } else if it.facts.needs_rewrite {
+                private.needs.insert(key, Need::Rewrite);
             }
         }
         Refreshed {
@@ -196,7 +230,10 @@ impl HostResource for NodePool {
             layouts,
             targets,
             locations,
-            extra: (),
+            extra: prior.is_none_or(|it| {
+                (&it.version, it.releases()) != (&wanted.version, wanted.releases())
+                    || nodes(it).map(|it| it.0).ne(nodes(wanted).map(|it| it.0))
+            }),
         })
     }
 
@@ -214,18 +251,28 @@ impl HostResource for NodePool {
     }
 
     async fn converge(fleet: &mut Fleet, job: Job<'_, Self>) -> Result<ResultOf<Self>, Stopped> {
-        let Job { run_config, layouts, destroyed, awaited, run, .. } = job;
+        let Job { run_config, layouts, destroyed, awaited, run, extra: checks_versions, .. } = job;
+        let (version, has_release) =
+            (run_config.desired.version, run_config.settings.runtime.version.is_some());
         let needs = async |key: String, _| {
+            let tools = if has_release && awaited.contains(&key) { TOOLS_DISK_BYTES } else { 0 };
             Ok(Needs {
                 root: true,
-                space: vec![(layouts[&key].binaries.clone(), REQUIRED_DISK_BYTES)],
+                space: vec![(layouts[&key].binaries.clone(), REQUIRED_DISK_BYTES + tools)],
                 ..Needs::default()
             })
         };
         fleet.preflight(awaited, needs).await?;
+        let mut warnings = Diagnostics::new();
+        if destroyed.is_none() {
+            warnings.extend(check_network(fleet, &run_config, &layouts, awaited).await?);
+        }
         let mut world = Pool::new(fleet, run_config, layouts, destroyed.is_some(), run);
         let converged = converge(&mut world, run).await;
-        let mut warnings = Diagnostics::new();
+        warnings.extend(world.warnings().into_iter().map(|it| Diagnostic::warning(it.0, it.1)));
+        if checks_versions && destroyed.is_none() {
+            warnings.extend(warn_of_unsupported_runtime(version, world.result().1));
+        }
         if let (Some(observed), None) = (&converged.observed, &converged.stopped) {
             let skipped = unreachable(&observed.hosts).map(|it| {
                 (

@@ -18,6 +18,7 @@ pub mod import;
 pub(crate) mod inventory;
 pub(crate) mod kubeconfig;
 pub(crate) mod network;
+pub(crate) mod node_hosts;
 pub(crate) mod pem;
 pub(crate) mod placeholders;
 pub(crate) mod programs;

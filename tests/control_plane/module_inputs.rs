@@ -54,7 +54,7 @@ fn hcl(value: &Value, depth: usize, wrap: &dyn Fn(String) -> String) -> String {
     match value {
         Value::Object(fields) if 0 < depth => {
             let fields =
-                fields.iter().map(|it| format!("{} = {}", it.0, hcl(it.1, depth - 1, wrap)));
+                fields.iter().map(|it| format!("{:?} = {}", it.0, hcl(it.1, depth - 1, wrap)));
             format!("{{ {} }}", fields.collect::<Vec<_>>().join(", "))
         }
         Value::Array(items) if 0 < depth => {
@@ -89,7 +89,7 @@ fn unknown(name: &str, value: &Value, depth: usize) -> String {
     let depth = match name {
         // These values decide which resources exist.
         "load_balancer_nodes" | "dns_zone" | "control_plane_as_nodes" => return value.to_string(),
-        "nodes" | "backup" | "maintenance" => depth.max(1),
+        "nodes" | "node_pools" | "backup" | "maintenance" => depth.max(1),
         _ => depth,
     };
     hcl(value, depth, &|it| format!("[{it}][terraform_data.later.output]"))
@@ -99,9 +99,9 @@ fn plans_with_hidden_inputs(engine: Engine, depths: &[usize]) {
     let on = directory(engine);
     for &depth in depths {
         configure(&on, |_, it| hcl(it, depth, &|it| format!("sensitive({it})")), "");
-        on.plan().prints("9 to add").never_prints("sesame");
+        on.plan().prints("10 to add").never_prints("sesame");
         configure(&on, |name, it| unknown(name, it, depth), "");
-        on.plan().prints("9 to add").never_prints("sesame");
+        on.plan().prints("10 to add").never_prints("sesame");
     }
 }
 
@@ -121,13 +121,15 @@ fn plans_with_sensitive_and_unknown_inputs_with_tofu() {
 }
 
 #[test]
-fn gives_worker_its_address_and_keeps_others_known() {
+fn gives_workers_their_addresses_and_keeps_others_known() {
     let on = directory(Engine::Terraform);
-    let render = |name: &str, value: &Value| match name {
+    let render = |name: &str, value: &Value| {
+        match name {
         "addresses" => {
-            "{ w1 = \"192.0.2.41\", c = [\"192.0.2.33\"][terraform_data.later.output] }".to_owned()
+            r#"{ w1 = "192.0.2.41", g1 = "192.0.2.42", c = ["192.0.2.33"][terraform_data.later.output] }"#.to_owned()
         }
         _ => value.to_string(),
+    }
     };
     configure(&on, render, "");
     on.run(&["plan", "-out=plan"]).succeeds();
@@ -137,8 +139,12 @@ fn gives_worker_its_address_and_keeps_others_known() {
         let address = format!("module.it.{address}");
         all.find(|it| it["address"] == address).unwrap()["change"].clone()
     };
-    for resource in ["ha_node_pool.this[\"workers\"]", "ha_maintenance.this[0]"] {
-        assert_eq!(change(resource)["after"]["nodes"]["w1"]["address"], "192.0.2.41");
+    for (pool, node, address) in [("workers", "w1", "192.0.2.41"), ("gpu", "g1", "192.0.2.42")] {
+        for resource in
+            [format!("ha_node_pool.this[\"{pool}\"]"), "ha_maintenance.this[0]".to_owned()]
+        {
+            assert_eq!(change(&resource)["after"]["nodes"][node]["address"], address);
+        }
     }
     let etcd = change("ha_etcd_cluster.this");
     let is_unknown = |name: &str| etcd["after_unknown"]["members"][name]["address"] == true;

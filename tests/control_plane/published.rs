@@ -125,13 +125,13 @@ fn passes(engine: Engine, files: &[&str]) {
 
 #[test]
 fn passes_module_tests() {
-    passes(Engine::Tofu, &["mock", "plan", "refuse"]);
+    passes(Engine::Tofu, &["mock", "nodes", "plan", "refuse"]);
 }
 
 /// Omits `refuse`, because variable validation is the same in both engines. The plans are checked with both.
 #[test]
 fn passes_module_tests_with_terraform() {
-    passes(Engine::Terraform, &["mock", "plan"]);
+    passes(Engine::Terraform, &["mock", "nodes", "plan"]);
 }
 
 /// Runs the module's tests that create clusters on this machine.

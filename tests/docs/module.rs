@@ -19,9 +19,18 @@ const LEFT_OUT: [(&str, &str); 7] = [
     ("ha_kubeconfig_file.", "not every user of the module wants credentials in a file"),
 ];
 
+/// Expressions that reach a variable through local values, each with a variable that has the same fields.
+const INDIRECT: [(&str, &str); 4] = [
+    ("local.pool_settings[each.key]", "var.node_pool"),
+    ("local.pool_runtimes[each.key]", "var.node_pool.container_runtime"),
+    ("node.host", "var.hosts"),
+    ("node.taints", "var.nodes.taints"),
+];
+
 #[test]
 fn passes_every_attribute() {
-    let passed = passed(&module());
+    let text = INDIRECT.iter().fold(module(), |text, (from, to)| text.replace(from, to));
+    let passed = passed(&text);
     let missing: Vec<_> = configurable().into_iter().filter(|it| !passed.contains(it)).collect();
     let is_left_out = |path: &String| LEFT_OUT.iter().any(|(start, _)| path.starts_with(start));
     let forgotten: Vec<_> = missing.iter().filter(|it| !is_left_out(it)).collect();
@@ -34,6 +43,36 @@ fn passes_every_attribute() {
         let is_needed = missing.iter().any(|it| it.starts_with(start));
         assert!(is_needed, "LEFT_OUT entry {start} ({reason}) matches no unset attribute");
     }
+}
+
+/// `node_pools` has no type constraint, so lists of names decide which attributes it accepts and passes on.
+#[test]
+fn lists_every_field_of_pools_and_nodes() {
+    let text = module();
+    let fields = |variable: &str| -> BTreeSet<String> {
+        let (_, block) = blocks(&text, "variable").into_iter().find(|it| it.0 == variable).unwrap();
+        let without_validations = block.split("validation {").next().unwrap();
+        let paths = settings(without_validations).into_iter().map(|it| it.0);
+        let names = paths.filter_map(|it| it.strip_prefix("type.").map(str::to_owned));
+        names.filter(|it| !it.contains('.')).collect()
+    };
+    let listed = |start: &str, others: &[&str]| -> BTreeSet<String> {
+        let list = text.split_once(start).unwrap().1.split(']').next().unwrap();
+        list.split('"')
+            .skip(1)
+            .step_by(2)
+            .chain(others.iter().copied())
+            .map(str::to_owned)
+            .collect()
+    };
+    let shared = ["registry", "network_addons", "kube_proxy"];
+    let not_inherited = [&shared[..], &["labels", "taints"]].concat();
+    assert_eq!(listed("inherited_settings = [", &not_inherited), fields("node_pool"));
+    assert_eq!(listed("host_fields = [", &[]), fields("hosts"));
+    assert_eq!(listed("keys(node)]]), [", &[]), fields("nodes"));
+    let mut accepted = listed("keys(pool)]), [", &shared);
+    assert!(accepted.remove("nodes"));
+    assert_eq!(accepted, fields("node_pool"));
 }
 
 /// The module and the provider are released together, so an older provider may lack attributes that the module sets.

@@ -111,7 +111,9 @@ impl Local {
     fn programs(&self, project: Project) -> Arc<Programs> {
         let directory = match project {
             Project::Etcd => self.etcd_programs.clone(),
-            Project::Containerd => unreachable!("a control plane has none"),
+            Project::Containerd | Project::Runc | Project::CniPlugins => {
+                unreachable!("a control plane has none")
+            }
             Project::Kubernetes => self.programs.clone(),
         };
         let route = Route { proxy: Proxy::Direct, ca_bundle: None };

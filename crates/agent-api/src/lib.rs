@@ -10,3 +10,8 @@
 )]
 
 tonic::include_proto!("ha.agent.v1");
+
+/// The calls of the Container Runtime Interface that the agent makes to containerd, generated from `proto/cri.proto`.
+pub mod cri {
+    tonic::include_proto!("runtime.v1");
+}

@@ -14,7 +14,7 @@ const MAX_TEXT: usize = 1 << 20;
 /// Maximum size of a release file, equal to the agent's limit for an artifact.
 const MAX_FILE: usize = 2 << 30;
 /// Pauses before the retries after a transient error.
-const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
+pub const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(2)];
 const STALL: Duration = Duration::from_secs(15);
 
 /// Error from a download.
@@ -76,9 +76,7 @@ impl FetchError {
     fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } => true,
-            Self::Status { status, .. } => {
-                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
-            }
+            Self::Status { status, .. } => is_transient_status(*status),
             Self::Url
             | Self::Route { .. }
             | Self::NoText { .. }
@@ -86,6 +84,11 @@ impl FetchError {
             | Self::Digest { .. } => false,
         }
     }
+}
+
+/// Returns true if a server may answer a repeated request with another status.
+pub fn is_transient_status(status: StatusCode) -> bool {
+    status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
 }
 
 /// Downloads a text file.

@@ -25,6 +25,7 @@ mod pki;
 #[allow(clippy::disallowed_methods, reason = "a test reads files")]
 mod released;
 mod restore;
+mod sandbox;
 mod serve;
 mod server;
 mod state;

@@ -16,10 +16,10 @@ use tracing::info;
 use super::messages::fetch_artifact_reply::Message as Fetching;
 use super::messages::upload_artifact_request::Message as Uploading;
 use super::messages::{
-    Artifact, FetchArtifactRequest, RemoveArtifactRequest, SwitchArtifactRequest,
-    UploadArtifactOpen, UploadArtifactRequest,
+    Artifact, FetchArtifactRequest, FetchChecksumsRequest, RemoveArtifactRequest,
+    SwitchArtifactRequest, UploadArtifactOpen, UploadArtifactRequest,
 };
-use super::{HostError, Locked};
+use super::{Host, HostError, Locked};
 
 /// Maximum number of data bytes in one message.
 const CHUNK: usize = 256 << 10;
@@ -43,6 +43,24 @@ pub enum Origin<'a> {
     File(&'a Path),
     /// Bytes in memory, which are uploaded to the host.
     Memory(&'a Bytes),
+}
+
+impl Host {
+    /// Makes the host download a checksum file. `proxy` and `ca_bundle` are as in [`Origin::Url`].
+    ///
+    /// # Errors
+    /// Returns [`HostError::Failed`] if the host cannot download the file.
+    pub async fn fetch_checksums(
+        &self,
+        url: &str,
+        proxy: &str,
+        ca_bundle: &str,
+    ) -> Result<String, HostError> {
+        let [url, proxy, ca_bundle] = [url, proxy, ca_bundle].map(str::to_owned);
+        let request = FetchChecksumsRequest { url, proxy, ca_bundle };
+        let call = "download a checksum file";
+        Ok(self.call(call, async |mut it| it.fetch_checksums(request).await).await?.text)
+    }
 }
 
 impl Locked {

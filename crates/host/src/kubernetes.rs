@@ -1,6 +1,8 @@
-//! Calls that only a Kubernetes control plane needs: granting the first administrator role, and sealing a recovery bundle of keys.
+//! Calls that only Kubernetes needs: granting the first administrator role, sealing a recovery bundle of keys, and testing containerd.
 
-use super::messages::{BindAdministratorsReply, BindAdministratorsRequest, SealFilesRequest};
+use super::messages::{
+    BindAdministratorsReply, BindAdministratorsRequest, CheckSandboxRequest, SealFilesRequest,
+};
 use super::{Host, HostError, Locked};
 
 impl Host {
@@ -30,5 +32,21 @@ impl Locked {
         let reply: BindAdministratorsReply =
             self.call(call, async |mut it| it.bind_administrators(request).await).await?;
         Ok(reply.changed)
+    }
+
+    /// Makes containerd start a pod sandbox and remove it again, which needs neither a kubelet nor a pod network. Returns the runtime's
+    /// error, or `None` if the sandbox started.
+    ///
+    /// # Errors
+    /// Fails if the connection to the agent fails.
+    pub async fn check_sandbox(
+        &self,
+        uses_systemd_cgroups: bool,
+    ) -> Result<Option<String>, HostError> {
+        let request =
+            CheckSandboxRequest { claim: self.claim(), systemd_cgroups: uses_systemd_cgroups };
+        let call = "start a test sandbox";
+        let reply = self.call(call, async |mut it| it.check_sandbox(request).await).await?;
+        Ok((!reply.error.is_empty()).then_some(reply.error))
     }
 }

@@ -14,6 +14,17 @@ pub struct Placement {
     pub is_local: bool,
 }
 
+/// The firewall that filters a host's incoming traffic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Firewall {
+    /// firewalld is running.
+    Firewalld,
+    /// ufw is enabled.
+    Ufw,
+    /// Another firewall on the host, a firewall in front of it, or none.
+    Other,
+}
+
 /// The addresses on which metrics are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metrics {

@@ -13,6 +13,7 @@ pub mod dns;
 pub mod etcd;
 pub mod health;
 pub mod host;
+pub mod kubernetes;
 pub mod load_balancer;
 pub mod log;
 pub mod maintenance;

@@ -6,6 +6,8 @@ pub mod hosts;
 #[cfg(feature = "hosts")]
 pub mod sequences;
 
+use serde_json::{Map, Value};
+
 /// A small, fast random number generator (xorshift). The same seed gives the same numbers.
 #[derive(Debug)]
 pub struct Rng(pub u64);
@@ -32,4 +34,21 @@ impl Rng {
 pub fn some_of(all: u64) -> u64 {
     let is_full = std::env::var("SWEEP").is_ok_and(|it| it == "every");
     if is_full { all } else { all / 5 }
+}
+
+/// Applies a JSON merge patch (RFC 7396), as a Kubernetes API server does.
+pub fn merge_patch(target: &mut Value, patch: &Value) {
+    let Value::Object(changes) = patch else {
+        target.clone_from(patch);
+        return;
+    };
+    let mut fields = if let Value::Object(it) = target.take() { it } else { Map::new() };
+    for (key, change) in changes {
+        if change.is_null() {
+            fields.remove(key);
+        } else {
+            merge_patch(fields.entry(key.as_str()).or_insert(Value::Null), change);
+        }
+    }
+    *target = Value::Object(fields);
 }

@@ -20,6 +20,7 @@ variables {
   ca_private_keys_wo          = {}
   serving_private_keys_wo     = []
   webhook_kubeconfigs_wo      = {}
+  registry_passwords_wo       = {}
 }
 
 run "plans_with_mocks" {

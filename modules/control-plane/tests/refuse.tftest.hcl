@@ -84,3 +84,45 @@ run "rejects_dns_addresses_without_zone" {
 
   expect_failures = [var.dns_addresses]
 }
+
+run "rejects_pool_without_nodes" {
+  command = plan
+
+  variables {
+    node_pools                  = { gpu = { labels = {} } }
+    control_plane_node_settings = { x = { provider_id = "test://x" } }
+  }
+
+  expect_failures = [var.node_pools, var.control_plane_node_settings]
+}
+
+run "rejects_cluster_wide_setting_in_pool" {
+  command = plan
+
+  variables {
+    node_pools = { gpu = { nodes = {}, kube_proxy = false } }
+  }
+
+  expect_failures = [var.node_pools]
+}
+
+run "rejects_unknown_attribute_of_node" {
+  command = plan
+
+  variables {
+    node_pools = { gpu = { nodes = { g1 = { address = "127.20.0.41", label = {} } } } }
+  }
+
+  expect_failures = [var.node_pools]
+}
+
+run "rejects_reserved_pool_name" {
+  command = plan
+
+  variables {
+    nodes      = { w1 = { address = "127.20.0.31" } }
+    node_pools = { workers = { nodes = {} } }
+  }
+
+  expect_failures = [var.node_pools]
+}

@@ -11,6 +11,7 @@ use std::time::Duration;
 use clients::kubernetes::{CallError, Request};
 use host::{HostError, HostName};
 use planner::control_plane::{CaKind, Component, Desired};
+use planner::kubernetes;
 use planner::pki::Certificate;
 use planner::{Kind, Next, Step};
 use serde_json::{Map, Value, json};
@@ -100,7 +101,10 @@ impl<'a> ConfigMap<'a> {
     }
 
     /// Sends a request to the first API server that answers. Returns `None` if the ConfigMap does not exist.
-    async fn request(&self, request: Request<'_>) -> Result<Option<Value>, HostError> {
+    async fn request(
+        &self,
+        request: Request<'_>,
+    ) -> Result<Option<kubernetes::ConfigMap>, HostError> {
         let unreachable = |host: &HostName, why: &str| HostError::Unreachable {
             host: host.clone(),
             source: why.into(),
@@ -117,7 +121,7 @@ impl<'a> ConfigMap<'a> {
             let send = async {
                 let server = Server::new(self.desired, *self.access.nodes.get(&key)?);
                 let api = server.open(&host, credentials).await?;
-                Some(async { api?.request(request, PATH).await }.await)
+                Some(async { api?.request_as::<kubernetes::ConfigMap>(request, PATH).await }.await)
             };
             let answer: Option<Result<_, CallError>> = timeout(TIMEOUT, send).await.ok().flatten();
             answer
@@ -132,10 +136,10 @@ impl<'a> ConfigMap<'a> {
 }
 
 /// Returns the merge patch that replaces each bundle which has a retired CA, or `None` if no bundle has one.
-fn patch(config_map: &Value, trusted: &Trusted) -> Option<Value> {
+fn patch(config_map: &kubernetes::ConfigMap, trusted: &Trusted) -> Option<Value> {
     let mut data = Map::new();
     for (key, trusted) in trusted {
-        let Some(bundle) = config_map["data"][key].as_str() else { continue };
+        let Some(bundle) = config_map.data.get(*key) else { continue };
         let found = Certificate::parse_all(bundle.as_bytes());
         if !found.is_ok_and(|all| all.iter().all(|it| trusted.contains(it))) {
             let bundle: String = trusted.iter().map(Certificate::pem).collect();
@@ -202,13 +206,14 @@ mod tests {
         let [client_key, proxy_key] = KEYS.map(|it| it.0);
         let trusted = [(client_key, vec![new.clone()]), (proxy_key, vec![proxy.clone()])].into();
         let patched = |client: String, proxy: String| {
-            patch(&json!({"data": {client_key: client, proxy_key: proxy}}), &trusted)
+            let data = [(client_key.to_owned(), client), (proxy_key.to_owned(), proxy)].into();
+            patch(&kubernetes::ConfigMap { data, ..kubernetes::ConfigMap::default() }, &trusted)
         };
         let only = |key: &str, ca: &Certificate| Some(json!({"data": {key: ca.pem()}}));
         assert_eq!(patched(new.pem(), proxy.pem()), None);
         assert_eq!(patched(old.pem() + &new.pem(), proxy.pem()), only(client_key, &new));
         assert_eq!(patched(old.pem(), proxy.pem()), only(client_key, &new));
         assert_eq!(patched(new.pem(), proxy.pem() + &new.pem()), only(proxy_key, &proxy));
-        assert_eq!(patch(&json!({}), &trusted), None);
+        assert_eq!(patch(&kubernetes::ConfigMap::default(), &trusted), None);
     }
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Credentials, Request};
 use host::{HostError, HostName};
+use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
-use planner::node_pool::node::{items, text};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
@@ -18,6 +20,27 @@ use crate::engine::{Fleet, chain};
 const LIFETIME: Duration = Duration::from_hours(1);
 /// The maximum number of reconnects per request. `--goaway-chance` closes connections, and API servers restart.
 const RECONNECTS: usize = 3;
+
+/// The attributes in the control plane's host record that nodes depend on.
+#[derive(Deserialize)]
+struct Applied {
+    version: String,
+    service_cidrs: Option<Vec<String>>,
+    pod_cidrs: Option<Vec<String>>,
+    cluster_domain: Option<String>,
+    controller_manager: Option<ControllerManager>,
+    certificates: Option<Certificates>,
+}
+
+#[derive(Deserialize)]
+struct ControllerManager {
+    extra_args: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct Certificates {
+    auto_renew: Option<bool>,
+}
 
 /// An API client that connects on first use and reconnects when necessary. Every request must therefore be safe to repeat.
 #[derive(Debug)]
@@ -54,24 +77,25 @@ impl Session {
                 source: reasons(&it).into(),
             })?
             .applied;
-        let applied = Value::Object(applied);
-        let ranges = |name: &str| {
-            items(&applied[name]).iter().filter_map(|it| text(it).parse().ok()).collect()
+        let applied: Applied = serde_json::from_value(Value::Object(applied))
+            .map_err(|it| self.failed("parse the recorded settings", it.to_string()))?;
+        let ranges = |list: Option<Vec<String>>| {
+            list.into_iter().flatten().filter_map(|it| it.parse().ok()).collect()
         };
-        let arguments = items(&applied["controller_manager"]["extra_args"]).iter();
+        let arguments = applied.controller_manager.and_then(|it| it.extra_args).unwrap_or_default();
         let settings = ClusterSettings {
             name: name.to_owned(),
-            version: text(&applied["version"]).parse().map_err(|it| {
+            version: applied.version.parse().map_err(|it| {
                 self.failed("parse the recorded Kubernetes version", format!("{it}"))
             })?,
             endpoint: self.endpoint.clone(),
             ca: self.access.trusted(),
-            service_cidrs: ranges("service_cidrs"),
-            pod_cidrs: ranges("pod_cidrs"),
-            domain: text(&applied["cluster_domain"]).to_owned(),
-            controller_arguments: arguments.map(|it| text(it).replace('_', "-")).collect(),
+            service_cidrs: ranges(applied.service_cidrs),
+            pod_cidrs: ranges(applied.pod_cidrs),
+            domain: applied.cluster_domain.unwrap_or_default(),
+            controller_arguments: arguments.iter().map(|it| it.replace('_', "-")).collect(),
         };
-        Ok((settings, applied["certificates"]["auto_renew"] != false))
+        Ok((settings, applied.certificates.and_then(|it| it.auto_renew) != Some(false)))
     }
 
     /// Sends a request. Returns `None` if the object does not exist.
@@ -92,11 +116,34 @@ impl Session {
         self.call(|api| async move { api.request(request, path).await }).await
     }
 
-    pub(in crate::actions) async fn list(
+    /// Sends a request and returns the server's answer, even if it is a rejection. Fails only if no API server answers.
+    pub(in crate::actions) async fn status_of(
+        &self,
+        request: Request<'_>,
+        path: &str,
+    ) -> Result<Status, HostError> {
+        let (code, message) = match self.try_request(request, path).await {
+            Ok(Some(_)) => (200, String::new()),
+            Ok(None) => (404, String::new()),
+            Err(CallError::Status { status, reported, .. }) => (status.as_u16(), reported),
+            Err(error) => return Err(self.explain(error)),
+        };
+        Ok(Status { code, message })
+    }
+
+    /// Reads an object. Returns `None` if it does not exist.
+    pub(in crate::actions) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Option<T>, HostError> {
+        self.call(|api| async move { api.get(path).await }).await.map_err(|it| self.explain(it))
+    }
+
+    pub(in crate::actions) async fn list<T: DeserializeOwned>(
         &self,
         path: &str,
         selector: &str,
-    ) -> Result<Vec<Value>, HostError> {
+    ) -> Result<Vec<T>, HostError> {
         self.call(|api| async move { api.list(path, selector).await })
             .await
             .map_err(|it| self.explain(it))

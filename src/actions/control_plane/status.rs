@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clients::kubernetes::{Api, Credentials, Request};
+use clients::kubernetes::{Api, Credentials};
 use host::{Host, HostError};
-use planner::node_pool::node::{Node, STARTED_WITH, items, text};
+use planner::kubernetes::{ConfigMap, Metadata, Pod};
+use planner::node_pool::node::{Node, STARTED_WITH};
 use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
-use serde_json::Value;
 use sha256::{Sha256, hex};
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
@@ -142,31 +142,20 @@ async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
 /// CAs. API timestamps can be compared as strings.
 async fn previous_ca_users(api: &Api, access: &Access) -> Option<Vec<String>> {
     issuers(&access.ca).get(1)?;
-    let roots = api
-        .request(Request::Get, "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt")
-        .await
-        .ok()??;
-    let since =
-        items(&roots["metadata"]["managedFields"]).iter().map(|it| text(&it["time"])).max()?;
-    let is_older = |it: &Value| text(&it["metadata"]["creationTimestamp"]) < since;
+    let path = "/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt";
+    let roots: ConfigMap = api.get(path).await.ok()??;
+    let since = roots.metadata.last_change()?;
+    let is_older = |it: &Metadata| it.creation_timestamp.as_str() < since;
     let both = hex(&Sha256::digest(access.trusted()));
-    let nodes = api.list("/api/v1/nodes", "").await.ok()?.into_iter().map(Node);
+    let nodes: Vec<Node> = api.list("/api/v1/nodes", "").await.ok()?;
+    let pods: Vec<Pod> = api.list("/api/v1/pods", "status.phase=Running").await.ok()?;
     let nodes = nodes
-        .filter(|it| it.annotation(STARTED_WITH) != both && is_older(&it.0))
+        .iter()
+        .filter(|it| it.annotation(STARTED_WITH) != both && is_older(&it.metadata))
         .map(|it| format!("node {}", it.name()));
     let pods =
-        api.list("/api/v1/pods", "status.phase=Running").await.ok()?.into_iter().filter(is_older);
-    Some(
-        nodes
-            .chain(pods.map(|it| {
-                format!(
-                    "pod {}/{}",
-                    text(&it["metadata"]["namespace"]),
-                    text(&it["metadata"]["name"])
-                )
-            }))
-            .collect(),
-    )
+        pods.iter().filter(|it| is_older(&it.metadata)).map(|it| format!("pod {}", it.title()));
+    Some(nodes.chain(pods).collect())
 }
 
 fn conclude(seen: BTreeMap<String, Seen>) -> Report {

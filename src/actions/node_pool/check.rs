@@ -25,6 +25,12 @@ const DIRECTORIES: [&str; 6] =
 struct Applied {
     control_plane: ControlPlane,
     packages: Option<Vec<String>>,
+    container_runtime: Option<Runtime>,
+}
+
+#[derive(Deserialize)]
+struct Runtime {
+    version: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -80,8 +86,11 @@ async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Pro
     };
     problems.extend(kubelet.problems.into_iter().filter(|it| !is_consequence(it)));
     problems.extend(endpoint.map(|it| Problem::new(key, KUBELET, it)));
-    // Users who set `packages` may have chosen an OCI runtime other than runc.
-    if applied.packages.is_none() && !services.facts.files.iter().any(is_executable) {
+    // Users who set `packages` may have chosen an OCI runtime other than runc. A release of runc is in another directory, and the
+    // refresh reports it if it is missing.
+    let has_release = applied.container_runtime.as_ref().is_some_and(|it| it.version.is_some());
+    if applied.packages.is_none() && !has_release && !services.facts.files.iter().any(is_executable)
+    {
         problems.push(Problem::new(key, RUNTIME, Fault::NoRunc));
     }
     Ok(problems)

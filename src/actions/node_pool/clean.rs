@@ -5,17 +5,28 @@ use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
-use planner::node_pool::node::{items, text};
 use planner::node_pool::{HostSettings, paths, with_shims_killed_on_stop};
-use serde_json::Value;
+use serde::Deserialize;
 
-use super::{KUBELET, RUNTIME, RunConfig};
+use super::{KUBELET, RUNTIME, RunConfig, registries};
 use crate::actions::{record_name, remove_service};
 
 /// Timeout of a command in seconds, long enough to import a large image archive.
 const COMMAND_TIMEOUT_SECONDS: u32 = 900;
 /// The containerd namespace that Kubernetes uses.
 const NAMESPACE: &str = "k8s.io";
+
+/// The output of `findmnt --json`.
+#[derive(Deserialize)]
+struct Mounts {
+    #[serde(default)]
+    filesystems: Vec<Mount>,
+}
+
+#[derive(Deserialize)]
+struct Mount {
+    target: String,
+}
 
 /// Removes the node's containers, services and files. It can be repeated after an interruption, because the host record is removed last.
 pub(super) async fn clean(
@@ -24,6 +35,8 @@ pub(super) async fn clean(
     layout: &HostSettings,
 ) -> Result<(), HostError> {
     remove_service(host, KUBELET).await?;
+    // Remove the registry passwords early, in case a later step fails.
+    registries::remove(host).await?;
     let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;
     if !unit.is_empty() {
         // Containers keep running when containerd stops, so start it to remove them. Skip this if containerd cannot start.
@@ -84,7 +97,7 @@ async fn end_shims_at_stop(
 /// Returns the last mount point that belongs to pods or to the kubelet.
 async fn last_mount(host: &Locked) -> Result<Option<String>, HostError> {
     let listed = run(host, Program::Findmnt, "", &["--json", "--list", "--output=TARGET"]).await?;
-    let listed: Value = listed.parse().map_err(|it| HostError::Failed {
+    let listed: Mounts = serde_json::from_str(&listed).map_err(|it| HostError::Failed {
         host: host.name().clone(),
         call: "list the mounted file systems".to_owned(),
         reason: format!("{it}"),
@@ -96,8 +109,8 @@ async fn last_mount(host: &Locked) -> Result<Option<String>, HostError> {
         "/run/netns/cni-",
         "/run/containerd/io.containerd.grpc.v1.cri/",
     ];
-    let mut targets = items(&listed["filesystems"]).iter().map(|it| text(&it["target"]));
-    Ok(targets.rfind(|it| parts.iter().any(|part| it.contains(part))).map(str::to_owned))
+    let mut targets = listed.filesystems.into_iter().map(|it| it.target);
+    Ok(targets.rfind(|it| parts.iter().any(|part| it.contains(part))))
 }
 
 /// Runs the containerd client `ctr` in the Kubernetes namespace. Falls back to any installed release, because a host that is being

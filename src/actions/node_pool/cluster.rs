@@ -1,11 +1,14 @@
 //! Access to a pool's objects in the Kubernetes API: Node objects, and the other objects that nodes need.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use clients::kubernetes::Request;
 use futures_util::future::try_join_all;
 use host::HostError;
-use planner::node_pool::node::{Drainer, Node};
+use planner::kubernetes::ConfigMap;
+use planner::node_pool::node::{Drainer, Node, Registration};
 use planner::node_pool::objects::{self, Change, Object};
 use planner::node_pool::{Cluster, ClusterSettings, HostSettings, NodeFacts, Progress, addons};
 use serde_json::{Value, json};
@@ -45,7 +48,8 @@ impl ClusterView {
     }
 
     pub(super) fn node(&self, name: &str) -> &Node {
-        self.nodes.iter().find(|it| it.name() == name).unwrap_or(&Node(Value::Null))
+        static ABSENT: LazyLock<Node> = LazyLock::new(Node::default);
+        self.nodes.iter().find(|it| it.name() == name).unwrap_or(&ABSENT)
     }
 
     pub(super) fn facts(
@@ -69,6 +73,7 @@ impl ClusterView {
                 matches_spec: layouts
                     .get(node.name())
                     .is_some_and(|it| node.register(&config.registration, it.address).is_none()),
+                other_provider_id: node.other_provider_id(&config.registration).map(str::to_owned),
                 is_alive: node.is_alive(),
                 cordon: node.cordon(Drainer::Pool),
             }
@@ -95,11 +100,28 @@ pub(super) async fn settings(session: &Session) -> Result<ClusterSettings, HostE
 
 /// Lists all Node objects of the cluster.
 pub(in crate::actions) async fn nodes(session: &Session) -> Result<Vec<Node>, HostError> {
-    Ok(session.list(NODES, "").await?.into_iter().map(Node).collect())
+    session.list(NODES, "").await
 }
 
 pub(super) async fn node(session: &Session, name: &str) -> Result<Node, HostError> {
-    Ok(Node(session.request(Request::Get, &format!("{NODES}/{name}")).await?.unwrap_or_default()))
+    Ok(session.get::<Node>(&format!("{NODES}/{name}")).await?.unwrap_or_default())
+}
+
+/// Creates a Node object, or updates its labels, taints and provider ID.
+pub(super) async fn register(
+    session: &Session,
+    spec: &Registration,
+    name: &str,
+    address: IpAddr,
+) -> Result<(), HostError> {
+    if !node(session, name).await?.exists() {
+        match session.try_request(Request::Create(&spec.new_node(name, address)), NODES).await {
+            // The session repeats a request whose answer was lost, so the object may exist by now.
+            Err(error) if error.status() != Some(409) => return Err(session.explain(error)),
+            _ => {}
+        }
+    }
+    update_node(session, name, |it| it.register(spec, address)).await
 }
 
 /// Reads a Node object and applies the patch that `patch` computes from it, if any. Retries after a conflict.
@@ -111,8 +133,8 @@ pub(in crate::actions) async fn update_node(
     let mut conflicts = 0;
     loop {
         let node = node(session, name).await?;
-        let Some(mut patch) = patch(&node) else { return Ok(()) };
-        patch["metadata"]["resourceVersion"] = node.0["metadata"]["resourceVersion"].clone();
+        let Some(mut patch) = patch(&node).filter(|_| node.exists()) else { return Ok(()) };
+        patch["metadata"]["resourceVersion"] = node.metadata.resource_version.into();
         match session.try_request(Request::Patch(&patch), &format!("{NODES}/{name}")).await {
             Err(error) if error.status() == Some(409) && conflicts < MAX_CONFLICTS => {
                 conflicts += 1;
@@ -127,8 +149,7 @@ pub(super) async fn changes(
     wanted: Vec<Object>,
     leaves: bool,
 ) -> Result<Vec<(Object, Change)>, HostError> {
-    let found =
-        try_join_all(wanted.iter().map(|it| session.request(Request::Get, &it.path))).await?;
+    let found = try_join_all(wanted.iter().map(|it| session.get::<ConfigMap>(&it.path))).await?;
     Ok(wanted
         .into_iter()
         .zip(found)

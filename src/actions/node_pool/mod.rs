@@ -5,8 +5,13 @@ mod clean;
 mod cluster;
 mod drain;
 mod join;
+mod kernel;
+pub mod network;
 mod observation;
 mod perform;
+mod registries;
+mod sandbox;
+mod software;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,19 +20,20 @@ use host::HostError;
 use planner::Next;
 use planner::artifacts::Digest;
 use planner::name::Name;
+pub use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::Registration;
 use planner::node_pool::{
-    Desired, Health, HostSettings, Observed, Refusal, Settings, Step, leave, next,
+    Desired, Health, HostSettings, Observed, Refusal, Sandbox, Settings, Step, leave, next,
 };
 use tokio::time::Instant;
 
 pub(super) use self::check::check;
 use self::cluster::ClusterView;
 pub(super) use self::cluster::{nodes, update_node};
-pub use self::drain::DrainPolicy;
 pub(super) use self::drain::drain;
 pub use self::join::{JoinCredentials, create_join_token};
 pub use self::observation::HostObservation;
+pub use self::sandbox::missing_image_warning;
 use super::control_plane::Session;
 use super::programs::Programs;
 use super::{OwnedResource, is_former, seen, split_answers};
@@ -43,6 +49,10 @@ pub(super) const UNITS: [&str; 2] = [RUNTIME, KUBELET];
 const START_TIMEOUT: Duration = Duration::from_mins(5);
 /// Number of restarts after which a kubelet counts as failed, usually because it rejects its configuration.
 const MAX_RESTARTS: u32 = 5;
+/// Number of log lines in an error message.
+const LOG_LINES: u32 = 12;
+/// Number of log lines that cover a start of containerd.
+const RUNTIME_START_LINES: u32 = 150;
 
 /// Configuration of a pool, and the context of the current run.
 #[derive(Debug)]
@@ -69,6 +79,10 @@ pub struct RunConfig {
     pub kubernetes: Programs,
     /// Source of the containerd releases.
     pub containerd: Programs,
+    /// Source of the runc releases.
+    pub runc: Programs,
+    /// Source of the releases of the CNI plugins.
+    pub cni_plugins: Programs,
     /// Connection to the control plane.
     pub session: Session,
 }
@@ -87,6 +101,8 @@ pub struct Pool<'a> {
     cluster: Option<ClusterView>,
     /// Start time of each kubelet that this run has started.
     started: BTreeMap<Name, Instant>,
+    /// Result of each host's sandbox test, unless this run has restarted its runtime since.
+    sandboxes: BTreeMap<String, Sandbox>,
 }
 
 impl<'a> Pool<'a> {
@@ -107,6 +123,7 @@ impl<'a> Pool<'a> {
             observations: BTreeMap::new(),
             cluster: None,
             started: BTreeMap::new(),
+            sandboxes: BTreeMap::new(),
         }
     }
 
@@ -124,23 +141,63 @@ impl<'a> Pool<'a> {
     }
 
     async fn update_started_health(&mut self) {
-        for (name, since) in &self.started {
-            let Some(it) = self.observations.get_mut(name.as_str()) else { continue };
-            let Some(trouble) = &it.trouble else { continue };
-            it.facts.health = if since.elapsed() < START_TIMEOUT && it.restarts < MAX_RESTARTS {
+        for (name, since) in self.started.clone() {
+            let key = name.as_str();
+            let Some(it) = self.observations.get(key) else { continue };
+            let Some(trouble) = it.trouble.clone() else { continue };
+            let health = if since.elapsed() < START_TIMEOUT && it.restarts < MAX_RESTARTS {
                 Health::Starting
             } else {
-                let log = self
-                    .fleet
-                    .one(name.as_str(), async |_, host| host.logs(KUBELET, 12).await)
-                    .await;
-                Health::Failed(format!(
-                    "{trouble}. The last lines of `journalctl -u kubelet` on that host are:\n{}",
-                    log.ok().flatten().unwrap_or_default().trim_end()
-                ))
+                let is_runtime_down = !it.runtime_runs;
+                let mut log = self.log_excerpt(key, KUBELET).await;
+                if is_runtime_down || blames_runtime(&trouble) || blames_runtime(&log) {
+                    log = format!("{log}\n{}", self.runtime_errors(key).await);
+                }
+                Health::Failed(format!("{trouble}. {log}"))
             };
+            if let Some(it) = self.observations.get_mut(key) {
+                it.facts.health = health;
+            }
         }
     }
+
+    /// Returns the last lines of a service's log, with an introduction.
+    async fn log_excerpt(&mut self, key: &str, unit: &'static str) -> String {
+        let log = self.fleet.one(key, async |_, host| host.logs(unit, LOG_LINES).await).await;
+        format!(
+            "The last lines of `journalctl -u {}` on that host are:\n{}",
+            unit.trim_end_matches(".service"),
+            log.ok().flatten().unwrap_or_default().trim_end()
+        )
+    }
+
+    /// Returns the recent errors in containerd's log, or the last lines of that log if it has no errors.
+    async fn runtime_errors(&mut self, key: &str) -> String {
+        let log =
+            self.fleet.one(key, async |_, host| host.logs(RUNTIME, RUNTIME_START_LINES).await);
+        let errors = last_errors(&log.await.ok().flatten().unwrap_or_default());
+        if errors.is_empty() {
+            return self.log_excerpt(key, RUNTIME).await;
+        }
+        format!("The last errors in `journalctl -u containerd` on that host are:\n{errors}")
+    }
+}
+
+/// Returns true if a kubelet's log or status says that it cannot use containerd.
+fn blames_runtime(text: &str) -> bool {
+    ["runtime.v1.", "containerd.sock", "container runtime is down"]
+        .iter()
+        .any(|it| text.contains(it))
+}
+
+/// Returns the last errors in containerd's log. A plugin that fails to load, such as CRI with an invalid configuration, is only logged as
+/// a warning early in the start, and containerd keeps running.
+fn last_errors(log: &str) -> String {
+    let signs = ["failed to load plugin", "level=error", "level=fatal", "containerd: failed"];
+    let is_error = |line: &&str| signs.iter().any(|it| line.contains(it));
+    let mut lines: Vec<_> = log.lines().rev().filter(is_error).take(6).collect();
+    lines.reverse();
+    lines.join("\n")
 }
 
 impl World for Pool<'_> {
@@ -156,6 +213,11 @@ impl World for Pool<'_> {
             self.observe_hosts().await;
         }
         self.update_started_health().await;
+        for (key, sandbox) in &self.sandboxes {
+            if let Some(it) = self.observations.get_mut(key) {
+                it.facts.sandbox.clone_from(sandbox);
+            }
+        }
         let cluster = self
             .cluster
             .as_ref()
@@ -224,4 +286,21 @@ pub async fn read(
         cluster.changes.iter().map(|it| format!("{} is missing or outdated", it.0.title()));
     drift.extend(objects);
     Ok(Report { observations, unreachable, drift, troubles })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_cause_in_runtime_log() {
+        assert!(blames_runtime(
+            "code = Unimplemented desc = unknown service runtime.v1.RuntimeService"
+        ));
+        assert!(!blames_runtime("its node is not Ready: container runtime network not ready"));
+        let cause = "level=warning msg=\"failed to load plugin io.containerd.grpc.v1.cri\" error=\"invalid plugin config\"";
+        let rest = "level=info msg=serving...\n".repeat(20);
+        assert_eq!(last_errors(&format!("{rest}{cause}\n{rest}")), cause);
+        assert_eq!(last_errors(&rest), "");
+    }
 }

@@ -1,24 +1,22 @@
 //! Observation of one host of a node pool.
 
-use host::messages::{FactsReply, FactsRequest, OperatingSystem, file};
+use host::messages::{FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
-use planner::artifacts::{Architecture, Project};
 use planner::host::{MachineId, Owner};
 use planner::node_pool::node::Node;
-use planner::node_pool::{Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, paths};
+use planner::node_pool::{
+    Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, Sandbox, paths,
+};
 use sha256::{Sha256, hex};
 
 use super::cluster::ClusterView;
-use super::{KUBELET, RUNTIME, RunConfig};
-use crate::actions::binaries::Binaries;
-use crate::actions::installed_versions::installed;
+use super::software::{self, Software};
+use super::{KUBELET, RUNTIME, RunConfig, kernel, registries};
 use crate::actions::{Marker, Recorded, Running, record_name, stamp, stamp_path};
 
 /// A file that exists only with cgroup v2.
 const CGROUP_V2: &str = "/sys/fs/cgroup/cgroup.controllers";
 const SERVING_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
-/// Package names of the CNI reference plugins: on most distributions, and on SUSE.
-const PLUGINS: [&str; 2] = ["containernetworking-plugins", "cni-plugins"];
 
 /// Observed state of a host that answered completely.
 #[derive(Clone, Debug)]
@@ -28,12 +26,14 @@ pub struct HostObservation {
     /// The SSH host key that the host authenticated with.
     pub host_key: Option<String>,
     pub(super) marker: Option<Marker>,
-    pub(super) architecture: Option<Architecture>,
     /// The desired units and configuration files.
     pub(super) files: Vec<File>,
-    pub(super) packages: Vec<String>,
+    /// The digest of the desired settings. Unlike the files, it does not change when the provider corrects them.
+    pub(super) stamp: [u8; 32],
+    pub(super) software: Software,
     /// The reason why the kubelet is not serving.
     pub(super) trouble: Option<String>,
+    pub(super) runtime_runs: bool,
     pub(super) restarts: u32,
 }
 
@@ -49,13 +49,21 @@ impl HostObservation {
             ),
             (
                 facts.files == Files::Outdated,
-                "units or configuration files are outdated or were edited",
+                "the kubelet and containerd were not started with the configured settings",
+            ),
+            (
+                facts.needs_rewrite,
+                "units or configuration files are outdated or were edited; an apply rewrites them without a restart",
             ),
             (node.is_none(), "its Node object is missing"),
             (facts.lacks_images, "an image archive has not been imported"),
             (
                 node.is_some_and(|it| !it.matches_spec),
                 "the node's labels or taints differ from the configuration",
+            ),
+            (
+                node.is_some_and(|it| it.other_provider_id.is_some()),
+                "the node's provider ID differs from the configuration",
             ),
             (
                 node.is_some_and(|it| it.cordon != Cordon::None),
@@ -77,17 +85,12 @@ pub(super) async fn observe(
     config: &RunConfig,
     cluster: Option<&ClusterView>,
 ) -> Result<HostObservation, HostError> {
-    let render = |has_resolved| -> Vec<File> {
-        let all = cluster
-            .into_iter()
-            .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved));
-        all.map(|(path, text)| File {
-            path: path.to_owned(),
-            content: text.into_bytes(),
-            mode: 0o600,
-            ..File::default()
-        })
-        .collect()
+    let files_for = |has_resolved| {
+        to_files(
+            cluster
+                .into_iter()
+                .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved)),
+        )
     };
     let images: Vec<_> = config
         .images
@@ -98,20 +101,18 @@ pub(super) async fn observe(
         [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, &stamp_path(KUBELET)].map(str::to_owned);
     let request = FactsRequest {
         units: vec![KUBELET.to_owned(), RUNTIME.to_owned()],
-        files: render(false)
+        files: files_for(false)
             .into_iter()
             .map(|it| it.path)
             .chain(others)
             .chain(images.clone())
             .map(Into::into)
             .collect(),
-        projects: [Project::Kubernetes, Project::Containerd].map(|it| it.name().to_owned()).into(),
-        packages: packages(config, &PLUGINS),
         ..FactsRequest::default()
     };
     let claim = &config.own.claim;
     let (reply, records, swaps) = tokio::try_join!(
-        host.facts(request),
+        host.facts(software::request(config, request)),
         async { host.records(&[&record_name(claim)]).await },
         host.read("/proc/swaps", 0)
     )?;
@@ -124,49 +125,69 @@ pub(super) async fn observe(
         });
     }
 
-    let files = render(exists(&reply, paths::RESOLVED));
-    let is_written = |it: &File| {
-        reply
-            .files
-            .iter()
-            .any(|found| found.path == it.path && *found.digest == Sha256::digest(&it.content))
-    };
-    let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp(&files)));
+    let has_resolved = exists(&reply, paths::RESOLVED);
+    let files = files_for(has_resolved);
+    let stamped =
+        cluster.map(|it| config.settings.stamped_files(&it.settings, layout, has_resolved));
+    let stamp = stamp(&to_files(stamped.unwrap_or_default()));
+    let [kubelet, runtime] = [KUBELET, RUNTIME].map(|it| Running::of(&reply, it, &stamp));
     let state = match exists(&reply, &stamp_path(KUBELET)) {
         false => Files::Absent,
-        true if kubelet.is_current && files.iter().all(is_written) => Files::Current,
+        true if kubelet.is_current => Files::Current,
         true => Files::Outdated,
     };
+    let is_new = state == Files::Absent;
+    let needs_rewrite = !is_new
+        && (state == Files::Current && !files.iter().all(|it| is_written(&reply, it))
+            || !registries::are_current(host, &config.settings).await?);
     let owner = config.own.owner(&Recorded::of(&records, claim));
+    let mut obstacle = obstacle(&reply, &swaps.content, config, &owner, kubelet);
+    // Only a new host is checked, so that no running node is refused.
+    if is_new && obstacle.is_none() {
+        obstacle = kernel::missing_modules(host, &reply).await?.map(Obstacle::KernelModules);
+    }
     let trouble = match (runtime.runs, kubelet.runs) {
         (false, _) => Some(format!("{RUNTIME} is not running")),
         (_, false) => Some(format!("{KUBELET} is not running")),
         _ => cluster.and_then(|it| trouble(&reply, it.node(layout.name.as_str()), it)),
     };
-    let is_suse = |os: &OperatingSystem| os.like.iter().any(|it| it == "suse");
-    let packages =
-        packages(config, &[PLUGINS[usize::from(reply.os.as_ref().is_some_and(is_suse))]]);
+    let software = Software::of(&reply, config, is_new);
     let facts = Facts {
         machine: MachineId(reply.machine_id.clone()),
-        obstacle: obstacle(&reply, &swaps.content, config, &owner, kubelet),
+        obstacle,
         owner,
-        is_installed: is_installed(&reply, config, &packages),
-        lacks_images: runtime.runs
-            && state != Files::Absent
-            && !images.iter().all(|it| exists(&reply, it)),
+        is_installed: software.is_installed(),
+        lacks_images: runtime.runs && !is_new && !images.iter().all(|it| exists(&reply, it)),
         files: state,
+        needs_rewrite,
         health: if trouble.is_some() { Health::Down } else { Health::Serving },
+        sandbox: Sandbox::Untested,
     };
     Ok(HostObservation {
         facts,
         host_key: host.key().map(str::to_owned),
         marker: Marker::of(&records, claim),
-        architecture: Architecture::of_kernel(&reply.architecture),
         files,
-        packages,
+        stamp,
+        software,
         trouble,
+        runtime_runs: runtime.runs,
         restarts: reply.units.first().map_or(0, |it| it.restarts),
     })
+}
+
+fn to_files(rendered: impl IntoIterator<Item = (&'static str, String)>) -> Vec<File> {
+    let file = |(path, text): (&str, String)| File {
+        path: path.to_owned(),
+        content: text.into_bytes(),
+        mode: 0o600,
+        ..File::default()
+    };
+    rendered.into_iter().map(file).collect()
+}
+
+fn is_written(reply: &FactsReply, file: &File) -> bool {
+    reply.files.iter().any(|it| it.path == file.path && *it.digest == Sha256::digest(&file.content))
 }
 
 fn obstacle(
@@ -196,33 +217,9 @@ fn exists(reply: &FactsReply, path: &str) -> bool {
     reply.files.iter().any(|it| it.path == path && it.kind() != file::Kind::Absent)
 }
 
-fn packages(config: &RunConfig, plugins: &[&str]) -> Vec<String> {
-    let runtime = if config.settings.runtime.version.is_some() { "runc" } else { "containerd" };
-    config
-        .packages
-        .clone()
-        .unwrap_or_else(|| [runtime].iter().chain(plugins).map(|it| (*it).to_owned()).collect())
-}
-
-fn is_installed(reply: &FactsReply, config: &RunConfig, packages: &[String]) -> bool {
-    let releases = reply.projects.iter().filter(|it| it.name == Project::Containerd.name());
-    let mut releases = releases
-        .flat_map(|it| &it.versions)
-        .filter(|release| release.files.iter().any(|it| it.name == "containerd"));
-    packages
-        .iter()
-        .all(|name| reply.packages.iter().any(|it| it.name == *name && !it.version.is_empty()))
-        && installed::<String>(&reply.projects, &["kubelet"])
-            .contains(&config.desired.version.to_string())
-        && config.settings.runtime.version.as_ref().is_none_or(|wanted| {
-            releases.any(|it| it.name == *wanted)
-                && config.containerd.pin_drift(reply, Binaries::Containerd, wanted).is_none()
-        })
-        && config.kubernetes.pin_drift(reply, Binaries::Kubelet, &config.desired.version).is_none()
-}
-
 /// Returns the reason why a running kubelet is not serving. A network add-on is installed after the first nodes, so a missing pod
-/// network is tolerated until some node of the cluster is Ready.
+/// network is tolerated until some node of the cluster is Ready. The same holds for a cloud controller manager: until it has initialised
+/// the node, the network add-on may not run there, and the node may have no address for a serving certificate.
 fn trouble(reply: &FactsReply, node: &Node, cluster: &ClusterView) -> Option<String> {
     if !node.has_reported(&reply.boot_id) {
         return Some(format!(
@@ -230,9 +227,11 @@ fn trouble(reply: &FactsReply, node: &Node, cluster: &ClusterView) -> Option<Str
             cluster.settings.endpoint
         ));
     }
-    if !node.is_ready() && (!node.awaits_network() || cluster.nodes.iter().any(Node::is_ready)) {
+    let is_early = node.awaits_cloud_controller() || !cluster.nodes.iter().any(Node::is_ready);
+    let awaits_addon = is_early && node.awaits_network();
+    if !node.is_ready() && !awaits_addon {
         return Some(format!("its node is not Ready: {}", node.message().trim_end_matches('.')));
     }
     let why = "its kubelet has no serving certificate: see `kubectl get csr`, and `journalctl -u 'renew-certificates-kubernetes-*'` on the control plane";
-    (!exists(reply, SERVING_CERTIFICATE)).then(|| why.to_owned())
+    (!exists(reply, SERVING_CERTIFICATE) && !node.awaits_addresses()).then(|| why.to_owned())
 }

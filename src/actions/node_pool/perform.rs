@@ -12,22 +12,22 @@ use futures_util::future::join_all;
 use host::messages::service_request::Action as Service;
 use host::messages::{Artifact, Member};
 use host::{File, HostError, Locked, Origin};
-use planner::artifacts::Release;
-use planner::name::Name;
 use planner::node_pool::node::{Drainer, Node, STARTED_WITH};
 use planner::node_pool::objects::kubeconfig;
-use planner::node_pool::{Action, ClusterSettings, Cordon, HostSettings, Step, paths};
+use planner::node_pool::{Action, ClusterSettings, Cordon, Files, HostSettings, Step, paths};
 use serde_json::json;
 use sha256::{Sha256, hex};
 use tokio::time::Instant;
 
 use super::clean::{clean, ctr};
-use super::cluster::{NODES, apply, node};
-use super::{DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, update_node};
-use crate::actions::binaries::Binaries;
+use super::cluster::{NODES, apply, register};
+use super::{
+    DrainPolicy, HostObservation, KUBELET, Pool, RUNTIME, RunConfig, drain, registries, software,
+    update_node,
+};
 use crate::actions::control_plane::issue;
-use crate::actions::{Act, former_key, run_service, stamp, write_record};
-use crate::engine::{Fleet, most_severe};
+use crate::actions::{Act, former_key, run_service, stamp_path, write_record};
+use crate::engine::most_severe;
 
 /// Lifetime of the bootstrap certificate, with which a kubelet requests its own certificate.
 const BOOTSTRAP_LIFETIME: Duration = Duration::from_hours(1);
@@ -54,7 +54,9 @@ impl Pool<'_> {
             }
             (Action::Install, _) => {
                 self.fleet
-                    .some(&keys, async |key, host| install(&host, config, &seen[&key]).await)
+                    .some(&keys, async |key, host| {
+                        software::install(&host, config, &seen[&key].software).await
+                    })
                     .await
             }
             (Action::ImportImages, _) => {
@@ -64,18 +66,24 @@ impl Pool<'_> {
                     })
                     .await
             }
+            (Action::Rewrite, _) => {
+                self.fleet
+                    .some(&keys, async |key, host| rewrite(&host, config, &seen[&key]).await)
+                    .await
+            }
+            (Action::TestSandbox, _) => return self.test_sandboxes(&keys).await,
             (Action::Clean, _) => {
                 self.fleet
                     .some(&keys, async |key, host| clean(&host, config, &layouts[&key]).await)
                     .await
             }
             (Action::Start, Some(cluster)) => {
-                replace_outdated_binaries(self.fleet, config, nodes).await?;
+                self.sandboxes.retain(|key, _| !keys.contains(key));
+                software::replace_outdated(self.fleet, config, nodes).await?;
                 let answers = self
                     .fleet
                     .some(&keys, async |key, host| {
-                        start(&host, config, &cluster.settings, &layouts[&key], &seen[&key].files)
-                            .await
+                        start(&host, config, &cluster.settings, &layouts[&key], &seen[&key]).await
                     })
                     .await;
                 let started =
@@ -118,74 +126,10 @@ impl Pool<'_> {
                 .await
                 .map(drop),
             _ => {
-                if node(session, name).await?.0.is_null() {
-                    session.request(Request::Create(&self.new_node(name)), NODES).await?;
-                }
-                update_node(session, name, |it| {
-                    it.register(&self.config.registration, self.layouts[name].address)
-                })
-                .await
+                register(session, &self.config.registration, name, self.layouts[name].address).await
             }
         }
     }
-
-    fn new_node(&self, name: &str) -> serde_json::Value {
-        let mut node = Node::default()
-            .register(&self.config.registration, self.layouts[name].address)
-            .unwrap_or_default();
-        node["metadata"]["name"] = name.into();
-        // Without a Ready condition, the node would lose its not-ready taint and receive pods too early.
-        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown", "message": "its kubelet has not started" }]);
-        node
-    }
-}
-
-async fn install(
-    host: &Locked,
-    config: &RunConfig,
-    seen: &HostObservation,
-) -> Result<(), HostError> {
-    let packages = async {
-        if !seen.packages.is_empty() {
-            host.ensure_packages(&seen.packages.iter().map(String::as_str).collect::<Vec<_>>())
-                .await?;
-        }
-        Ok(())
-    };
-    let binaries = async {
-        if let Some(version) = &config.settings.runtime.version {
-            config
-                .containerd
-                .install_version(host, version, seen.architecture, |version, on| {
-                    vec![Release::containerd(version, on)]
-                })
-                .await?;
-        }
-        let version = config.desired.version.to_string();
-        config
-            .kubernetes
-            .install_version(host, &version, seen.architecture, |version, on| {
-                vec![Release::kubernetes(version, on, "kubelet")]
-            })
-            .await
-    };
-    let (packages, binaries) = tokio::join!(packages, binaries);
-    packages.and(binaries)
-}
-
-/// Replaces the kubelet and containerd binaries before they are started, if their download source has been corrected.
-async fn replace_outdated_binaries(
-    fleet: &mut Fleet,
-    config: &RunConfig,
-    nodes: &[Name],
-) -> Result<(), HostError> {
-    if let Some(version) = &config.settings.runtime.version {
-        config.containerd.replace_outdated(fleet, nodes, Binaries::Containerd, version).await?;
-    }
-    config
-        .kubernetes
-        .replace_outdated(fleet, nodes, Binaries::Kubelet, &config.desired.version)
-        .await
 }
 
 /// Imports the missing image archives. Each archive is transferred like a release, which verifies its digest, and is deleted after the
@@ -224,6 +168,29 @@ async fn import_images(
     Ok(())
 }
 
+/// Writes the files that need no restart. A node that awaits a restart keeps its units and configuration files until it is drained,
+/// because a reboot would make them take effect.
+async fn rewrite(
+    host: &Locked,
+    config: &RunConfig,
+    seen: &HostObservation,
+) -> Result<(), HostError> {
+    if seen.facts.files == Files::Current {
+        write_files(host, &seen.files).await?;
+    }
+    registries::write(host, &config.settings).await
+}
+
+async fn write_files(host: &Locked, files: &[File]) -> Result<(), HostError> {
+    for directory in [paths::IMAGES, "/etc/sysctl.d"] {
+        host.make_directory(directory, 0o755, ("", ""), true).await?;
+    }
+    for file in files {
+        host.put(file.clone()).await?;
+    }
+    host.service(Service::ReadUnits, "").await.map(drop)
+}
+
 /// Writes the node's files and starts containerd and the kubelet. The kubelet gets bootstrap credentials that are valid only for its own
 /// node name, and replaces them with a key that it generates.
 async fn start(
@@ -231,7 +198,7 @@ async fn start(
     config: &RunConfig,
     cluster: &ClusterSettings,
     layout: &HostSettings,
-    files: &[File],
+    seen: &HostObservation,
 ) -> Result<(), HostError> {
     let (session, name) = (&config.session, layout.name.as_str());
     let issued = issue(
@@ -253,6 +220,13 @@ async fn start(
     let bootstrap =
         File { path: paths::BOOTSTRAP.to_owned(), content, mode: 0o600, ..File::default() };
 
+    registries::write(host, &config.settings).await?;
+    // Invalidate the old stamp. If this restart is interrupted and the change is undone, that stamp would hide the new settings.
+    if seen.facts.files == Files::Outdated {
+        let content = b"restarting\n".to_vec();
+        host.put(File { path: stamp_path(KUBELET), content, mode: 0o600, ..File::default() })
+            .await?;
+    }
     if host.service(Service::Observe, KUBELET).await?.is_some_and(|it| it.load == "loaded") {
         host.service(Service::Stop, KUBELET).await?;
     }
@@ -261,13 +235,8 @@ async fn start(
         host.remove(&format!("{}/pki", paths::STATE), true).await?;
     }
     host.remove(paths::KUBECONFIG, false).await?;
-    for directory in [paths::IMAGES, "/etc/sysctl.d"] {
-        host.make_directory(directory, 0o755, ("", ""), true).await?;
-    }
-    for file in files.iter().chain([&bootstrap]) {
-        host.put(file.clone()).await?;
-    }
-    host.service(Service::ReadUnits, "").await?;
+    write_files(host, &seen.files).await?;
+    host.put(bootstrap).await?;
     // The kubelet unit has `Wants=containerd.service`, so containerd does not need to be enabled.
     match host.service(Service::Restart, RUNTIME).await {
         Err(HostError::Failed { host: called, call, .. }) => {
@@ -284,5 +253,5 @@ async fn start(
     let mut patch = Node::clear_boot_id();
     patch["metadata"]["annotations"][STARTED_WITH] = hex(&Sha256::digest(&cluster.ca)).into();
     session.request(Request::Patch(&patch), &format!("{NODES}/{name}/status")).await?;
-    run_service(host, KUBELET, Act::Start, &stamp(files)).await
+    run_service(host, KUBELET, Act::Start, &seen.stamp).await
 }

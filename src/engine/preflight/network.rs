@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use host::messages::{CheckNetworkRequest, FactsRequest};
-use host::{Host, HostError, Locked};
+use host::messages::{CheckNetworkReply, CheckNetworkRequest, Dialled, FactsRequest};
+use host::{Host, HostError, Locked, OpenPorts};
+use planner::host::Firewall;
 
 use super::differences::{Difference, differences};
-use super::routes::{BlockedRoutes, Firewall, closed};
+use super::routes::{BlockedRoutes, Route, closed};
 use crate::engine::{Answers, Fleet, chain};
 
 /// Timeout of a probe, in milliseconds. The kernel retransmits a SYN after 1 s and after 3 s, so two lost packets are tolerated.
@@ -59,10 +60,60 @@ impl Fleet {
         needs: &NetworkNeeds,
         new: &BTreeSet<String>,
     ) -> NetworkErrors {
-        let keys: BTreeSet<String> = needs.hosts.keys().cloned().collect();
-        if keys.is_disjoint(new) {
+        if !needs.hosts.keys().any(|it| new.contains(it)) {
             return NetworkErrors::default();
         }
+        let (seen, ports) = self.open_ports(needs, new).await;
+
+        // Skip hosts that are down, so that failed connections to them are not blamed on a firewall.
+        let mut needs = needs.clone();
+        needs.hosts.retain(|key, _| seen.contains_key(key));
+        let routes = needs.routes(new);
+        let keys = routes.keys().cloned().collect();
+        let probe = async |key: String, host: Locked| dial(&host, &routes[&key]).await;
+        let dialled = answered(self.some(&keys, probe).await);
+        drop(ports);
+
+        let mut closed = closed(&needs, &routes, &seen, &dialled);
+        if let Some(closed) = &mut closed {
+            closed.firewalls = self.firewalls(&closed.targets()).await;
+        }
+        NetworkErrors { closed, differences: differences(&needs, &seen) }
+    }
+
+    /// Probes the connections from the hosts of another resource, `clients`, to the ports of all hosts in `needs`, which must be new.
+    /// Unreachable hosts are skipped.
+    pub async fn check_ports_from(
+        &mut self,
+        clients: &Self,
+        needs: &NetworkNeeds,
+    ) -> Option<BlockedRoutes> {
+        let (seen, ports) = self.open_ports(needs, &needs.hosts.keys().cloned().collect()).await;
+        let mut needs = needs.clone();
+        needs.hosts.retain(|key, _| seen.contains_key(key));
+        let targets = needs.routes_from_outside();
+        let probe = async |_, host: Host| dial(&host, &targets).await;
+        let dialled = answered(clients.observe(probe).await);
+        drop(ports);
+
+        let routes = dialled.keys().map(|key| (key.clone(), targets.clone())).collect();
+        let mut closed = closed(&needs, &routes, &seen, &dialled)?;
+        closed.firewalls = self.firewalls(&closed.targets()).await;
+        Some(closed)
+    }
+
+    /// Returns the active firewall of each host in `keys` that answers.
+    pub async fn firewalls(&mut self, keys: &BTreeSet<String>) -> BTreeMap<String, Firewall> {
+        answered(self.some(keys, async |_, host: Locked| firewall(&host).await).await)
+    }
+
+    /// Opens the ports on the hosts in `new`, and resolves the names on all hosts. The ports stay open until the guards are dropped.
+    async fn open_ports(
+        &mut self,
+        needs: &NetworkNeeds,
+        new: &BTreeSet<String>,
+    ) -> (BTreeMap<String, CheckNetworkReply>, Vec<OpenPorts>) {
+        let keys: BTreeSet<String> = needs.hosts.keys().cloned().collect();
         let open = async |key: String, host: Locked| {
             let ports = if new.contains(&key) { needs.sockets(&key) } else { Vec::new() };
             let names = needs.names.clone();
@@ -75,41 +126,22 @@ impl Fleet {
             host.check_network(request).await
         };
         let opened = answered(self.some(&keys, open).await);
-        // The ports stay open until the guards in `ports` are dropped.
-        let (mut seen, mut ports) = (BTreeMap::new(), Vec::new());
-        for (key, (reply, open)) in opened {
-            seen.insert(key, reply);
-            ports.push(open);
-        }
-
-        // Skip hosts that are down, so that failed connections to them are not blamed on a firewall.
-        let mut needs = needs.clone();
-        needs.hosts.retain(|key, _| seen.contains_key(key));
-        let routes = needs.routes(new);
-        let keys = routes.keys().cloned().collect();
-        let dial = async |key: String, host: Locked| {
-            let mut dialled = Vec::new();
-            for some in routes[&key].chunks(MAX_TARGETS_PER_REQUEST) {
-                let targets = some.iter().map(|it| it.at.to_string()).collect();
-                let request = CheckNetworkRequest {
-                    targets,
-                    limit: PROBE_TIMEOUT_MS,
-                    ..CheckNetworkRequest::default()
-                };
-                dialled.extend(host.check_network(request).await?.0.dialled);
-            }
-            Ok::<_, HostError>(dialled)
-        };
-        let dialled = answered(self.some(&keys, dial).await);
-        drop(ports);
-
-        let mut closed = closed(&needs, &routes, &seen, &dialled);
-        if let Some(closed) = &mut closed {
-            let ask = async |_, host: Locked| firewall(&host).await;
-            closed.firewalls = answered(self.some(&closed.targets(), ask).await);
-        }
-        NetworkErrors { closed, differences: differences(&needs, &seen) }
+        opened.into_iter().map(|(key, (reply, guard))| ((key, reply), guard)).unzip()
     }
+}
+
+async fn dial(host: &Host, routes: &[Route]) -> Result<Vec<Dialled>, HostError> {
+    let mut dialled = Vec::new();
+    for some in routes.chunks(MAX_TARGETS_PER_REQUEST) {
+        let targets = some.iter().map(|it| it.at.to_string()).collect();
+        let request = CheckNetworkRequest {
+            targets,
+            limit: PROBE_TIMEOUT_MS,
+            ..CheckNetworkRequest::default()
+        };
+        dialled.extend(host.check_network(request).await?.0.dialled);
+    }
+    Ok(dialled)
 }
 
 impl NetworkNeeds {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use host::messages::dialled::Outcome;
 use host::messages::opened_port::State;
 use host::messages::{CheckNetworkReply, Dialled};
+use planner::host::Firewall;
 use planner::name::List;
 
 use super::network::NetworkNeeds;
@@ -57,15 +58,6 @@ struct Stray {
     own: Vec<IpAddr>,
 }
 
-/// The firewall that filters a host's incoming traffic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Firewall {
-    Firewalld,
-    Ufw,
-    /// Another firewall on the host, or a firewall in front of it.
-    Other,
-}
-
 impl NetworkNeeds {
     /// Returns the connections to probe, by the key of the source host. An existing host probes the new hosts; a new host probes all
     /// other hosts and the external servers.
@@ -87,6 +79,22 @@ impl NetworkNeeds {
             }
             for (to, at) in self.servers.iter().filter(|_| is_new) {
                 add(to, *at, Need::One);
+            }
+        }
+        routes
+    }
+
+    /// Returns the connections from a host of another resource to the ports of all hosts.
+    pub(super) fn routes_from_outside(&self) -> Vec<Route> {
+        let mut routes = Vec::new();
+        for (to, address) in &self.hosts {
+            for port in &self.ports {
+                let need = if port.is_vital { Need::Vital } else { Need::Useful };
+                routes.push(Route {
+                    to: to.clone(),
+                    at: SocketAddr::new(*address, port.number),
+                    need,
+                });
             }
         }
         routes
@@ -321,6 +329,16 @@ mod tests {
         assert_eq!(count(&NEW), ["a6", "b6", "c6"]);
         assert_eq!(count(&["c"]), ["a2", "b2", "c6"]);
         assert_eq!(count(&[]), [""; 0]);
+    }
+
+    #[test]
+    fn tries_all_ports_from_other_resource() {
+        let needs =
+            NetworkNeeds { ports: vec![Port { number: 10250, is_vital: false }], ..needs() };
+        let routes = needs.routes_from_outside();
+        let found: Vec<_> = routes.iter().map(|it| format!("{} {}", it.to, it.at)).collect();
+        assert_eq!(found, ["a 10.0.0.1:10250", "b 10.0.0.2:10250", "c 10.0.0.3:10250"]);
+        assert!(routes.iter().all(|it| it.need == Need::Useful));
     }
 
     #[test]

@@ -1,17 +1,22 @@
 //! Validation of a node pool's configuration.
 
+use std::collections::BTreeMap;
+
 use planner::artifacts::Digest;
-use planner::node_pool::{InvalidQuantity, RESERVED_FIELDS, check_quantities};
+use planner::node_pool::{InvalidQuantity, RESERVED_FIELDS, RESERVED_FLAGS, check_quantities};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::{Datum, Value};
 
-use super::model::{KubeletModel, NodePoolModel, nodes};
+use super::model::{KubeletModel, NodePoolModel, TaintModel, nodes};
+use super::runtime;
 use super::spec::{kubelet_fields, typed_fields};
 use crate::shared::explain::refused;
 
 /// Maximum length of a node name. A certificate's common name has at most 64 characters, including the prefix `system:node:`.
 const MAX_NODE_NAME_LENGTH: usize = 52;
+/// The taint that a cloud controller manager removes when it has initialised a node.
+const CLOUD_TAINT: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 
 fn is_word(text: &str, punctuation: &str) -> bool {
     let is_plain = |it: char| it.is_ascii_alphanumeric();
@@ -20,7 +25,7 @@ fn is_word(text: &str, punctuation: &str) -> bool {
         && text.chars().all(|it| is_plain(it) || punctuation.contains(it))
 }
 
-fn is_domain(text: &str, max_length: usize) -> bool {
+pub(super) fn is_domain(text: &str, max_length: usize) -> bool {
     text.len() <= max_length
         && !text.contains(char::is_uppercase)
         && text.split('.').all(|it| is_word(it, "-"))
@@ -37,6 +42,10 @@ pub(super) fn is_label_key(text: &str) -> bool {
 
 pub(super) fn is_registry(text: &str) -> bool {
     text.split('/').all(|it| is_word(it, "-_.:"))
+}
+
+pub(super) fn is_provider_id(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_graphic())
 }
 
 /// Reports settings that Kubernetes would reject or that the pool cannot work with. Unknown values are skipped.
@@ -62,28 +71,6 @@ pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
             "Invalid node name",
             at,
             "Use a name of up to 52 lower-case letters, digits, `-` and `.`.",
-        );
-    }
-    for (key, value) in model.labels.or_default() {
-        let why = "A label's name and value each consist of up to 63 letters, digits, `-`, `_` and `.`. The name may be prefixed with a domain and `/`.";
-        require(
-            is_label_key(&key) && is_label_value(&value),
-            "Invalid node label",
-            Path::root("labels").key(&key),
-            why,
-        );
-    }
-    let taints = model.taints.or_default();
-    for (at, it) in
-        taints.iter().enumerate().filter(|it| it.1.key.is_known() && it.1.effect.is_known())
-    {
-        let is_first =
-            !taints[..at].iter().any(|other| (&other.key, &other.effect) == (&it.key, &it.effect));
-        require(
-            is_first,
-            "Duplicate taint",
-            Path::root("taints").index(at),
-            "An earlier taint has the same key and effect. Remove one of them.",
         );
     }
     for (path, digest) in model.image_archives.or_default() {
@@ -124,6 +111,105 @@ pub(super) fn check(model: &NodePoolModel) -> Diagnostics {
     }
     let invalid = check_quantities(&kubelet_fields(&kubelet));
     errors.extend(invalid.iter().map(|it| explain_quantity(it, &kubelet)));
+    errors.extend(check_arguments(&kubelet));
+    errors.extend(check_registration(model));
+    errors.extend(runtime::check(&model.container_runtime.or_default()));
+    errors
+}
+
+/// Checks the labels, taints and provider IDs of the pool and of its nodes.
+fn check_registration(model: &NodePoolModel) -> Diagnostics {
+    let mut errors = check_labels(&model.labels, &Path::root("labels"));
+    errors.extend(check_taints(&model.taints, &Path::root("taints")));
+    errors.extend(check_taints(&model.startup_taints, &Path::root("startup_taints")));
+    let (mut permanent, mut ids) = (model.taints.or_default(), BTreeMap::new());
+    for (key, node) in nodes(model) {
+        let at = Path::root("nodes").key(key);
+        errors.extend(check_labels(&node.labels, &at.attribute("labels")));
+        errors.extend(check_taints(&node.taints, &at.attribute("taints")));
+        permanent.extend(node.taints.or_default());
+        if let Some(other) = node.provider_id.known().and_then(|it| ids.insert(it, key)) {
+            let why = format!(
+                "{other} has the same `provider_id`. Give each node the ID of its own machine."
+            );
+            errors.push(refused("Duplicate provider ID", Some(at.attribute("provider_id")), why));
+        }
+    }
+    for (index, taint) in model.startup_taints.or_default().iter().enumerate() {
+        if permanent.iter().any(|it| is_same_taint(it, taint)) {
+            let why = "A taint in `taints` has the same key and effect, so the pool would put it back. Remove it from one of the two attributes.";
+            errors.push(refused(
+                "Duplicate taint",
+                Some(Path::root("startup_taints").index(index)),
+                why,
+            ));
+        }
+    }
+    errors
+}
+
+fn check_labels(labels: &Value<BTreeMap<String, String>>, at: &Path) -> Diagnostics {
+    let why = "A label's name and value each consist of up to 63 letters, digits, `-`, `_` and `.`. The name may be prefixed with a domain and `/`.";
+    let labels = labels.known().into_iter().flatten();
+    let invalid = labels.filter(|(key, value)| !is_label_key(key) || !is_label_value(value));
+    invalid.map(|it| refused("Invalid node label", Some(at.key(it.0)), why)).collect()
+}
+
+fn is_same_taint(one: &TaintModel, other: &TaintModel) -> bool {
+    one.key.is_known()
+        && one.effect.is_known()
+        && (&one.key, &one.effect) == (&other.key, &other.effect)
+}
+
+fn check_taints(taints: &Value<Vec<TaintModel>>, at: &Path) -> Diagnostics {
+    let (taints, mut errors) = (taints.or_default(), Diagnostics::new());
+    for (index, taint) in taints.iter().enumerate() {
+        if taints[..index].iter().any(|it| is_same_taint(it, taint)) {
+            let why = "An earlier taint has the same key and effect. Remove one of them.";
+            errors.push(refused("Duplicate taint", Some(at.index(index)), why));
+        }
+    }
+    errors
+}
+
+/// Refuses the taint of cloud controller managers in `taints`, unless the pool has had it there before: a running pool is not refused.
+pub(super) fn check_new_cloud_taint(
+    prior: Option<&NodePoolModel>,
+    planned: &NodePoolModel,
+) -> Option<Diagnostic> {
+    let find = |model: &NodePoolModel| {
+        let own = nodes(model)
+            .map(|(key, it)| (Path::root("nodes").key(key).attribute("taints"), &it.taints));
+        [(Path::root("taints"), &model.taints)].into_iter().chain(own).find_map(|(at, taints)| {
+            let index = taints.known()?.iter().position(|it| it.key == CLOUD_TAINT.into())?;
+            Some(at.index(index))
+        })
+    };
+    let at = find(planned).filter(|_| prior.and_then(find).is_none())?;
+    let why = format!(
+        "The pool would put {CLOUD_TAINT} back after the cloud controller manager has removed it. Set `cloud_provider = \"external\"` instead."
+    );
+    Some(refused("The taint of cloud controller managers cannot be permanent", Some(at), why))
+}
+
+fn check_arguments(kubelet: &KubeletModel) -> Diagnostics {
+    let mut errors = Diagnostics::new();
+    for (index, argument) in kubelet.extra_args.or_default().iter().enumerate() {
+        let at = Some(Path::root("kubelet").attribute("extra_args").index(index));
+        let flag = argument.strip_prefix("--").and_then(|it| it.split('=').next());
+        // The kubelet reads `_` in the name of a flag as `-`.
+        let flag = flag.unwrap_or_default().replace('_', "-");
+        if !is_word(&flag, "-") || argument.contains(char::is_control) {
+            let why = "Write each flag as one item in the form `--name` or `--name=value`, without line breaks.";
+            errors.push(refused("Invalid kubelet flag", at, why));
+        } else if let Some((_, instead)) = RESERVED_FLAGS.iter().find(|it| it.0 == flag) {
+            let advice = instead.map(|it| format!(", and use {it}")).unwrap_or_default();
+            let why = format!(
+                "`--{flag}` conflicts with a setting of the pool. Remove it from `extra_args`{advice}."
+            );
+            errors.push(refused("Conflicting kubelet flag", at, why));
+        }
+    }
     errors
 }
 

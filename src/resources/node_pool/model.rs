@@ -3,20 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::artifacts;
 use planner::control_plane::Version;
 use planner::name::ClusterName;
 use tfplugin::model;
 use tfplugin::model::{Timeouts, same_duration};
 use tfplugin::value::{Datum, Set, Value};
 
-use super::checks::{is_label_key, is_label_value, is_registry};
+use super::checks::{is_label_key, is_label_value, is_provider_id, is_registry};
+use super::runtime::{RegistryModel, RuntimeModel};
 use crate::actions::node_pool::DrainPolicy;
-use crate::shared::checks::document_size;
 use crate::shared::control_plane_access::ControlPlaneAccessModel;
 use crate::shared::host::HostModel;
 
-const ROLLING_RESTART: &str = "nodes are drained and restarted, `max_unavailable` at a time";
+pub(super) const ROLLING_RESTART: &str =
+    "nodes are drained and restarted, `max_unavailable` at a time";
+const NODE_OBJECT: &str = "the Node object is updated, without a drain";
 
 model! {
     /// Kubernetes nodes on existing hosts: containerd and the kubelet on each host, and kube-proxy and CoreDNS in the cluster. Control
@@ -26,7 +27,7 @@ model! {
     /// of its pods. An unreachable host does not block other hosts. Nodes connect to the `endpoint` of the control plane, so make the
     /// pool depend on the load balancer and the DNS record.
     ///
-    /// A destroy stops all pods, ignoring their disruption budgets. To move the pods first, apply `nodes = {}`.
+    /// A destroy stops all pods, ignoring their disruption budgets. To move the pods first, set `drain_on_destroy`.
     pub(crate) struct NodePoolModel {
         /// ID of the pool. It is assigned at creation and stored on the hosts.
         id: Value<String> = computed(),
@@ -42,16 +43,25 @@ model! {
         labels: Value<BTreeMap<String, String>> = optional(),
         /// Taints to set on each node. Taints from other sources are kept.
         taints: Value<Vec<TaintModel>> = optional(),
+        /// Taints that a node gets once, when it joins, and that a controller removes, such as `node.cilium.io/agent-not-ready`. The pool
+        /// never puts them back. A change affects only nodes that join later, and drains none.
+        startup_taints: Value<Vec<TaintModel>> = optional().records_change(),
+        /// Set to `external` if a cloud controller manager initialises the nodes. A new node then keeps the taint
+        /// `node.cloudprovider.kubernetes.io/uninitialized` until that controller has run. The cloud must know the node's `address`.
+        cloud_provider: Value<String> = optional().changes(ROLLING_RESTART).check(one_of(&["external"])),
         /// Maximum number of nodes that the pool drains at the same time.
         max_unavailable: Value<i64> = optional().default(1).records_change().check(between(1, 1000)),
         /// Settings for draining nodes. DaemonSet pods are not evicted. Data in `emptyDir` volumes is lost.
         drain: Value<DrainModel> = optional().default(Datum::Map(BTreeMap::new())).records_change(),
+        /// If `true`, a destroy first drains the nodes, `max_unavailable` at a time and as `drain` specifies. Default: a destroy stops all
+        /// pods at once, ignoring their disruption budgets.
+        drain_on_destroy: Value<bool> = optional().records_change(),
         /// Settings of the kubelets.
         kubelet: Value<KubeletModel> = optional().changes(ROLLING_RESTART),
         /// Version and configuration of containerd. Default: the distribution's package.
-        container_runtime: Value<RuntimeModel> = optional().changes(ROLLING_RESTART),
-        /// Distribution packages to install on each host. Set `[]` if the hosts already have everything. Default: the CNI reference
-        /// plugins and `containerd`, or `runc` instead of `containerd` if `container_runtime.version` is set.
+        container_runtime: Value<RuntimeModel> = optional().changes("nodes are drained and restarted, `max_unavailable` at a time, unless only `registries` changes"),
+        /// Distribution packages to install on each host. Set `[]` if the hosts already have everything. Default: `containerd` and the
+        /// CNI reference plugins. With `container_runtime.version`, runc and the plugins come from their releases too.
         packages: Value<Vec<String>> = optional(),
         /// Registry from which the images `pause`, `kube-proxy` and `coredns/coredns` are pulled.
         registry: Value<String> = optional().default("registry.k8s.io").changes(ROLLING_RESTART).check(text("a host with an optional port and path, without `https://`", is_registry)),
@@ -72,13 +82,30 @@ model! {
         /// Differences from the configuration that an apply would repair, one message each. Empty if there are none.
         drift: Value<Vec<String>> = computed().planned_as(Datum::List(Vec::new())),
         /// Timeouts of the operations.
-        timeouts: Value<Timeouts> = timeouts(1800, 14400, 60, 900),
+        timeouts: Value<Timeouts> = timeouts(1800, 14400, 60, 14400),
     }
 }
 
 model! {
     /// A node.
     pub(crate) struct PoolNodeModel {
+        /// The machine that the node runs on. It must be reached by SSH.
+        host: Value<HostModel> = required(),
+        /// IP address of the node in the cluster. Default: `host.address`, which must then be an IP address.
+        address: Value<String> = optional(),
+        /// Labels of this node, in addition to those of the pool. They replace the pool's labels with the same key.
+        labels: Value<BTreeMap<String, String>> = optional().changes(NODE_OBJECT),
+        /// Taints of this node, in addition to those of the pool. They replace the pool's taints with the same key and effect.
+        taints: Value<Vec<TaintModel>> = optional().changes(NODE_OBJECT),
+        /// ID by which a cloud controller manager finds the machine, such as `aws:///eu-central-1a/i-0abc` or `hcloud://1234`. Default: the
+        /// controller looks for the node's name.
+        provider_id: Value<String> = optional().changes("it is set without a drain if the Node object has none; Kubernetes does not allow another value later").check(text("an ID such as `hcloud://1234`, without spaces", is_provider_id)),
+    }
+}
+
+model! {
+    /// The part of a node that other resources need. Terraform drops the other attributes when it converts a pool's `nodes`.
+    pub(crate) struct NodeHostModel {
         /// The machine that the node runs on. It must be reached by SSH.
         host: Value<HostModel> = required(),
         /// IP address of the node in the cluster. Default: `host.address`, which must then be an IP address.
@@ -124,23 +151,55 @@ model! {
         cgroup_driver: Value<String> = optional().check(one_of(&["systemd", "cgroupfs"])),
         /// Resources that are reserved for the system and not available to pods, such as `{ memory = "2Gi" }`.
         system_reserved: Value<BTreeMap<String, String>> = optional(),
-        /// Thresholds below which the kubelet evicts pods, such as `{ "memory.available" = "500Mi" }`.
+        /// Thresholds below which the kubelet evicts pods, such as `{ "memory.available" = "500Mi" }`. The other thresholds keep their
+        /// defaults, unless `config` has `mergeDefaultEvictionSettings = false`.
         eviction_hard: Value<BTreeMap<String, String>> = optional(),
         /// Other KubeletConfiguration fields under their Kubernetes names, such as `{ failSwapOn = false }`.
         config: Value<Datum> = optional(),
+        /// Further command-line flags, each as one item such as `--v=2`. Flags that the pool sets are refused. Every user of the host
+        /// can read them.
+        extra_args: Value<Vec<String>> = optional(),
     }
 }
 
-model! {
-    /// Settings of containerd.
-    pub(crate) struct RuntimeModel {
-        /// Version of a static containerd release to install instead of the package, such as `2.1.4`. It is downloaded as the provider's
-        /// `artifacts` specifies, and verified against its published checksum or the one in `artifacts.checksums`.
-        version: Value<String> = optional().check(text("a version such as `2.1.4`", |it| it.parse::<artifacts::Version>().is_ok())),
-        /// TOML in configuration version 2 that is appended to the table `plugins."io.containerd.grpc.v1.cri"`. It may also start other
-        /// tables.
-        config: Value<String> = optional().check(document_size()),
+impl NodePoolModel {
+    /// Returns the settings of the kubelet and containerd whose change needs a drain. An unset object equals an empty one.
+    pub(super) fn restart_settings(
+        &self,
+    ) -> (Value<KubeletModel>, Value<RuntimeModel>, Value<String>) {
+        let (mut kubelet, mut runtime) =
+            (or_empty(&self.kubelet), or_empty(&self.container_runtime));
+        if let Some(it) = kubelet.known_mut() {
+            it.extra_args = or_empty(&it.extra_args);
+        }
+        if let Some(it) = runtime.known_mut() {
+            it.registries = Value::Null;
+            if let Some(proxy) = it.proxy.known_mut() {
+                proxy.no_proxy = or_empty(&proxy.no_proxy);
+            }
+        }
+        (kubelet, runtime, self.cloud_provider.clone())
     }
+
+    /// Returns the versions of the releases of containerd, runc and the CNI plugins.
+    pub(super) fn releases(&self) -> [Value<String>; 3] {
+        match or_empty(&self.container_runtime) {
+            Value::Known(it) => [it.version, it.runc_version, it.cni_plugins_version],
+            _ => [Value::Unknown, Value::Unknown, Value::Unknown],
+        }
+    }
+
+    /// Returns the registries, whose change needs no drain.
+    pub(super) fn registries(&self) -> Value<BTreeMap<String, RegistryModel>> {
+        or_empty(&self.container_runtime)
+            .known()
+            .map_or(Value::Unknown, |it| or_empty(&it.registries))
+    }
+}
+
+/// Replaces null with the empty value, and keeps an unknown value unknown.
+fn or_empty<T: Clone + Default>(value: &Value<T>) -> Value<T> {
+    if value.is_null() { Value::Known(T::default()) } else { value.clone() }
 }
 
 /// Returns the nodes, or nothing while `nodes` is unknown.

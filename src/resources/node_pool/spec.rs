@@ -1,12 +1,14 @@
 //! Conversion of a node pool's configuration into the inputs of the planner and the actions.
 
+use formats::node::CLOUD_LABEL;
 use planner::artifacts::Project;
-use planner::node_pool::node::Registration;
-use planner::node_pool::{Desired, Runtime, Settings};
+use planner::node_pool::node::{NodeRegistration, Registration, Taint};
+use planner::node_pool::{Desired, Settings};
 use serde_json::{Map, Value as Json, json};
+use tfplugin::value::Value;
 
 use super::NodePool;
-use super::model::{KubeletModel, NodePoolModel, TaintModel};
+use super::model::{KubeletModel, NodePoolModel, PoolNodeModel, TaintModel, nodes};
 use crate::actions::OwnedResource;
 use crate::actions::node_pool::RunConfig;
 use crate::provider::{Client, Unresolved};
@@ -21,6 +23,7 @@ pub(super) fn desired(model: &NodePoolModel) -> Option<Desired> {
         version: model.version.known()?.parse().ok()?,
         max_unavailable: (*model.max_unavailable.known()?).try_into().ok()?,
         lost: model.lost_hosts.or_default().iter().filter_map(|it| it.parse().ok()).collect(),
+        drains_on_destroy: model.drain_on_destroy.or_default(),
     })
 }
 
@@ -44,28 +47,49 @@ pub(super) fn kubelet_fields(kubelet: &KubeletModel) -> Map<String, Json> {
     fields
 }
 
+fn taints(taints: &Value<Vec<TaintModel>>) -> Vec<Taint> {
+    let taint = |it: &TaintModel| {
+        Taint::new(&it.key.or_default(), &it.value.or_default(), &it.effect.or_default())
+    };
+    taints.known().into_iter().flatten().map(taint).collect()
+}
+
+fn registration(model: &NodePoolModel) -> Registration {
+    let of_node = |it: &PoolNodeModel| NodeRegistration {
+        labels: it.labels.or_default(),
+        taints: taints(&it.taints),
+        provider_id: it.provider_id.known().cloned(),
+    };
+    let mut labels = model.labels.or_default();
+    labels.extend(model.cloud_provider.known().map(|it| (CLOUD_LABEL.to_owned(), it.clone())));
+    Registration {
+        pool: model.name.or_default(),
+        labels,
+        taints: taints(&model.taints),
+        startup_taints: taints(&model.startup_taints),
+        has_cloud_controller: model.cloud_provider.is_known(),
+        nodes: nodes(model).map(|(key, it)| (key.clone(), of_node(it))).collect(),
+    }
+}
+
 pub(super) fn run_config(
     client: &Client,
     model: &NodePoolModel,
     own: OwnedResource,
 ) -> Result<RunConfig, Unresolved> {
     let desired = desired(model).ok_or_else(unknown::<NodePool>)?;
-    let (kubelet, runtime) = (model.kubelet.or_default(), model.container_runtime.or_default());
-    let config = runtime.config.or_default().trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    let taint = |it: &TaintModel| json!({ "key": it.key.known(), "value": it.value.or_default(), "effect": it.effect.known() });
+    let kubelet = model.kubelet.or_default();
     let has_dns = model.network_addons.or_default();
     Ok(RunConfig {
         settings: Settings {
             version: desired.version,
             kubelet: kubelet_fields(&kubelet),
-            runtime: Runtime { version: runtime.version.into_known(), config },
+            kubelet_arguments: kubelet.extra_args.or_default(),
+            has_cloud_provider: model.cloud_provider.is_known(),
+            runtime: model.container_runtime.or_default().settings(),
             registry: model.registry.or_default(),
         },
-        registration: Registration {
-            pool: model.name.or_default(),
-            labels: model.labels.or_default(),
-            taints: model.taints.or_default().iter().map(taint).collect(),
-        },
+        registration: registration(model),
         packages: model.packages.known().cloned(),
         images: model
             .image_archives
@@ -78,6 +102,8 @@ pub(super) fn run_config(
         drain: model.drain.or_default().policy(),
         kubernetes: programs(client, Project::Kubernetes)?,
         containerd: programs(client, Project::Containerd)?,
+        runc: programs(client, Project::Runc)?,
+        cni_plugins: programs(client, Project::CniPlugins)?,
         session: session(&model.control_plane, client)?,
         desired,
         own,

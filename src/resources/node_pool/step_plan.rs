@@ -30,9 +30,11 @@ pub(super) fn step_plan(
     let has_same_cluster = (was.endpoint, was.ca_certificate, &prior.registry)
         == (is.endpoint, is.ca_certificate, &planned.registry);
     let has_same_binaries =
-        prior.version == planned.version && prior.container_runtime == planned.container_runtime;
+        prior.version == planned.version && prior.releases() == planned.releases();
     let has_same_addons = (&prior.network_addons, &prior.kube_proxy, &prior.version)
         == (&planned.network_addons, &planned.kube_proxy, &planned.version);
+    let has_same_labels = (&prior.labels, &prior.taints, &prior.cloud_provider)
+        == (&planned.labels, &planned.taints, &planned.cloud_provider);
     let objects = if has_same_cluster && has_same_addons && !is_restored {
         Progress::Done
     } else {
@@ -51,20 +53,27 @@ pub(super) fn step_plan(
     }
     for (key, node) in nodes(prior) {
         let (name, machine): (Name, _) = (key.parse().ok()?, node.host.known()?.machine());
-        let matches_spec = prior.labels == planned.labels && prior.taints == planned.taints;
-        cluster.nodes.insert(
-            name.clone(),
-            NodeFacts { matches_spec, ..NodeFacts::new(Some(machine.clone())) },
-        );
         let now =
             planned.nodes.known()?.get(key).filter(|it| it.host.or_default().machine() == machine);
+        let is_new_machine = now.is_some() && replaced.contains(key);
+        let mut object = NodeFacts::new(Some(machine.clone()));
+        if let Some(now) = now {
+            object.matches_spec = has_same_labels
+                && (&now.labels, &now.taints) == (&node.labels, &node.taints)
+                && (now.provider_id.is_null() || now.provider_id == node.provider_id);
+            // Only the apply refuses another ID for the same machine, because the state does not show which ID the Node object has.
+            if is_new_machine && !now.provider_id.is_null() && now.provider_id != node.provider_id {
+                object.other_provider_id = node.provider_id.known().cloned();
+            }
+        }
+        cluster.nodes.insert(name.clone(), object);
         // A new machine at the same address is empty, and takes over the Node object.
-        if now.is_some() && replaced.contains(key) {
+        if is_new_machine {
             continue;
         }
         let is_current = has_same_cluster
             && has_same_binaries
-            && prior.kubelet == planned.kubelet
+            && prior.restart_settings() == planned.restart_settings()
             && now.is_some_and(|it| {
                 written_address(&it.host, &it.address) == written_address(&node.host, &node.address)
             })
@@ -73,6 +82,8 @@ pub(super) fn step_plan(
             is_installed: has_same_binaries && prior.packages == planned.packages,
             lacks_images: prior.image_archives != planned.image_archives,
             files: if is_current { Files::Current } else { Files::Outdated },
+            needs_rewrite: needs.get(key) == Some(&Need::Rewrite)
+                || prior.registries() != planned.registries(),
             health: if needs.get(key) == Some(&Need::Start) {
                 Health::Down
             } else {

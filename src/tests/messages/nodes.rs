@@ -3,11 +3,16 @@
 use host::HostError;
 use planner::control_plane::Version;
 use planner::maintenance::Unhealthy;
+use planner::node_pool::eviction::Blocker;
+use planner::node_pool::kernel::MissingModules;
+use planner::node_pool::software::Family;
 use planner::node_pool::{Obstacle, QuantityError, Refusal};
 use serde_json::json;
+use tfplugin::diagnostics::Diagnostic;
 use tfplugin::path::Path;
 
 use super::{listed, s};
+use crate::actions::node_pool::missing_image_warning;
 use crate::engine::Stopped;
 use crate::resources::node_pool::NodePool;
 use crate::resources::{maintenance, node_join};
@@ -26,6 +31,13 @@ pub(super) async fn all() -> Vec<String> {
         json!({ "taints": [taint, taint] }),
         json!({ "registry": "https://images.example.test" }),
         json!({ "image_archives": { "images.tar": "" } }),
+        json!({ "taints": [taint], "startup_taints": [taint] }),
+        json!({ "taints": [{ "key": "node.cloudprovider.kubernetes.io/uninitialized", "effect": "NoSchedule" }] }),
+        json!({ "nodes": { "w1": { "host": { "address": "10.0.0.31" }, "provider_id": "hcloud://1" }, "w2": { "host": { "address": "10.0.0.32" }, "provider_id": "hcloud://1" } } }),
+        json!({ "kubelet": { "extra_args": ["-v 2", "--node-ip=10.0.0.31"] } }),
+        json!({ "container_runtime": { "runc_version": "1.4.3", "proxy": { "url": "http://me:secret@10.0.0.5:3128", "no_proxy": ["a,b"] } } }),
+        json!({ "container_runtime": { "registries": { "_default": {}, "https://docker.io": {}, "quay.io": { "mirrors": ["mirror", "http://10.0.0.5"], "username": "pull" } } } }),
+        json!({ "container_runtime": { "config": "[plugins.cri.registry.mirrors.hub]" } }),
         json!({ "kubelet": { "system_reserved": { "cpu": "-1", "memory": "2GiB", "disk": "1Gi" } } }),
     ] {
         let config = edited(
@@ -46,6 +58,35 @@ pub(super) async fn all() -> Vec<String> {
     let at = Path::root("kubelet").attribute("config").attribute("kubeReserved").key("cpu");
     found.push(refused(wrong_type.title(), Some(at), &wrong_type));
 
+    found.extend(failed_applies());
+    let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
+    found.push(maintenance::unfinished(&unhealthy, &[s("a")]));
+    found.push(node_join::no_token(&HostError::Unreachable {
+        host: "kubernetes-prod".parse().unwrap(),
+        source: "its API server is not ready".into(),
+    }));
+    found.extend(host_warnings());
+    listed(found)
+}
+
+fn host_warnings() -> Vec<tfplugin::diagnostics::Diagnostic> {
+    use planner::host::Firewall;
+    use planner::node_pool::firewall::{KUBELET_PORT, commands};
+
+    use crate::actions::node_pool::network::ActiveFirewall;
+    use crate::shared::node_hosts::{firewall_warning, unsupported_runtime};
+
+    let (pods, services) = (["10.244.0.0/16".parse().unwrap()], ["10.96.0.0/12".parse().unwrap()]);
+    let firewalls = [Firewall::Firewalld, Firewall::Ufw].map(|kind| {
+        let commands = commands(kind, KUBELET_PORT, &pods, &services);
+        firewall_warning(&ActiveFirewall { kind, hosts: vec![s("w1")], commands })
+    });
+    let runtime = unsupported_runtime(Version::new(35, 4), [("w1", "1.6.20~ds1-1+deb12u1")]);
+    firewalls.into_iter().chain(runtime).collect()
+}
+
+fn failed_applies() -> Vec<Diagnostic> {
+    let mut found = Vec::new();
     let w1 = || "w1".parse().unwrap();
     let obstacles = [
         Obstacle::NoSystemd,
@@ -53,6 +94,7 @@ pub(super) async fn all() -> Vec<String> {
         Obstacle::OtherRuntime,
         Obstacle::Swap,
         Obstacle::CgroupV1,
+        Obstacle::KernelModules(MissingModules::new([false, true, true], Family::RedHat)),
     ];
     let refusals = obstacles.into_iter().map(|it| Refusal::Unsuitable(w1(), it)).chain([
         Refusal::Foreign(w1(), s("the node_pool \"workers\" with the id 6f1c")),
@@ -61,6 +103,10 @@ pub(super) async fn all() -> Vec<String> {
         Refusal::SameMachine("web".parse().unwrap(), w1()),
         Refusal::NoPodRange(3, 2),
         Refusal::NotReady(w1(), s("kubelet.service is not running")),
+        Refusal::NoSandbox(w1(), s("failed to start shim")),
+        Refusal::NoSandboxOnNewNode(w1(), s("failed to start shim")),
+        Refusal::ProviderId(w1(), s("hcloud://1")),
+        Refusal::NoApiAtDestroy,
         Refusal::Unreachable(vec![w1()]),
         Refusal::UnreachableAtDestroy(vec![w1()]),
     ]);
@@ -71,11 +117,26 @@ pub(super) async fn all() -> Vec<String> {
             NodePool::PARTIAL_STATE_HINT,
         )
     }));
-    let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
-    found.push(maintenance::unfinished(&unhealthy, &[s("a")]));
-    found.push(node_join::no_token(&HostError::Unreachable {
-        host: "kubernetes-prod".parse().unwrap(),
-        source: "its API server is not ready".into(),
+    let (title, detail) = missing_image_warning(&["w1"], "failed to get sandbox image");
+    found.push(Diagnostic::warning(title, detail));
+    let blockers = [
+        Blocker::NoController,
+        Blocker::Stopped,
+        Blocker::TimedOut,
+        Blocker::SeveralBudgets,
+        Blocker::Rejected(s("admission webhook \"guard.example.test\" denied the request")),
+    ];
+    found.extend(blockers.map(|it| {
+        let source = HostError::Failed {
+            host: "kubernetes-prod".parse().unwrap(),
+            call: s("evict shop/web-1 from w1"),
+            reason: format!("{it}. The node stays cordoned"),
+        };
+        explain(
+            "The update of the node pool did not complete",
+            &Stopped::Host { step: s("drain w1"), source },
+            NodePool::PARTIAL_STATE_HINT,
+        )
     }));
-    listed(found)
+    found
 }

@@ -275,7 +275,7 @@ async fn observe_pool(cluster: &Cluster) -> Observed {
     Pool::new(&mut fleet, ready.run_config, ready.layouts, false, &run).observe().await.unwrap()
 }
 
-/// The planner drains each node whose files or restart stamp differ from those that today's provider renders.
+/// The planner drains each node whose restart stamp differs from the one that today's provider computes. Other files are only rewritten.
 #[tokio::test(start_paused = true)]
 async fn renders_pool_files_that_need_no_drain() {
     let cluster = Cluster::with_api();
@@ -285,10 +285,13 @@ async fn renders_pool_files_that_need_no_drain() {
     for (name, facts) in observed.seen() {
         assert_eq!(facts.owner, Owner::Ours { is_current: true }, "{name}");
         assert!(!facts.lacks_images, "{name}");
+        assert!(facts.needs_rewrite, "{name} already has the corrected files");
         assert!(observed.node(name).unwrap().matches_spec, "{name}");
     }
 
     cluster.host("w1").edit("/etc/kubelet/config.json", b"{}");
+    assert_eq!(files(&observe_pool(&cluster).await), [Files::Current, Files::Current]);
+    cluster.host("w1").edit("/var/lib/ha/kubelet.service", b"other settings");
     assert_eq!(files(&observe_pool(&cluster).await), [Files::Current, Files::Outdated]);
 }
 

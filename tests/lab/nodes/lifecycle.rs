@@ -24,8 +24,8 @@ fn runs_cluster_example() {
     env.run_client("w1");
     asks_webhook_in_pod(&env);
 
-    // This drift needs a drain, which a pod without a controller blocks.
-    lab.ssh(1, "echo >>/etc/kubelet/config.json");
+    // Another stamp needs a drain, which a pod without a controller blocks.
+    lab.ssh(1, "echo >>/var/lib/ha/kubelet.service");
     env.apply_fails("cannot evict default/client from w1: these pods have no controller that would recreate them");
     env.pool["drain"] = json!({ "force": true });
     env.pool["labels"] = json!({ "node-role.kubernetes.io/web": "" });
@@ -67,7 +67,7 @@ fn upgrades_and_replaces_nodes() {
     on.control_plane.offer_of("node", NEXT);
     env.example.variables.insert("kubernetes_version", NEXT.to_owned());
     env.pool["image_archives"] = archives(NEXT);
-    env.pool["container_runtime"]["version"] = offer_containerd(&env).into();
+    env.use_runtime_releases();
     env.serves_during(0, |example| {
         let running = during_command(
             &on.control_plane.on.at,
@@ -152,16 +152,6 @@ fn imports(env: &mut NodesEnv<'_>) {
     env.example().plan_is_empty();
 }
 
-/// Packs Debian's containerd binaries as a release, and returns its version.
-fn offer_containerd(env: &NodesEnv<'_>) -> &'static str {
-    let script = "cd $1; file=containerd-static-1.6.20-linux-$(dpkg --print-architecture).tar.gz
-        tar -I 'gzip -1' -cf $file -C $2/usr bin/containerd bin/containerd-shim-runc-v2 bin/ctr; sha256sum $file >$file.sha256sum";
-    let [artifacts, root] = [env.on.control_plane.on.artifacts(), env.on.lab().hosts[1].root()]
-        .map(|it| it.display().to_string());
-    harness::lab::program::run("sh", &["-ec", script, "sh", &artifacts, &root]).unwrap();
-    "1.6.20"
-}
-
 fn asks_webhook_in_pod(env: &NodesEnv<'_>) {
     let pair = rcgen::generate_simple_self_signed(["webhook.default.svc".to_owned()]).unwrap();
     let [certificate, key] =
@@ -191,7 +181,7 @@ fn lose_shim(env: &NodesEnv<'_>, host: usize, name: &str) {
 }
 
 #[track_caller]
-fn is_clean(env: &NodesEnv<'_>, host: usize) {
+pub(super) fn is_clean(env: &NodesEnv<'_>, host: usize) {
     let left = "pgrep -l 'kube|containerd|flanneld|coredns|sample|sleep'; ls /var/lib/kubelet /etc/kubelet/* 2>/dev/null | grep -v :; true";
     harness::processes::until("nothing of the node is left", || {
         let left = env.on.lab().ssh(host, left);

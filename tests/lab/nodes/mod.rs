@@ -6,7 +6,9 @@ mod conformance;
 mod join;
 mod lifecycle;
 mod released;
+mod runtime;
 mod speed;
+mod virtual_machine;
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -26,6 +28,8 @@ use serde_json::{Value, json};
 use crate::examples::example;
 
 const IMAGE: &str = "registry.k8s.io/e2e-test-images/agnhost:2.56";
+/// The release of containerd that `scripts/lab-runtime` builds.
+const CONTAINERD: &str = "2.3.4";
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// The example on the hosts of a lab.
@@ -58,7 +62,11 @@ pub(crate) fn pool() -> Value {
         "kubelet": {
             "cgroup_driver": "cgroupfs",
             "eviction_hard": { "memory.available": "100Mi" },
-            "config": { "imageGCHighThresholdPercent": 100, "nodeStatusUpdateFrequency": "4s" },
+            "config": {
+                "imageGCHighThresholdPercent": 100,
+                "mergeDefaultEvictionSettings": false,
+                "nodeStatusUpdateFrequency": "4s",
+            },
         },
         "container_runtime": { "config": "restrict_oom_score_adj = true\r\n" },
         "image_archives": archives(VERSION),
@@ -83,6 +91,14 @@ impl<'a> NodesEnv<'a> {
     fn example(&mut self) -> &Published<'a> {
         self.example.variables.insert("node_pool", self.pool.to_string());
         &self.example
+    }
+
+    /// Offers the releases of containerd, runc and the CNI plugins, and selects them for the pool.
+    fn use_runtime_releases(&mut self) {
+        self.on.control_plane.offer_output_of("lab-runtime", &[]);
+        self.pool["container_runtime"]["version"] = CONTAINERD.into();
+        self.pool["container_runtime"]["runc_version"] = "1.4.3".into();
+        self.pool["container_runtime"]["cni_plugins_version"] = "1.9.1".into();
     }
 
     #[track_caller]

@@ -152,6 +152,16 @@ impl Channel {
         let name = ServerName::IpAddress(address.into());
         let connector = TlsConnector::from(Arc::clone(&credentials.0));
         let stream = connector.connect(name, stream).await.map_err(OpenError::Tls)?;
+        Self::open_without_tls(stream).await
+    }
+
+    /// Performs only the HTTP/2 handshake over `stream`, as a server on a Unix socket expects.
+    ///
+    /// # Errors
+    /// The handshake fails.
+    pub async fn open_without_tls(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    ) -> Result<Self, OpenError> {
         let builder = http2::Builder::new(TokioExecutor::new());
         let (sender, connection) =
             builder.handshake(TokioIo::new(stream)).await.map_err(OpenError::Http)?;

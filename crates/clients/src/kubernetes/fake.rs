@@ -1,6 +1,6 @@
 //! A fake Kubernetes component for tests. It provides TLS and HTTP, and the test supplies the responses.
 
-use std::convert::Infallible;
+use std::io;
 use std::sync::{Arc, LazyLock};
 
 use hyper::body::Incoming;
@@ -46,15 +46,48 @@ pub fn lease(holder: &str) -> String {
 /// A handler that maps a request path to the response's status and body.
 pub type Answer = Box<dyn Fn(&str) -> (u16, String) + Send + Sync>;
 
+/// A request that a fake API server has received.
+#[derive(Debug)]
+pub struct Received {
+    pub method: String,
+    pub path: String,
+    /// The query, without the `?`.
+    pub query: String,
+    /// The JSON body, or null if there is none.
+    pub body: serde_json::Value,
+}
+
 /// Serves one connection until the client disconnects or fails the TLS handshake.
 pub async fn serve(stream: DuplexStream, identity: Arc<ServerConfig>, answer: Answer) {
+    serve_requests(stream, identity, Box::new(move |it: &Received| Some(answer(&it.path)))).await;
+}
+
+/// A handler that maps a request to the response's status and body. With `None`, the response is lost.
+pub type Handler = Box<dyn Fn(&Received) -> Option<(u16, String)> + Send + Sync>;
+
+/// Serves one connection like [`serve`], with a handler that sees the whole request.
+pub async fn serve_requests(stream: DuplexStream, identity: Arc<ServerConfig>, handler: Handler) {
     let Ok(stream) = TlsAcceptor::from(identity).accept(stream).await else { return };
+    let handler = Arc::new(handler);
     let service = service_fn(move |request: http::Request<Incoming>| {
-        let (status, text) = answer(request.uri().path());
-        let mut response = http::Response::new(Body::new(text));
-        *response.status_mut() = http::StatusCode::from_u16(status).unwrap_or_default();
-        response.headers_mut().insert("date", http::HeaderValue::from_static(NOW));
-        std::future::ready(Ok::<_, Infallible>(response))
+        let handler = Arc::clone(&handler);
+        async move {
+            let (head, body) = request.into_parts();
+            let body = crate::body::whole(body, 1 << 20).await.unwrap_or_default();
+            let received = Received {
+                method: head.method.to_string(),
+                path: head.uri.path().to_owned(),
+                query: head.uri.query().unwrap_or_default().to_owned(),
+                body: serde_json::from_slice(&body).unwrap_or_default(),
+            };
+            let Some((status, text)) = handler(&received) else {
+                return Err(io::Error::other("the response is lost"));
+            };
+            let mut response = http::Response::new(Body::new(text));
+            *response.status_mut() = http::StatusCode::from_u16(status).unwrap_or_default();
+            response.headers_mut().insert("date", http::HeaderValue::from_static(NOW));
+            Ok(response)
+        }
     });
     let server = http2::Builder::new(TokioExecutor::new());
     // The test observes connection errors on the client's side.

@@ -1,6 +1,8 @@
-//! Requests for Kubernetes objects of any kind, as JSON.
+//! Requests for Kubernetes objects of any kind.
 
 use http::{Method, StatusCode};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{Api, CallError};
@@ -23,6 +25,25 @@ pub enum Request<'a> {
     Delete(&'a Value),
 }
 
+/// One page of a list.
+#[derive(Deserialize)]
+struct Page<T> {
+    metadata: Option<PageMetadata>,
+    items: Option<Vec<T>>,
+}
+
+#[derive(Deserialize)]
+struct PageMetadata {
+    /// The token with which the next page is requested.
+    r#continue: Option<String>,
+}
+
+/// The body of a rejection.
+#[derive(Deserialize)]
+struct Status {
+    message: String,
+}
+
 impl Api {
     /// Sends a request and returns the response's JSON body, or `None` if the object does not exist.
     ///
@@ -33,6 +54,26 @@ impl Api {
         request: Request<'_>,
         path: &str,
     ) -> Result<Option<Value>, CallError> {
+        self.request_as(request, path).await
+    }
+
+    /// Reads an object. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The server rejects the request or does not respond, or the response is not a `T`.
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, CallError> {
+        self.request_as(Request::Get, path).await
+    }
+
+    /// Sends a request like [`Self::request`], and reads the response as a `T`.
+    ///
+    /// # Errors
+    /// The server rejects the request or does not respond, or the response is not a `T`.
+    pub async fn request_as<T: DeserializeOwned>(
+        &self,
+        request: Request<'_>,
+        path: &str,
+    ) -> Result<Option<T>, CallError> {
         let (method, query, body) = match request {
             Request::Get => (Method::GET, "", None),
             Request::Create(it) => (Method::POST, "", Some(it)),
@@ -43,32 +84,41 @@ impl Api {
         let call = format!("{method} {path}");
         let answer =
             self.send(method, &format!("{path}{query}"), body.map(Value::to_string)).await?;
-        match (answer.status, serde_json::from_slice::<Value>(&answer.text)) {
-            (StatusCode::NOT_FOUND, _) if query.is_empty() => Ok(None),
-            (status, Ok(object)) if status.is_success() => Ok(Some(object)),
-            (status, Ok(refusal)) => {
-                let reported = refusal["message"].as_str().unwrap_or_default().to_owned();
-                Err(CallError::Status { call, status, reported })
-            }
-            _ => Err(answer.into_error(call)),
+        let status = answer.status;
+        if status == StatusCode::NOT_FOUND && query.is_empty() {
+            return Ok(None);
         }
+        let reported = if status.is_success() {
+            match serde_json::from_slice(&answer.text) {
+                Ok(object) => return Ok(Some(object)),
+                Err(error) => format!("cannot parse the response: {error}"),
+            }
+        } else {
+            match serde_json::from_slice::<Status>(&answer.text) {
+                Ok(rejection) => rejection.message,
+                Err(_) => return Err(answer.into_error(call)),
+            }
+        };
+        Err(CallError::Status { call, status, reported })
     }
 
     /// Lists all objects of a collection that match a field selector, and follows pagination.
     ///
     /// # Errors
     /// The server rejects a request or does not respond.
-    pub async fn list(&self, path: &str, selector: &str) -> Result<Vec<Value>, CallError> {
+    pub async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        selector: &str,
+    ) -> Result<Vec<T>, CallError> {
         let (mut all, mut token) = (Vec::new(), String::new());
         loop {
             let path = format!("{path}?limit=250&fieldSelector={selector}&continue={token}");
-            let mut page = self.request(Request::Get, &path).await?.unwrap_or_default();
-            if let Some(Value::Array(items)) = page.get_mut("items") {
-                all.append(items);
-            }
-            match page["metadata"]["continue"].as_str() {
-                None | Some("") => return Ok(all),
-                Some(next) => next.clone_into(&mut token),
+            let Some(page) = self.get::<Page<T>>(&path).await? else { return Ok(all) };
+            all.extend(page.items.into_iter().flatten());
+            token = page.metadata.and_then(|it| it.r#continue).unwrap_or_default();
+            if token.is_empty() {
+                return Ok(all);
             }
         }
     }

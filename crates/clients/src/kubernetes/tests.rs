@@ -130,3 +130,28 @@ async fn reads_leader_lease() {
     assert_eq!(api(404, "{}").await.0.lease("kube-scheduler").await.unwrap(), None);
     assert!(api(200, "{}").await.0.lease("kube-scheduler").await.is_err());
 }
+
+#[tokio::test]
+async fn lists_every_page() {
+    let pages = Mutex::new(vec![
+        r#"{"metadata":{},"items":null}"#,
+        r#"{"metadata":{"continue":"b"},"items":[3]}"#,
+        r#"{"metadata":{"continue":"a"},"items":[1,2]}"#,
+    ]);
+    let (server, _) =
+        api_that(move |_| (200, pages.lock().unwrap().pop().unwrap().to_owned())).await;
+    assert_eq!(server.list::<u8>("/numbers", "").await.unwrap(), [1, 2, 3]);
+    let error =
+        api(200, r#"{"items":["x"]}"#).await.0.list::<u8>("/numbers", "").await.unwrap_err();
+    assert!(error.to_string().contains("cannot parse the response"), "{error}");
+}
+
+#[tokio::test]
+async fn returns_status_and_message_of_rejection() {
+    let status = r#"{"kind":"Status","status":"Failure","message":"two budgets","code":500}"#;
+    for (code, body, message) in [(500, status, "two budgets"), (403, "denied", "denied")] {
+        let error = api(code, body).await.0.request(Request::Get, "/x").await.unwrap_err();
+        assert_eq!(error.status(), Some(code));
+        assert!(matches!(error, CallError::Status { reported, .. } if reported == message));
+    }
+}

@@ -22,7 +22,9 @@ pub use self::environment::{
     Secrets, environment_path, has_secrets, render_environment, with_secrets,
 };
 pub use self::parse::{ParseError, parse};
-pub use self::render::{render, render_command, render_inline, render_released};
+pub use self::render::{
+    render, render_arguments, render_command, render_inline, render_released, render_variable,
+};
 pub use self::stamp::stamp_text;
 
 /// A program and the settings for running it. Paths are used as given on the system that runs it. No root directory is prepended,

@@ -28,8 +28,18 @@ pub fn render_released(definition: &Definition) -> String {
 
 /// Renders a one-shot unit, whose start completes when the command exits. Line breaks are escaped, so a script stays one argument.
 pub fn render_command(argv: &[String]) -> String {
-    let command = command(argv).replace('\n', r"\n").replace('\r', r"\r");
-    format!("[Service]\nType=oneshot\nExecStart={command}\n")
+    format!("[Service]\nType=oneshot\nExecStart={}\n", render_arguments(argv))
+}
+
+/// Renders the words of a command line. Line breaks are escaped, so each word stays one argument.
+pub fn render_arguments(argv: &[String]) -> String {
+    command(argv).replace('\n', r"\n").replace('\r', r"\r")
+}
+
+/// Renders the line that sets an environment variable in a unit. Line breaks are escaped.
+pub fn render_variable(name: &str, value: &str) -> String {
+    let word = quoted(&format!("{name}={value}")).replace('\n', r"\n").replace('\r', r"\r");
+    format!("Environment={word}")
 }
 
 /// A variant of the unit format, defined by which later additions it includes.

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use agent_api::{FetchArtifactReply, Progress};
+use agent_api::{FetchArtifactReply, FetchChecksumsReply, FetchChecksumsRequest, Progress};
 use bytes::Bytes;
+use clients::fetch;
 use clients::http::{self, Proxy, Route};
 use reqwest::{Client, StatusCode, Url};
 use rustls::crypto::ring;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{Answer, Answers, Size};
-use crate::error::AgentError;
+use crate::error::{AgentError, chain};
 
 /// The interval between progress reports to the client.
 const PROGRESS: Duration = Duration::from_millis(300);
@@ -21,6 +22,23 @@ const PROGRESS: Duration = Duration::from_millis(300);
 pub(super) struct Source {
     url: Url,
     client: Client,
+    /// The pause before each retry.
+    pauses: &'static [Duration],
+}
+
+/// The state of a download across its attempts.
+struct Transfer {
+    chunks: mpsc::Sender<Bytes>,
+    /// `None` once the size has been announced.
+    size: Option<Size>,
+    /// The number of bytes sent to `chunks`.
+    done: usize,
+}
+
+/// The error of one attempt.
+struct Failure {
+    error: AgentError,
+    is_transient: bool,
 }
 
 impl Source {
@@ -33,43 +51,64 @@ impl Source {
         let url = http::parse(url).ok_or_else(|| {
             AgentError::Invalid("the artifact has no http or https URL".to_owned())
         })?;
-        let proxy = if proxy.is_empty() { Proxy::Direct } else { Proxy::At(proxy) };
-        let ca_bundle = (!ca_bundle.is_empty()).then(|| ca_bundle.to_owned());
-        let client = http::client(ring::default_provider(), &Route { proxy, ca_bundle }, stall)
+        let client = http::client(ring::default_provider(), &route(proxy, ca_bundle), stall)
             .map_err(|error| AgentError::Invalid(error.to_string()))?;
-        Ok(Self { url, client })
+        Ok(Self { url, client, pauses: &fetch::PAUSES })
     }
 
-    /// Streams the response body into `chunks` until the body ends or the receiver is dropped. Reports progress to `answers`.
+    /// Streams the response body into `chunks` until the body ends or the receiver is dropped. Reports progress to `answers`. Connection
+    /// failures, server errors and rate limits are retried.
     pub(super) async fn download(
         &self,
         chunks: mpsc::Sender<Bytes>,
         size: Size,
         answers: &Answers,
     ) -> Result<(), AgentError> {
+        let mut transfer = Transfer { chunks, size: Some(size), done: 0 };
+        let mut pauses = self.pauses.iter();
+        loop {
+            match (self.attempt(&mut transfer, answers).await, pauses.next()) {
+                (Ok(()), _) => return Ok(()),
+                (Err(failure), Some(pause)) if failure.is_transient => sleep(*pause).await,
+                (Err(failure), _) => return Err(failure.error),
+            }
+        }
+    }
+
+    /// Requests the whole file, and skips the bytes that earlier attempts have delivered. If the file has changed in between, its digest
+    /// will not match.
+    async fn attempt(&self, transfer: &mut Transfer, answers: &Answers) -> Result<(), Failure> {
         let shown = http::shown(&self.url);
-        let failed = |error| AgentError::failed(format!("fetch {shown}"))(http::failure(error));
+        let failed = |error: reqwest::Error| Failure {
+            is_transient: !error.is_redirect(),
+            error: AgentError::failed(format!("fetch {shown}"))(http::failure(error)),
+        };
         let mut response = self.client.get(self.url.clone()).send().await.map_err(failed)?;
-        if response.status() != StatusCode::OK {
-            let status = response.status();
-            return Err(AgentError::Refused(format!("{shown} answered with status {status}")));
+        let status = response.status();
+        if status != StatusCode::OK {
+            let error = AgentError::Refused(format!("{shown} answered with status {status}"));
+            return Err(Failure { error, is_transient: fetch::is_transient_status(status) });
         }
         let total = response.content_length().unwrap_or_default();
-        size.announce(total)?;
+        if let Some(size) = transfer.size.take() {
+            size.announce(total).map_err(|error| Failure { error, is_transient: false })?;
+        }
         let mut ticks = interval(PROGRESS);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut done = 0;
+        let mut to_skip = transfer.done;
         loop {
             tokio::select! {
                 chunk = response.chunk() => {
                     let Some(chunk) = chunk.map_err(failed)? else { return Ok(()) };
-                    done += chunk.len() as u64;
-                    if chunks.send(chunk).await.is_err() {
+                    let skipped = to_skip.min(chunk.len());
+                    to_skip -= skipped;
+                    transfer.done += chunk.len() - skipped;
+                    if transfer.chunks.send(chunk.slice(skipped..)).await.is_err() {
                         return Ok(());
                     }
                 }
                 _ = ticks.tick() => {
-                    let progress = Progress { done, total };
+                    let progress = Progress { done: transfer.done as u64, total };
                     let reply = FetchArtifactReply { message: Some(Answer::Progress(progress)) };
                     // A slow client misses some progress reports.
                     let _ = answers.try_send(Ok(reply));
@@ -77,6 +116,21 @@ impl Source {
             }
         }
     }
+}
+
+/// Downloads a checksum file, with the same retries as an artifact.
+pub(crate) async fn fetch_checksums(
+    request: FetchChecksumsRequest,
+) -> Result<FetchChecksumsReply, AgentError> {
+    let route = route(request.proxy, &request.ca_bundle);
+    let text = fetch::text(&request.url, &route).await;
+    Ok(FetchChecksumsReply { text: text.map_err(|it| AgentError::Refused(chain(&it)))? })
+}
+
+/// Converts the fields of a request, in which an empty text selects the default.
+fn route(proxy: String, ca_bundle: &str) -> Route {
+    let proxy = if proxy.is_empty() { Proxy::Direct } else { Proxy::At(proxy) };
+    Route { proxy, ca_bundle: (!ca_bundle.is_empty()).then(|| ca_bundle.to_owned()) }
 }
 
 #[cfg(test)]
@@ -104,6 +158,7 @@ mod tests {
             let url = format!("http://me:secret@{address}/x?token=secret");
             let source =
                 Source::parse(&url, String::new(), "", Duration::from_millis(200)).unwrap();
+            let source = Source { pauses: &[], ..source };
             let (size, _approved) = Size::channel();
             let (chunks, mut received) = mpsc::channel(8);
             let (answers, _reported) = mpsc::channel(8);
@@ -115,6 +170,57 @@ mod tests {
             drop(source);
             server.await.unwrap();
         }
+    }
+
+    const WHOLE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 6\r\nconnection: close\r\n\r\nabcdef";
+    const CUT: &str = "HTTP/1.1 200 OK\r\ncontent-length: 6\r\nconnection: close\r\n\r\nabcd";
+    const BUSY: &str = "HTTP/1.1 503 Busy\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+    const NONE: &str = "HTTP/1.1 404 None\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+
+    /// Serves one response on each connection. Returns the URL.
+    async fn serve(responses: Vec<&'static str>) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/x", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            for response in responses {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn retries_temporary_failures() {
+        for (responses, succeeds) in [
+            (vec![BUSY, WHOLE], true),
+            (vec![CUT, BUSY, WHOLE], true),
+            (vec![BUSY, CUT, BUSY, WHOLE], false),
+            (vec![NONE, WHOLE], false),
+        ] {
+            let url = serve(responses.clone()).await;
+            let source = Source::parse(&url, String::new(), "", Duration::from_secs(30)).unwrap();
+            let source = Source { pauses: &[Duration::ZERO; 2], ..source };
+            let (size, _approved) = Size::channel();
+            let (chunks, mut received) = mpsc::channel(16);
+            let (answers, _reported) = mpsc::channel(8);
+            let done = source.download(chunks, size, &answers).await;
+            let mut content = Vec::new();
+            while let Some(chunk) = received.recv().await {
+                content.extend_from_slice(&chunk);
+            }
+            assert_eq!((done.is_ok(), content == b"abcdef"), (succeeds, succeeds), "{responses:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn fetches_checksum_file() {
+        let url = serve(vec![WHOLE, NONE]).await;
+        let request = FetchChecksumsRequest { url, ..FetchChecksumsRequest::default() };
+        assert_eq!(fetch_checksums(request.clone()).await.unwrap().text, "abcdef");
+        let error = fetch_checksums(request).await.unwrap_err().to_string();
+        assert!(error.ends_with("/x answered with status 404 Not Found"), "{error}");
     }
 
     #[test]

@@ -37,6 +37,7 @@ use super::error::AgentError;
 use crate::server::change::{Host, JournaledChange};
 use crate::system::program::ended;
 
+pub(super) use self::download::fetch_checksums;
 pub(super) use self::observation::observe;
 pub(super) use self::partial_file::{available, full};
 pub(super) use self::version::running;

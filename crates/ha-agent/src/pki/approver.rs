@@ -106,13 +106,13 @@ impl State<'_> {
     /// Approves the valid requests. The others stay pending: the node may report the address later, or an administrator may approve
     /// them.
     async fn approve(&mut self, api: &Api) -> Result<(), Box<dyn Error>> {
-        let mut requests =
+        let mut requests: Vec<Value> =
             api.list(REQUESTS, "spec.signerName=kubernetes.io/kubelet-serving").await?;
         requests.retain(|it| it["status"]["conditions"].is_null());
         if requests.is_empty() {
             return Ok(());
         }
-        let nodes = api.list("/api/v1/nodes", "").await?;
+        let nodes: Vec<Value> = api.list("/api/v1/nodes", "").await?;
         let own = read_pem(self.root, format!("{}/apiserver.crt", self.settings.pki).as_bytes())?;
         let api_names = names_in(&own).ok_or("cannot parse the certificate of the API server")?;
         let servers = api

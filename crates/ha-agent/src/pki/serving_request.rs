@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use formats::node::{ADDRESS_LABEL, address_label};
+use formats::node::{ADDRESS_LABEL, CLOUD_LABEL, address_label};
 use serde_json::Value;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509CertificationRequest};
@@ -110,6 +110,14 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Re
     for asked in names.ok_or("the request's subject or extensions do not match that kubelet")? {
         let reports =
             |node: &&Value| items(&node["status"]["addresses"]).any(|it| it["address"] == asked);
+        // The wildcard certificate of a company often covers the names of its machines.
+        let is_reserved = reserved.contains(&asked)
+            || matches_wildcard(&reserved.api_names, &asked)
+            || asked != name && matches_wildcard(&reserved.serving_names, &asked);
+        let is_reported =
+            is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports);
+        // A cloud controller manager adds addresses that the pool does not know.
+        let has_cloud_addresses = own["metadata"]["labels"][CLOUD_LABEL].is_string();
         let is_granted =
             match (own["metadata"]["labels"][ADDRESS_LABEL].as_str(), asked.parse::<IpAddr>()) {
                 // The node pool has set this address in the label, so it is allowed even on a control plane host.
@@ -119,15 +127,9 @@ pub(super) fn check(request: &Value, nodes: &[Value], reserved: &Reserved) -> Re
                     let is_server = reserved.servers.iter().any(|it| label == address_label(*it));
                     asked == name && (is_server || !reserved.contains(&asked))
                 }
-                (None, _) => {
-                    // The wildcard certificate of a company often covers the names of its machines.
-                    let is_reserved = reserved.contains(&asked)
-                        || matches_wildcard(&reserved.api_names, &asked)
-                        || asked != name && matches_wildcard(&reserved.serving_names, &asked);
-                    is_plain(&asked) && !is_reserved && reports(own) && !others.iter().any(reports)
-                }
+                (None, _) => is_reported,
             };
-        if !is_granted {
+        if !(is_granted || has_cloud_addresses && is_reported) {
             return Err(format!(
                 "{asked:?} is reserved for the control plane, or does not belong exclusively to that node"
             ));
@@ -197,6 +199,26 @@ mod tests {
             });
             let checked = check(&request(name, asked), &[node], &reserved());
             assert_eq!(checked.is_ok(), expected, "{name}: {asked}");
+        }
+    }
+
+    #[test]
+    fn approves_addresses_from_cloud() {
+        for (cloud, asked, expected) in [
+            (Some("external"), "203.0.113.2", true),
+            (Some("external"), "ip-10-0-0-2.internal", true),
+            (Some("external"), "10.0.0.100", false),
+            (Some("external"), "10.0.0.3", false),
+            (None, "203.0.113.2", false),
+        ] {
+            let labels = json!({ ADDRESS_LABEL: "10.0.0.2", CLOUD_LABEL: cloud });
+            let own = json!({
+                "metadata": { "name": "b", "labels": labels },
+                "status": { "addresses": [{ "address": asked }] },
+            });
+            let other = json!({ "status": { "addresses": [{ "address": "10.0.0.3" }] } });
+            let checked = check(&request("b", asked), &[own, other], &reserved());
+            assert_eq!(checked.is_ok(), expected, "{asked}");
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use agent_api::journal_entry::Phase;
-use agent_api::{AppendJournalRequest, Claim, JournalEntry};
+use agent_api::{AppendJournalRequest, Claim, JournalEntry, ReadJournalReply, ReadJournalRequest};
 use prost::Message;
 use sha256::Sha256;
 use tokio::task::spawn_blocking;
@@ -111,6 +111,17 @@ impl Host {
             digest,
         };
         self.note(entry).await
+    }
+
+    /// Returns the newest entries of the journal.
+    pub(crate) async fn read_journal(
+        self: &Arc<Self>,
+        ReadJournalRequest { last, lock }: ReadJournalRequest,
+    ) -> Result<ReadJournalReply, AgentError> {
+        let last = usize::try_from(last).unwrap_or(usize::MAX);
+        let read = self.blocking(move |it| journal::read(&it.root, last, &lock)).await;
+        let (entries, unreadable) = read?;
+        Ok(ReadJournalReply { entries, unreadable })
     }
 
     pub(crate) async fn note(self: &Arc<Self>, entry: JournalEntry) -> Result<(), AgentError> {

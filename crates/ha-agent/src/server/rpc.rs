@@ -19,9 +19,9 @@ use crate::files::calls as files;
 use crate::files::path_handle::{HostPath, Root};
 use crate::network::{address_conflicts, dial, forward, oidc, port_check};
 use crate::pki::{self, admin_bindings, recovery};
-use crate::state::{journal, record};
+use crate::state::record;
 use crate::system::{binaries, clock, machine_id, run, self_install, services, users};
-use crate::{artifacts, facts, packages, restore};
+use crate::{artifacts, facts, packages, restore, sandbox};
 
 /// The version of the message format. Increase it when an older client would misinterpret a message.
 pub(crate) const FORMAT: u32 = 1;
@@ -133,13 +133,7 @@ impl Agent for Rpc {
     }
 
     async fn ensure_user(&self, request: Request<EnsureUserRequest>) -> Answer<EnsureUserReply> {
-        let mut request = request.into_inner();
-        let claim = request.claim.take();
-        let journaled =
-            JournaledChange::new(format!("ensure the user {:?}", request.name), &request);
-        let root = Arc::clone(&self.host.root);
-        let work = async move { users::ensure(&root, &request).await };
-        answer(self.host.change(claim, journaled, work).await?)
+        answer(users::serve(&self.host, request.into_inner()).await?)
     }
 
     async fn service(&self, request: Request<ServiceRequest>) -> Answer<ServiceReply> {
@@ -165,11 +159,7 @@ impl Agent for Rpc {
     }
 
     async fn read_journal(&self, request: Request<ReadJournalRequest>) -> Answer<ReadJournalReply> {
-        let ReadJournalRequest { last, lock } = request.into_inner();
-        let last = usize::try_from(last).unwrap_or(usize::MAX);
-        let read = self.host.blocking(move |it| journal::read(&it.root, last, &lock)).await;
-        let (entries, unreadable) = read?;
-        answer(ReadJournalReply { entries, unreadable })
+        answer(self.host.read_journal(request.into_inner()).await?)
     }
 
     async fn put_record(&self, request: Request<PutRecordRequest>) -> Answer<PutRecordReply> {
@@ -356,6 +346,17 @@ impl Agent for Rpc {
         request: Request<EnsurePackagesRequest>,
     ) -> Answer<EnsurePackagesReply> {
         answer(packages::ensure(&self.host, request.into_inner()).await?)
+    }
+
+    async fn check_sandbox(&self, call: Request<CheckSandboxRequest>) -> Answer<CheckSandboxReply> {
+        answer(sandbox::check(&self.host, call.into_inner()).await?)
+    }
+
+    async fn fetch_checksums(
+        &self,
+        request: Request<FetchChecksumsRequest>,
+    ) -> Answer<FetchChecksumsReply> {
+        answer(artifacts::fetch_checksums(request.into_inner()).await?)
     }
 
     type FetchArtifactStream =

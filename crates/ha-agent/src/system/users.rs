@@ -15,13 +15,25 @@ use crate::files::accounts::{Account, Database, account};
 use crate::files::name;
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
+use crate::server::change::{Host, JournaledChange};
 
 /// The timeout of `useradd` and `groupadd`. They lock the account files, and may have to wait for another process.
 const LIMIT: Duration = Duration::from_mins(1);
 
+/// Answers the call `EnsureUser`.
+pub(crate) async fn serve(
+    host: &Arc<Host>,
+    mut request: EnsureUserRequest,
+) -> Result<EnsureUserReply, AgentError> {
+    let claim = request.claim.take();
+    let journaled = JournaledChange::new(format!("ensure the user {:?}", request.name), &request);
+    let root = Arc::clone(&host.root);
+    host.change(claim, journaled, async move { ensure(&root, &request).await }).await
+}
+
 /// Creates the user and its group if they are missing, and leaves existing accounts unchanged. On a local host, every user maps to the
 /// agent's user.
-pub(crate) async fn ensure(
+async fn ensure(
     root: &Arc<Root>,
     wanted: &EnsureUserRequest,
 ) -> Result<EnsureUserReply, AgentError> {

@@ -17,7 +17,7 @@ pub enum ChecksumError {
 }
 
 /// Finds the digest of a file. Reads the lines of `sha256sum`, the tagged lines of BSD and OpenSSL, and a digest without a
-/// name. Ignores byte order marks and comments.
+/// name. Ignores byte order marks, comments, and the PGP signature around the checksums of runc.
 ///
 /// # Errors
 /// The file has no digest or conflicting digests, or any line is in none of these formats. A partly invalid checksum file is not trusted
@@ -26,6 +26,7 @@ pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
     // Concatenated files have a byte order mark at the start of each part.
     let lines = text.split(['\r', '\n']).map(|it| it.trim_start_matches('\u{feff}').trim());
     let lines = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let lines = without_signature(lines.collect()).into_iter();
     let lines: Vec<_> =
         lines.map(|it| parse(without_comment(it, file))).collect::<Result<_, _>>()?;
     if let [(digest, None)] = lines[..] {
@@ -38,6 +39,25 @@ pub fn find(text: &str, file: &str) -> Result<Digest, ChecksumError> {
     } else {
         Err(ChecksumError::Twice(file.to_owned()))
     }
+}
+
+/// Removes the armour of PGP cleartext signatures, without verifying them.
+fn without_signature(mut lines: Vec<&str>) -> Vec<&str> {
+    let (mut is_header, mut is_signature) = (false, false);
+    lines.retain(|line| {
+        match *line {
+            "-----BEGIN PGP SIGNED MESSAGE-----" => is_header = true,
+            "-----BEGIN PGP SIGNATURE-----" => is_signature = true,
+            "-----END PGP SIGNATURE-----" => is_signature = false,
+            _ if is_signature || is_header && line.starts_with("Hash:") => {}
+            _ => {
+                is_header = false;
+                return true;
+            }
+        }
+        false
+    });
+    lines
 }
 
 /// Removes a comment, which begins with `#` after whitespace. In `build #12/FILE`, the `#` is part of a directory name.
@@ -126,6 +146,19 @@ mod tests {
         }
         assert!(find(&format!("{a}  y # x.tar.gz"), "x.tar.gz").is_err());
         assert!(find(&format!("SHA3-256 (x.tar.gz) = {a}"), "x.tar.gz").is_err());
+    }
+
+    #[test]
+    fn reads_checksums_inside_pgp_signature() {
+        let [a, b] = ["a", "b"].map(|it| it.repeat(64));
+        let signed = format!(
+            "-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA256\n\n{a}  runc.amd64\n{b}  runc.arm64\n\
+             -----BEGIN PGP SIGNATURE-----\n\niQJEBAEBCAAuFiEE\n=x1Zk\n-----END PGP SIGNATURE-----\n"
+        );
+        for text in [signed.clone(), signed.replace('\n', "\r\n"), signed.repeat(2)] {
+            assert_eq!(find(&text, "runc.arm64"), Ok(b.parse().unwrap()), "{text:?}");
+        }
+        assert!(find(&format!("{signed}<html>"), "runc.arm64").is_err());
     }
 
     proptest! {

@@ -9,7 +9,7 @@ mod template;
 pub use self::checksums::{ChecksumError, find};
 pub use self::digest::{Digest, DigestError};
 pub use self::release::{Architecture, Member, Project, Release, Version, VersionError};
-pub use self::source::{Checksum, Located, Source};
+pub use self::source::{Checksum, Located, Source, is_loopback};
 pub use self::template::{Template, TemplateError};
 
 /// One file of a release, fully resolved before a host is asked to fetch it.

@@ -12,7 +12,14 @@ pub enum Project {
     Kubernetes,
     /// containerd, released as one archive with the runtime, its shim and its client.
     Containerd,
+    /// runc, released as one file per architecture.
+    Runc,
+    /// The CNI reference plugins, released as one archive.
+    CniPlugins,
 }
+
+/// The plugins that every release of the CNI reference plugins since 1.0 contains.
+const CNI_PLUGINS: &str = "bandwidth bridge dhcp firewall host-device host-local ipvlan loopback macvlan portmap ptp sbr static tuning vlan vrf";
 
 impl Project {
     /// Returns the name that is used in URLs, host paths and messages.
@@ -21,6 +28,8 @@ impl Project {
             Self::Etcd => "etcd",
             Self::Kubernetes => "kubernetes",
             Self::Containerd => "containerd",
+            Self::Runc => "runc",
+            Self::CniPlugins => "cni-plugins",
         }
     }
 }
@@ -130,6 +139,17 @@ impl Release {
         }
     }
 
+    /// Returns the release binary of runc.
+    pub fn runc(version: Version, architecture: Architecture) -> Self {
+        Self { project: Project::Runc, version, architecture, name: Project::Runc.name() }
+    }
+
+    /// Returns the release archive of the CNI reference plugins.
+    pub fn cni_plugins(version: Version, architecture: Architecture) -> Self {
+        let project = Project::CniPlugins;
+        Self { project, version, architecture, name: project.name() }
+    }
+
     /// Returns the release of one Kubernetes binary, such as `kubelet`.
     pub fn kubernetes(version: Version, architecture: Architecture, program: &'static str) -> Self {
         Self { project: Project::Kubernetes, version, architecture, name: program }
@@ -159,7 +179,14 @@ impl Release {
     pub fn members(&self) -> Vec<Member> {
         let Self { project, version, architecture, name } = self;
         match project {
-            Project::Kubernetes => vec![Member { path: None, name: (*name).to_owned() }],
+            Project::Kubernetes | Project::Runc => {
+                vec![Member { path: None, name: (*name).to_owned() }]
+            }
+            Project::CniPlugins => {
+                let member =
+                    |name: &str| Member { path: Some(name.to_owned()), name: name.to_owned() };
+                CNI_PLUGINS.split(' ').map(member).collect()
+            }
             Project::Containerd => {
                 let member = |name: &str| Member {
                     path: Some(format!("bin/{name}")),

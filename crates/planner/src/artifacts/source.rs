@@ -48,10 +48,14 @@ impl Located {
 }
 
 fn is_open(url: &str) -> bool {
+    url.starts_with("http://") && !is_loopback(url)
+}
+
+/// Returns true if a URL names the machine that requests it.
+pub fn is_loopback(url: &str) -> bool {
     let Ok(url) = url.parse::<http::Uri>() else { return false };
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
-    url.scheme_str() == Some("http") && !is_here
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
 impl Source {
@@ -65,6 +69,14 @@ impl Source {
             Project::Containerd => (
                 "https://github.com/containerd/containerd/releases/download/v{version}/containerd-static-{version}-{os}-{arch}.tar.gz",
                 "https://github.com/containerd/containerd/releases/download/v{version}/containerd-static-{version}-{os}-{arch}.tar.gz.sha256sum",
+            ),
+            Project::Runc => (
+                "https://github.com/opencontainers/runc/releases/download/v{version}/runc.{arch}",
+                "https://github.com/opencontainers/runc/releases/download/v{version}/runc.sha256sum",
+            ),
+            Project::CniPlugins => (
+                "https://github.com/containernetworking/plugins/releases/download/v{version}/cni-plugins-{os}-{arch}-v{version}.tgz",
+                "https://github.com/containernetworking/plugins/releases/download/v{version}/cni-plugins-{os}-{arch}-v{version}.tgz.sha256",
             ),
             Project::Kubernetes => (
                 "https://dl.k8s.io/v{version}/bin/{os}/{arch}/{name}",
@@ -132,6 +144,25 @@ mod tests {
         let checksum = Checksum::Published(format!("{url}.sha256"));
         let located = Source::upstream(Project::Kubernetes).locate(&kubelet());
         assert_eq!(located, Located { url, file: "kubelet".to_owned(), checksum });
+    }
+
+    #[test]
+    fn locates_runc_and_cni_plugins() {
+        let runc = Release::runc("1.4.3".parse().unwrap(), Architecture::Arm64);
+        let plugins = Release::cni_plugins("1.9.1".parse().unwrap(), Architecture::Amd64);
+        let archive = "cni-plugins-linux-amd64-v1.9.1.tgz";
+        for (release, file, checksums) in [
+            (&runc, "runc.arm64", "/v1.4.3/runc.sha256sum".to_owned()),
+            (&plugins, archive, format!("/v1.9.1/{archive}.sha256")),
+        ] {
+            let located = Source::upstream(release.project()).locate(release);
+            assert_eq!(located.file, file);
+            assert!(
+                matches!(located.checksum, Checksum::Published(it) if it.ends_with(&checksums))
+            );
+        }
+        assert_eq!(runc.members()[0].name, "runc");
+        assert!(plugins.members().iter().any(|it| it.path.as_deref() == Some("host-local")));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::ClusterSettings;
-use super::objects::{Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
+use super::objects::{KUBECONFIG, Object, SYSTEM, binding, config_map, grant, joined, kubeconfig};
 
 /// The CoreDNS image of kubeadm 1.35 (`cmd/kubeadm/app/constants`). It uses only stable APIs.
 const COREDNS: &str = "coredns/coredns:v1.13.1";
@@ -36,7 +36,7 @@ fn workload(app: &str, config: &Object, pod: &Value) -> Value {
         "spec": {
             "selector": { "matchLabels": labels },
             "template": {
-                "metadata": { "labels": labels, "annotations": config.body["metadata"]["annotations"] },
+                "metadata": { "labels": labels, "annotations": config.digest_annotation() },
                 "spec": pod,
             },
         },
@@ -46,26 +46,27 @@ fn workload(app: &str, config: &Object, pod: &Value) -> Value {
 fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
     let (at, (account, subjects)) = ((SYSTEM, "kube-proxy"), account("kube-proxy"));
     let user = json!({ "tokenFile": "/var/run/secrets/kubernetes.io/serviceaccount/token" });
-    let settings = json!({
+    let mut settings = json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
         "clientConnection": { "kubeconfig": "/var/lib/kube-proxy/kubeconfig.conf" },
         "clusterCIDR": joined(&cluster.pod_cidrs),
-        // Leave the host's conntrack limit unchanged. A host that is itself a container is not allowed to change it.
-        "conntrack": { "maxPerCore": 0 },
     });
-    let config = config_map(
-        at,
-        &json!({
-            "config.conf": format!("{settings:#}"),
-            "kubeconfig.conf": kubeconfig(cluster, Some(&user)).to_string(),
-        }),
-    );
+    let config_of = |settings: &Value| {
+        let kubeconfig = kubeconfig(cluster, Some(&user)).to_string();
+        config_map(at, &json!({ "config.conf": format!("{settings:#}"), KUBECONFIG: kubeconfig }))
+    };
+    let config = config_of(&settings);
+    // Earlier provider versions turned the conntrack limit off. The pod template keeps the digest of their ConfigMap, so that an update
+    // of the provider replaces no pod.
+    settings["conntrack"] = json!({ "maxPerCore": 0 });
+    let former = config_of(&settings);
     let pod = json!({
         "serviceAccountName": "kube-proxy",
         "priorityClassName": "system-node-critical",
         "hostNetwork": true,
         "nodeSelector": { "kubernetes.io/os": "linux" },
+        // Cloud controller managers and network add-ons need Services before they can remove their start-up taints.
         "tolerations": [{ "operator": "Exists" }],
         "containers": [{
             "name": "kube-proxy",
@@ -88,11 +89,11 @@ fn kube_proxy(cluster: &ClusterSettings, registry: &str) -> Vec<Object> {
             { "name": "modules", "hostPath": { "path": "/lib/modules" } },
         ],
     });
-    let set = Object::new("apps/v1", "DaemonSet", at, workload("kube-proxy", &config, &pod));
+    let set = Object::new("apps/v1", "DaemonSet", at, workload("kube-proxy", &former, &pod));
     vec![
         account,
         binding(("", "kubeadm:node-proxier"), "system:node-proxier", &subjects),
-        config,
+        config.correcting(&former),
         set,
     ]
 }
@@ -177,4 +178,86 @@ fn corefile(domain: &str) -> String {
 }}
 "
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubernetes::ConfigMap;
+    use crate::node_pool::objects::Change;
+
+    const PODS: &str = "10.244.0.0/16";
+    const EDITED: &str = "mode: nftables";
+
+    fn object(kind: &str, ca: &str, pods: &str) -> Object {
+        let cluster = ClusterSettings {
+            name: "prod".to_owned(),
+            version: "1.34.4".parse().unwrap(),
+            endpoint: "api.example.test:6443".to_owned(),
+            ca: ca.to_owned(),
+            service_cidrs: vec!["10.96.0.0/12".parse().unwrap()],
+            pod_cidrs: vec![pods.parse().unwrap()],
+            domain: "cluster.local".to_owned(),
+            controller_arguments: Vec::new(),
+        };
+        let all = addons(&cluster, "a", "registry.k8s.io", true, true);
+        all.into_iter().find(|it| it.title() == format!("{kind} kube-proxy")).unwrap()
+    }
+
+    fn read(object: Object) -> ConfigMap {
+        serde_json::from_value(object.body).unwrap()
+    }
+
+    /// Returns the ConfigMap of kube-proxy as released providers wrote it, with the CA "first".
+    fn released() -> ConfigMap {
+        let mut found = read(object("ConfigMap", "first", PODS));
+        let mut settings: Value = found.data["config.conf"].parse().unwrap();
+        settings["conntrack"] = json!({ "maxPerCore": 0 });
+        found.data.insert("config.conf".to_owned(), format!("{settings:#}"));
+        let digest = "d2399a53e9cfb612f9527aa849e2ce1b".to_owned();
+        found.metadata.annotations.insert("terraform-ha.io/digest".to_owned(), digest);
+        found
+    }
+
+    fn edited(mut found: ConfigMap) -> ConfigMap {
+        found.data.insert("config.conf".to_owned(), EDITED.to_owned());
+        let kubeconfig = found.data[KUBECONFIG].replace("api.", "other.");
+        found.data.insert(KUBECONFIG.to_owned(), kubeconfig);
+        found
+    }
+
+    #[test]
+    fn corrects_conntrack_limit_without_replacing_pods() {
+        let wanted = object("ConfigMap", "first", PODS);
+        assert_eq!(wanted.change(Some(&released()), false), Some(Change::Apply));
+        let written = read(wanted.clone().keeping_edits(&released()));
+        assert!(!written.data["config.conf"].contains("conntrack"), "{written:?}");
+        assert_eq!(wanted.change(Some(&written), false), None);
+
+        // The digest of the DaemonSet that released providers wrote.
+        let set = read(object("DaemonSet", "first", PODS));
+        assert_eq!(
+            set.metadata.annotation("terraform-ha.io/digest"),
+            Some("061f8605d5da1a7b7f97b8326507ed52")
+        );
+    }
+
+    #[test]
+    fn keeps_edits_unless_settings_change() {
+        for found in [released(), read(object("ConfigMap", "first", PODS))].map(edited) {
+            for ca in ["first", "second"] {
+                let wanted = object("ConfigMap", ca, PODS);
+                assert_eq!(read(wanted.clone().keeping_edits(&found)), edited(read(wanted)));
+            }
+            let moved = object("ConfigMap", "second", "10.245.0.0/16");
+            assert_eq!(moved.clone().keeping_edits(&found).body, moved.body);
+        }
+    }
+
+    #[test]
+    fn lets_kube_proxy_tolerate_every_taint() {
+        let set = object("DaemonSet", "first", PODS).body;
+        let tolerations = &set["spec"]["template"]["spec"]["tolerations"];
+        assert_eq!(*tolerations, json!([{ "operator": "Exists" }]));
+    }
 }

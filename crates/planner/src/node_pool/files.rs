@@ -1,9 +1,24 @@
 //! The units and configuration files of a node.
+//!
+//! [`Settings::files`] renders the files that containerd and the kubelet read when they start. [`Settings::stamped_files`] decides whether
+//! they have to restart. The files of [`registries`] are read at each pull, and need no restart.
 
+mod proxy;
+pub mod registries;
+mod stamped;
+#[cfg(test)]
+mod tests;
+mod units;
+
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 
+pub use self::proxy::Proxy;
+use self::registries::Registry;
+pub use self::units::{RESERVED_FLAGS, with_shims_killed_on_stop};
+use super::software::ToolVersions;
 use crate::control_plane::{Cidr, Version};
 use crate::name::Name;
 
@@ -13,6 +28,8 @@ pub mod paths {
     pub const CONFIG: &str = "/etc/kubelet";
     /// The KubeletConfiguration file.
     pub const KUBELET_CONFIG: &str = "/etc/kubelet/config.json";
+    /// The configuration file of containerd.
+    pub const RUNTIME_CONFIG: &str = "/etc/kubelet/containerd.toml";
     /// The CA bundle of the cluster.
     pub const CA: &str = "/etc/kubelet/ca.crt";
     /// The bootstrap kubeconfig, with which the kubelet requests its client certificate.
@@ -29,6 +46,12 @@ pub mod paths {
     pub const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
     /// The pool's containerd unit, which takes precedence over the unit from a package.
     pub const RUNTIME_UNIT: &str = "/etc/systemd/system/containerd.service";
+    /// The kubelet unit.
+    pub const KUBELET_UNIT: &str = "/etc/systemd/system/kubelet.service";
+    /// Directory in which containerd looks for the settings of each registry.
+    pub const REGISTRIES: &str = "/etc/containerd/certs.d";
+    /// The registry credentials that the kubelet passes to containerd.
+    pub const KUBELET_CREDENTIALS: &str = "/var/lib/kubelet/config.json";
 }
 
 /// KubeletConfiguration fields that the pool depends on, so the user cannot override them.
@@ -115,6 +138,10 @@ pub struct Settings {
     pub version: Version,
     /// KubeletConfiguration fields that the user has set.
     pub kubelet: Map<String, Value>,
+    /// Further command-line arguments of the kubelet.
+    pub kubelet_arguments: Vec<String>,
+    /// True if an external cloud controller manager initialises the nodes.
+    pub has_cloud_provider: bool,
     /// Version and configuration of containerd.
     pub runtime: Runtime,
     /// Registry prefix of all image names.
@@ -122,12 +149,18 @@ pub struct Settings {
 }
 
 /// Version and configuration of containerd.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Runtime {
     /// Version of the upstream release to install. `None` selects the distribution's package.
     pub version: Option<String>,
+    /// The versions of runc and the CNI plugins that the user has set.
+    pub tools: ToolVersions,
     /// TOML that is appended to the table of the CRI plugin.
     pub config: String,
+    /// The HTTP proxy through which images are pulled.
+    pub proxy: Option<Proxy>,
+    /// Mirrors, CAs and credentials, by the registry's name in image references.
+    pub registries: BTreeMap<String, Registry>,
 }
 
 /// Settings that are specific to one node.
@@ -142,61 +175,61 @@ pub struct HostSettings {
 }
 
 impl Settings {
-    /// Returns the directory of the containerd release's binaries, or `None` if the distribution's package is used.
-    fn runtime_directory(&self, host: &HostSettings) -> Option<String> {
-        Some(format!("{}/containerd/{}", host.binaries, self.runtime.version.as_ref()?))
-    }
-
     /// Returns true unless the user has disabled this startup check of the kubelet, such as `failSwapOn`.
     pub fn is_check_enabled(&self, field: &str) -> bool {
         self.kubelet.get(field) != Some(&Value::Bool(false))
     }
 
+    /// Returns true if the kubelet and containerd use the cgroup driver `systemd`.
+    pub fn uses_systemd_cgroups(&self) -> bool {
+        self.kubelet.get("cgroupDriver").is_none_or(|it| it == "systemd")
+    }
+
     /// Renders the path and content of each file of a node. The paths do not depend on the settings.
+    ///
+    /// A changed rendering is written to running nodes without a restart, so it must also work for a node that reboots before its next
+    /// rollout.
     pub fn files(
         &self,
         cluster: &ClusterSettings,
         host: &HostSettings,
         has_resolved: bool,
     ) -> [(&'static str, String); 6] {
+        [
+            (paths::CA, cluster.ca.clone()),
+            (paths::SYSCTL, sysctl(cluster)),
+            (paths::KUBELET_CONFIG, self.kubelet_config(cluster, has_resolved)),
+            (paths::RUNTIME_CONFIG, self.runtime_config()),
+            (paths::RUNTIME_UNIT, units::runtime(&self.runtime, cluster, host)),
+            (paths::KUBELET_UNIT, units::kubelet(self, cluster, host)),
+        ]
+    }
+
+    fn kubelet_config(&self, cluster: &ClusterSettings, has_resolved: bool) -> String {
         let mut kubelet = cluster.kubelet_configuration(paths::CA);
         if has_resolved {
             kubelet["resolvConf"] = paths::RESOLVED.into();
         }
+        // Otherwise one threshold would turn off all others, such as those for a full disk.
+        if self.kubelet.contains_key("evictionHard") {
+            kubelet["mergeDefaultEvictionSettings"] = true.into();
+        }
         for (field, value) in &self.kubelet {
             kubelet[field] = value.clone();
         }
-        let has_v6 = cluster.pod_cidrs.iter().any(|it| it.is_v6());
-        let v6 = if has_v6 {
-            "net.ipv6.conf.all.forwarding = 1\n-net.bridge.bridge-nf-call-ip6tables = 1\n"
-        } else {
-            ""
-        };
-        [
-            (paths::CA, cluster.ca.clone()),
-            (
-                paths::SYSCTL,
-                format!(
-                    "{HEADER}\nnet.ipv4.ip_forward = 1\n-net.bridge.bridge-nf-call-iptables = 1\n{v6}"
-                ),
-            ),
-            (paths::KUBELET_CONFIG, format!("{kubelet:#}\n")),
-            (
-                "/etc/kubelet/containerd.toml",
-                self.runtime_config(kubelet["cgroupDriver"] == "systemd"),
-            ),
-            (paths::RUNTIME_UNIT, self.runtime_unit(host)),
-            ("/etc/systemd/system/kubelet.service", self.kubelet_unit(cluster, host)),
-        ]
+        format!("{kubelet:#}\n")
     }
 
-    /// Renders the containerd configuration in format version 2, which both containerd 1 and 2 read.
-    fn runtime_config(&self, uses_systemd: bool) -> String {
+    /// Renders the containerd configuration in format version 2, which both containerd 1 and 2 read. Without `required_plugins`,
+    /// containerd would only log a mistake in the CRI settings, and run without serving the kubelet.
+    fn runtime_config(&self) -> String {
         let (cri, registry, more) =
             (r#"plugins."io.containerd.grpc.v1.cri""#, &self.registry, &self.runtime.config);
+        let (uses_systemd, registries) = (self.uses_systemd_cgroups(), paths::REGISTRIES);
         format!(
             r#"{HEADER}
 version = 2
+required_plugins = ["io.containerd.grpc.v1.cri"]
 
 [{cri}.containerd.runtimes.runc]
 runtime_type = "io.containerd.runc.v2"
@@ -208,7 +241,7 @@ SystemdCgroup = {uses_systemd}
 bin_dir = "/opt/cni/bin"
 
 [{cri}.registry]
-config_path = "/etc/containerd/certs.d"
+config_path = "{registries}"
 
 [{cri}]
 sandbox_image = "{registry}/pause:3.10.1"
@@ -216,66 +249,15 @@ sandbox_image = "{registry}/pause:3.10.1"
 "#
         )
     }
-
-    /// Renders the containerd unit. It copies the CNI reference plugins to `/opt/cni/bin`, where network add-ons expect them.
-    /// `KillMode=process` lets containers survive a restart.
-    fn runtime_unit(&self, host: &HostSettings) -> String {
-        let directory = self.runtime_directory(host).map(|it| it + "/").unwrap_or_default();
-        let service = format!(
-            "\
-Type=notify
-ExecStartPre=-modprobe -a overlay br_netfilter
-ExecStartPre=-/lib/systemd/systemd-sysctl {}
-ExecStartPre=mkdir -p /opt/cni/bin
-ExecStartPre=-cp -ru /usr/lib/cni/. /usr/libexec/cni/. /opt/cni/bin
-ExecStart={directory}containerd --config /etc/kubelet/containerd.toml
-Delegate=yes
-KillMode=process
-TasksMax=infinity
-LimitNOFILE=1048576
-OOMScoreAdjust=-999",
-            paths::SYSCTL
-        );
-        unit("containerd", "network-online.target", &service)
-    }
-
-    /// Renders the kubelet unit. The description contains the API endpoint, so that changing the endpoint restarts the kubelet.
-    fn kubelet_unit(
-        &self,
-        cluster: &ClusterSettings,
-        HostSettings { name, address, binaries }: &HostSettings,
-    ) -> String {
-        let (version, bootstrap, kubeconfig) = (self.version, paths::BOOTSTRAP, paths::KUBECONFIG);
-        let service = format!(
-            "ExecStart=\"{binaries}/kubernetes/{version}/kubelet\" --config=/etc/kubelet/config.json \
-             --bootstrap-kubeconfig={bootstrap} --kubeconfig={kubeconfig} --hostname-override={name} --node-ip={address}\nLimitCORE=0"
-        );
-        unit(&format!("kubelet of {}", cluster.endpoint), "containerd.service", &service)
-    }
 }
 
-/// Rewrites the containerd unit so that stopping the service also kills its shims. Used on a host that leaves the pool.
-#[must_use]
-pub fn with_shims_killed_on_stop(runtime_unit: &str) -> String {
-    runtime_unit.replace("\nKillMode=process\n", "\nKillMode=mixed\n")
-}
-
-fn unit(description: &str, after: &str, service: &str) -> String {
-    format!(
-        "{HEADER}
-[Unit]
-Description={description}
-After={after}
-Wants={after}
-StartLimitIntervalSec=0
-
-[Service]
-{service}
-Restart=always
-RestartSec=2s
-
-[Install]
-WantedBy=multi-user.target
-"
-    )
+/// Renders the sysctl file. It leaves `accept_ra` alone: the value for all interfaces has no effect, and the default for new ones would
+/// let pods advertise routes to their node.
+fn sysctl(cluster: &ClusterSettings) -> String {
+    let v6 = if cluster.pod_cidrs.iter().any(|it| it.is_v6()) {
+        "net.ipv6.conf.all.forwarding = 1\n-net.bridge.bridge-nf-call-ip6tables = 1\n"
+    } else {
+        ""
+    };
+    format!("{HEADER}\nnet.ipv4.ip_forward = 1\n-net.bridge.bridge-nf-call-iptables = 1\n{v6}")
 }

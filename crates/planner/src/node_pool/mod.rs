@@ -1,28 +1,36 @@
 //! Planner for a pool of Kubernetes nodes (ADR 0024). It performs no I/O.
 //!
 //! [`next`] and [`leave`] choose the next step, and [`predict`] simulates its effect. [`Settings`] renders the files of a host, [`node`]
-//! reads and patches Node objects, and [`objects`] defines the other Kubernetes objects that nodes need.
+//! reads and patches Node objects, and [`objects`] defines the other Kubernetes objects that nodes need. [`eviction`] has the policy
+//! of a drain.
 
 mod addons;
+pub mod eviction;
 mod files;
+pub mod firewall;
+pub mod kernel;
 mod next;
 pub mod node;
 pub mod objects;
 mod observed;
 mod quantities;
 mod refusal;
+pub mod runtime_support;
+#[cfg(test)]
+mod simulate;
+pub mod software;
 mod steps;
 #[cfg(test)]
 mod tests;
 
 pub use self::addons::addons;
 pub use self::files::{
-    ClusterSettings, HostSettings, RESERVED_FIELDS, Runtime, Settings, paths,
-    with_shims_killed_on_stop,
+    ClusterSettings, HostSettings, Proxy, RESERVED_FIELDS, RESERVED_FLAGS, Runtime, Settings,
+    paths, registries, with_shims_killed_on_stop,
 };
 pub use self::next::{leave, next};
 pub use self::observed::{
-    Cluster, Cordon, Desired, Facts, Files, Health, NodeFacts, Observed, Progress,
+    Cluster, Cordon, Desired, Facts, Files, Health, NodeFacts, Observed, Progress, Sandbox,
 };
 pub use self::quantities::{InvalidQuantity, QuantityError, check_quantities};
 pub use self::refusal::{Obstacle, Refusal};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Action, Cluster, Cordon, Desired, Facts, Files, Health, Observed, Progress, Reason, Refusal,
-    Step,
+    Sandbox, Step,
 };
 use crate::Next;
 use crate::host::Owner;
@@ -21,6 +21,9 @@ const MAX_MINORS_BEHIND: u16 = 3;
 /// - The pool never has more than `max_unavailable` nodes drained, even across interrupted runs.
 /// - A running node is reconfigured or removed only after it has been drained.
 /// - No drain begins until every kubelet that this run has started is serving. New nodes join first.
+/// - A restarted node is uncordoned only after its sandbox test, and no drain begins until the new nodes have passed theirs. A broken
+///   container runtime therefore takes at most `max_unavailable` nodes, even across repeated runs.
+/// - A node that was started with the configured settings is never drained, whatever its files contain.
 /// - An unreachable host does not block other hosts, unless its node is drained.
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let Some(cluster) = &observed.cluster else {
@@ -35,6 +38,7 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     let next = act(Action::TakeOwnership, hosts(|it| it.owner == Owner::Unowned))
         .or_else(|| act(Action::Install, hosts(|it| !it.is_installed)))
         .or_else(|| act(Action::ImportImages, hosts(|it| it.lacks_images)))
+        .or_else(|| act(Action::Rewrite, hosts(|it| it.needs_rewrite && it.files != Files::Absent)))
         .or_else(|| objects(Action::ApplyObjects, cluster))
         .or_else(|| remove(observed))
         .or_else(|| start(observed))
@@ -49,13 +53,27 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     with_reasons(next, |action, name| reason(observed, action, name))
 }
 
-/// Returns the next step towards destroying the pool. Hosts are cleaned up even if no API server is reachable.
+/// Returns the next step towards destroying the pool. Unless the nodes must be drained, hosts are cleaned up even if no API server is
+/// reachable.
 pub fn leave(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
+    let may_run_pods = |it: &Facts| it.owner.is_us() && it.files != Files::Absent;
+    if desired.drains_on_destroy
+        && observed.cluster.is_none()
+        && observed.seen().any(|it| may_run_pods(it.1))
+    {
+        return Next::Refuse(Refusal::NoApiAtDestroy);
+    }
     let is_awaited = |it: &&Name| observed.hosts[*it].is_none() && !desired.lost.contains(*it);
     let nodes =
         || observed.hosts.keys().filter(|it| !is_awaited(it) && observed.node(it).is_some());
     let awaited: Vec<_> = observed.hosts.keys().filter(is_awaited).cloned().collect();
-    let next = act(Action::StopPods, nodes().filter(|it| observed.cordon(it) != Cordon::Drained))
+    let undrained = || nodes().filter(|it| observed.cordon(it) != Cordon::Drained);
+    let mut due: Vec<_> = undrained()
+        .filter(|it| desired.drains_on_destroy && observed.node(it).is_some_and(|it| it.is_alive))
+        .collect();
+    due.sort_by_key(|it| observed.cordon(it) == Cordon::None);
+    let next = act(Action::Drain, due.into_iter().take(desired.max_unavailable))
+        .or_else(|| act(Action::StopPods, undrained()))
         .or_else(|| {
             act(Action::Clean, observed.seen().filter(|it| it.1.owner.is_us()).map(|it| it.0))
         })
@@ -140,6 +158,12 @@ fn refuse(desired: &Desired, observed: &Observed, cluster: &Cluster) -> Option<R
         if cluster.nodes.get(&name).is_some_and(|it| !it.is_ours) {
             return Some(Refusal::NameTaken(name));
         }
+        if let Some(id) = observed.node(&name).and_then(|it| it.other_provider_id.clone())
+            && facts.files != Files::Absent
+            && !observed.is_leaving(&name)
+        {
+            return Some(Refusal::ProviderId(name, id));
+        }
         let nodes = cluster
             .nodes
             .iter()
@@ -155,15 +179,22 @@ fn refuse(desired: &Desired, observed: &Observed, cluster: &Cluster) -> Option<R
 }
 
 /// Removes the former nodes that are drained or dead. The kubelet is removed before the Node object, which it would otherwise recreate.
-/// A dead node is not drained, because its pods would never terminate.
+/// A dead node is not drained, because its pods would never terminate. A new machine at the address of an old one takes over its Node
+/// object, unless that object has another provider ID.
 fn remove(observed: &Observed) -> PhaseResult {
     let is_empty = |name: &&Name| {
         let node = observed.node(name).filter(|_| observed.is_leaving(name));
         node.is_none_or(|it| it.cordon == Cordon::Drained || !it.is_alive)
     };
     let empty = || observed.former.keys().filter(is_empty);
+    let of_old_machine = observed.seen().filter(|(name, it)| {
+        it.files == Files::Absent
+            && !observed.is_leaving(name)
+            && observed.node(name).is_some_and(|node| node.other_provider_id.is_some())
+    });
     act(Action::Clean, empty().filter(|it| observed.needs_cleaning(it)))
         .or_else(|| act(Action::Delete, empty().filter(|it| observed.is_leaving(it))))
+        .or_else(|| act(Action::Delete, of_old_machine.map(|it| it.0)))
 }
 
 fn start(observed: &Observed) -> PhaseResult {
@@ -175,10 +206,20 @@ fn start(observed: &Observed) -> PhaseResult {
         Files::Outdated => observed.cordon(name) == Cordon::Drained,
         Files::Current => it.health == Health::Down,
     });
-    let recovered = staying().filter(|(name, it)| {
-        it.files == Files::Current
-            && it.health == Health::Serving
-            && observed.cordon(name) != Cordon::None
+    let serving = |cordon: Cordon| {
+        staying().filter(move |(name, it)| {
+            it.files == Files::Current
+                && it.health == Health::Serving
+                && observed.cordon(name) == cordon
+        })
+    };
+    let untested = serving(Cordon::Drained).filter(|it| it.1.sandbox == Sandbox::Untested);
+    let passed = serving(Cordon::Drained)
+        .filter(|it| it.1.sandbox != Sandbox::Untested && restart_failure(it.1).is_none());
+    // A node whose drain has not finished has not been restarted, so it needs no test.
+    let recovered = passed.chain(serving(Cordon::Draining));
+    let broken = serving(Cordon::Drained).find_map(|(name, it)| {
+        Some(Next::Refuse(Refusal::NoSandbox(name.clone(), restart_failure(it)?.clone())))
     });
     let starting: Vec<_> =
         staying().filter(|it| it.1.health == Health::Starting).map(|it| it.0).collect();
@@ -188,12 +229,42 @@ fn start(observed: &Observed) -> PhaseResult {
     });
     act(Action::Register, unregistered.map(|it| it.0))
         .or_else(|| act(Action::Start, due.map(|it| it.0)))
+        .or_else(|| act(Action::TestSandbox, untested.map(|it| it.0)))
         .or_else(|| act(Action::Uncordon, recovered.map(|it| it.0)))
         .or(failed)
+        .or(broken)
         .or_else(|| {
             (!starting.is_empty())
                 .then(|| Next::Wait(format!("{} to become ready", List(&starting))))
         })
+}
+
+/// Returns the error of a restarted node's sandbox test, if it stops the rollout. A missing image does so only in a pool that runs pods.
+/// Any other pool may still be waiting for its images, and has no pods to lose.
+fn restart_failure(facts: &Facts) -> Option<&String> {
+    match &facts.sandbox {
+        Sandbox::Failed(error) | Sandbox::NoImage { error, pool_runs_pods: true } => Some(error),
+        _ => None,
+    }
+}
+
+/// Tests the new nodes before they are given the pods of a drained node. A node counts as new until its record is written at the end of
+/// a run. A missing image is tolerated, because it may reach a new host only after the apply.
+fn test_new_nodes(observed: &Observed) -> PhaseResult {
+    let new = || {
+        observed.seen().filter(|(name, it)| {
+            it.owner == Owner::Unfinished
+                && it.files == Files::Current
+                && !observed.is_leaving(name)
+        })
+    };
+    let untested = new().filter(|it| it.1.sandbox == Sandbox::Untested);
+    act(Action::TestSandbox, untested.map(|it| it.0)).or_else(|| {
+        new().find_map(|(name, it)| {
+            let Sandbox::Failed(error) = &it.sandbox else { return None };
+            Some(Next::Refuse(Refusal::NoSandboxOnNewNode(name.clone(), error.clone())))
+        })
+    })
 }
 
 /// Chooses the nodes to drain. Unfinished drains come first, then nodes that are down anyway. Nodes that are being removed come last, so
@@ -215,6 +286,7 @@ fn drain(desired: &Desired, observed: &Observed) -> PhaseResult {
     let cordoned = names.iter().filter(|it| observed.cordon(it) != Cordon::None).count();
     due.truncate(desired.max_unavailable.saturating_sub(cordoned));
     act(Action::Drain, begun.into_iter().chain(due))
+        .map(|drain| test_new_nodes(observed).unwrap_or(drain))
         .or_else(|| unreachable(observed, |it| observed.cordon(it) != Cordon::None))
 }
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use sha256::{Sha256, hex};
 
 use super::ClusterSettings;
-use super::node::text;
 use crate::control_plane::Cidr;
+use crate::kubernetes::ConfigMap;
 
 /// Annotation with the digest of the applied object. An object without it was not created by this provider.
 const DIGEST: &str = "terraform-ha.io/digest";
@@ -17,6 +17,8 @@ const OWNER: &str = "terraform-ha.io/pool";
 const RBAC: &str = "rbac.authorization.k8s.io";
 const TOKEN_GROUP: &str = "system:bootstrappers:kubeadm:default-node-token";
 pub(super) const SYSTEM: &str = "kube-system";
+/// Key of the kubeconfig in the ConfigMap of kube-proxy.
+pub(super) const KUBECONFIG: &str = "kubeconfig.conf";
 
 /// The desired state of a Kubernetes object.
 #[derive(Clone, Debug)]
@@ -25,7 +27,13 @@ pub struct Object {
     pub path: String,
     /// Request body for server-side apply.
     pub body: Value,
+    title: String,
+    digest: String,
+    /// The pool that keeps the object up to date. Only add-ons have one.
+    owner: Option<String>,
     is_wanted: bool,
+    /// The data that earlier provider versions wrote into this ConfigMap for the same settings.
+    former_data: Option<Value>,
 }
 
 /// The change that an object needs.
@@ -49,60 +57,81 @@ impl Object {
     ) -> Self {
         (body["apiVersion"], body["kind"], body["metadata"]["name"]) =
             (version.into(), kind.into(), name.into());
-        body["metadata"]["annotations"][DIGEST] = digest(&body.to_string()).into();
+        let digest = digest(&body.to_string());
+        body["metadata"]["annotations"][DIGEST] = digest.as_str().into();
         let root = if version == "v1" { "api" } else { "apis" };
         let scope =
             if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };
         Self {
             path: format!("/{root}/{version}{scope}/{}s/{name}", kind.to_lowercase()),
             body,
+            title: format!("{kind} {name}"),
+            digest,
+            owner: None,
             is_wanted: true,
+            former_data: None,
         }
     }
 
     pub(super) fn owned(mut self, pool: &str, is_wanted: bool) -> Self {
         self.body["metadata"]["annotations"][OWNER] = pool.into();
-        Self { is_wanted, ..self }
+        Self { owner: Some(pool.to_owned()), is_wanted, ..self }
+    }
+
+    /// Marks this ConfigMap as the correction of `former`, so that the correction keeps manual edits.
+    pub(super) fn correcting(self, former: &Self) -> Self {
+        Self { former_data: Some(former.body["data"].clone()), ..self }
+    }
+
+    /// Returns the annotations of a pod template whose pods are replaced whenever this object changes.
+    pub(super) fn digest_annotation(&self) -> Value {
+        json!({ DIGEST: self.digest })
     }
 
     /// Returns the kind and the name, such as `DaemonSet kube-proxy`.
-    pub fn title(&self) -> String {
-        format!("{} {}", text(&self.body["kind"]), text(&self.body["metadata"]["name"]))
+    pub fn title(&self) -> &str {
+        &self.title
     }
 
     /// Returns the change that the object needs, given the object `found` in the cluster. Manual edits stay until the desired object
     /// changes. `leaves` is true if the pool is being destroyed.
-    pub fn change(&self, found: Option<&Value>, leaves: bool) -> Option<Change> {
+    pub fn change(&self, found: Option<&ConfigMap>, leaves: bool) -> Option<Change> {
         let Some(found) = found else {
             return (self.is_wanted && !leaves).then_some(Change::Apply);
         };
-        let (found, own) =
-            (&found["metadata"]["annotations"], &self.body["metadata"]["annotations"]);
-        let is_owner = found[OWNER].is_string() && found[OWNER] == own[OWNER];
+        let (digest, owner) = (found.metadata.annotation(DIGEST), found.metadata.annotation(OWNER));
+        let is_owner = owner.is_some() && owner == self.owner.as_deref();
         if leaves || !self.is_wanted {
             return is_owner.then_some(if leaves { Change::Release } else { Change::Delete });
         }
-        let is_free = found[DIGEST].is_string() && found[OWNER].is_null();
-        ((is_owner || is_free) && [DIGEST, OWNER].iter().any(|it| found[it] != own[it]))
-            .then_some(Change::Apply)
+        let is_free = digest.is_some() && owner.is_none();
+        let is_current = digest == Some(self.digest.as_str()) && owner == self.owner.as_deref();
+        ((is_owner || is_free) && !is_current).then_some(Change::Apply)
     }
 
-    /// Keeps the edits in `found` if this is the ConfigMap of kube-proxy and only the CA in its kubeconfig has to change.
+    /// Keeps the edits in `found` if this is the ConfigMap of kube-proxy, and it changes only because of another CA or a correction by
+    /// the provider. An edited file gets the new CA, but not the correction.
     #[must_use]
-    pub fn keeping_edits(mut self, found: &Value) -> Self {
-        let (Some(old), Some(new)) = (embedded_ca(found), embedded_ca(&self.body)) else {
-            return self;
+    pub fn keeping_edits(mut self, found: &ConfigMap) -> Self {
+        let old = found.data.get(KUBECONFIG).map(String::as_str).and_then(embedded_ca);
+        let new = self.body["data"][KUBECONFIG].as_str().and_then(embedded_ca).map(str::to_owned);
+        let (Some(old), Some(new)) = (old, new) else { return self };
+        let was_applied = |data: &&Value| {
+            let mut plain = self.body.clone();
+            plain["data"].clone_from(data);
+            if let Some(metadata) = plain["metadata"].as_object_mut() {
+                metadata.remove("annotations");
+            }
+            let applied = digest(&plain.to_string().replace(&new, old));
+            found.metadata.annotation(DIGEST) == Some(applied.as_str())
         };
-        let (new, mut plain) = (new.to_owned(), self.body.clone());
-        if let Some(metadata) = plain["metadata"].as_object_mut() {
-            metadata.remove("annotations");
-        }
-        if found["metadata"]["annotations"][DIGEST] == digest(&plain.to_string().replace(&new, old))
-        {
-            for (key, value) in self.body["data"].as_object_mut().into_iter().flatten() {
-                if let Some(edited) = found["data"][key].as_str() {
-                    *value = edited.replace(old, &new).into();
-                }
+        let applied =
+            self.former_data.iter().chain([&self.body["data"]]).find(was_applied).cloned();
+        let Some(applied) = applied else { return self };
+        for (key, value) in self.body["data"].as_object_mut().into_iter().flatten() {
+            let file = found.data.get(key).map(|it| it.replace(old, &new));
+            if let Some(edited) = file.filter(|it| applied[key].as_str() != Some(it.as_str())) {
+                *value = edited.into();
             }
         }
         self
@@ -114,8 +143,7 @@ fn digest(body: &str) -> String {
 }
 
 /// Returns the CA in the kubeconfig of kube-proxy, in base64. An edit may have turned the kubeconfig into YAML.
-fn embedded_ca(config_map: &Value) -> Option<&str> {
-    let kubeconfig = config_map["data"]["kubeconfig.conf"].as_str()?;
+fn embedded_ca(kubeconfig: &str) -> Option<&str> {
     let (_, rest) = kubeconfig.split_once("certificate-authority-data")?;
     rest.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it))
         .find(|it| !it.is_empty())
@@ -259,39 +287,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_edits_of_kube_proxy_when_only_ca_changes() {
-        let of = |ca: &str, pods: &str| {
-            let cluster = ClusterSettings {
-                name: "prod".to_owned(),
-                version: "1.34.4".parse().unwrap(),
-                endpoint: "api.example.test:6443".to_owned(),
-                ca: ca.to_owned(),
-                service_cidrs: vec!["10.96.0.0/12".parse().unwrap()],
-                pod_cidrs: vec![pods.parse().unwrap()],
-                domain: "cluster.local".to_owned(),
-                controller_arguments: Vec::new(),
-            };
-            let mut all = crate::node_pool::addons(&cluster, "a", "registry.k8s.io", true, true);
-            all.retain(|it| it.title() == "ConfigMap kube-proxy");
-            all.remove(0)
-        };
-        let edited = |object: Object| {
-            let mut body = object.body;
-            body["data"]["config.conf"] = "mode: nftables".into();
-            let kubeconfig = text(&body["data"]["kubeconfig.conf"]).replace("api.", "other.");
-            body["data"]["kubeconfig.conf"] = kubeconfig.into();
-            body
-        };
-        let (found, rotated) =
-            (edited(of("first", "10.244.0.0/16")), of("second", "10.244.0.0/16"));
-        assert_eq!(rotated.clone().keeping_edits(&found).body, edited(rotated));
-        let moved = of("second", "10.245.0.0/16");
-        assert_eq!(moved.clone().keeping_edits(&found).body, moved.body);
-    }
-
-    #[test]
     fn changes_only_own_objects() {
-        let free = |data: u8| config_map((SYSTEM, "x"), &json!(data));
+        let free = |data: u8| config_map((SYSTEM, "x"), &json!({ "key": data.to_string() }));
         let of = |pool: &str, data| Some(free(data).owned(pool, true).body);
         let [apply, delete, release] = [Change::Apply, Change::Delete, Change::Release].map(Some);
         for (found, expected) in [
@@ -302,6 +299,7 @@ mod tests {
             (Some(free(1).body), [apply, None, None]),
             (Some(json!({})), [None; 3]),
         ] {
+            let found: Option<ConfigMap> = found.map(|it| serde_json::from_value(it).unwrap());
             let change =
                 |(is_wanted, leaves)| free(1).owned("a", is_wanted).change(found.as_ref(), leaves);
             assert_eq!(

@@ -16,6 +16,8 @@ pub struct Desired {
     pub max_unavailable: usize,
     /// Nodes whose machines are gone permanently. A destroy does not wait for them.
     pub lost: BTreeSet<Name>,
+    /// True if a destroy drains the nodes, instead of stopping all pods at once.
+    pub drains_on_destroy: bool,
 }
 
 /// Observed state of a pool's hosts and of its cluster.
@@ -42,21 +44,44 @@ pub struct Facts {
     pub is_installed: bool,
     /// True if containerd is running and at least one image archive has not been imported.
     pub lacks_images: bool,
-    /// State of the units and configuration files that the services were started with.
+    /// State of the settings that the services were started with.
     pub files: Files,
+    /// True if files that can be written without a restart differ from the desired ones. These are the registry files and, while
+    /// `files` is current, the units and configuration files, which the provider may have corrected or someone may have edited.
+    pub needs_rewrite: bool,
     /// Health of the kubelet.
     pub health: Health,
+    /// Result of this run's sandbox test.
+    pub sandbox: Sandbox,
 }
 
-/// State of a host's units and configuration files.
+/// State of the settings that a host's services were started with, according to the stamp on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Files {
     /// The pool has never started a kubelet on the host.
     Absent,
-    /// The files were rendered from other settings, or were edited.
+    /// The kubelet was started with other settings, or a restart was interrupted.
     Outdated,
-    /// The files are as configured, and the kubelet was started with them.
+    /// The kubelet was started with the configured settings.
     Current,
+}
+
+/// Result of starting a pod sandbox on a host. A node is Ready even if its container runtime cannot start one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sandbox {
+    /// This run has not tested the container runtime since it last started the runtime.
+    Untested,
+    /// The sandbox started.
+    Started,
+    /// The sandbox image is not on the host and could not be pulled.
+    NoImage {
+        /// The error of the container runtime.
+        error: String,
+        /// True if pods are running on other nodes of the pool, which shows that the image was available before.
+        pool_runs_pods: bool,
+    },
+    /// The container runtime failed. The field is its error.
+    Failed(String),
 }
 
 /// Health of a kubelet.
@@ -103,6 +128,8 @@ pub struct NodeFacts {
     pub machine: Option<MachineId>,
     /// True if the node has the configured labels and taints.
     pub matches_spec: bool,
+    /// The node's provider ID, if it differs from the configured one. Kubernetes does not allow it to change.
+    pub other_provider_id: Option<String>,
     /// True if the kubelet is reporting its status, whether ready or not.
     pub is_alive: bool,
     /// Progress of the pool's drain of this node.
@@ -141,7 +168,9 @@ impl Facts {
             is_installed: true,
             lacks_images: false,
             files: Files::Current,
+            needs_rewrite: false,
             health: Health::Serving,
+            sandbox: Sandbox::Untested,
         }
     }
 }
@@ -154,6 +183,7 @@ impl NodeFacts {
             is_alive: machine.is_some(),
             machine,
             matches_spec: true,
+            other_provider_id: None,
             cordon: Cordon::None,
         }
     }

@@ -1,5 +1,6 @@
 //! Refusals of the node pool planner.
 
+use super::kernel::MissingModules;
 use crate::control_plane::Version;
 use crate::host::RENEW_IDENTITY;
 use crate::name::{List, Name};
@@ -23,6 +24,11 @@ pub enum Refusal {
         "the cluster already has a node named {0}, which does not belong to this pool. Choose another name, or run `kubectl delete node {0}` if that machine is gone"
     )]
     NameTaken(Name),
+    /// The Node object has this provider ID instead of the configured one.
+    #[error(
+        "the Node object of {0} has the provider ID {1}, which Kubernetes does not allow to change. Set `provider_id` to that value or to null. To use another ID, remove {0} from `nodes` in one apply and add it in the next"
+    )]
+    ProviderId(Name, String),
     /// Two node names refer to the same machine. The new name comes first.
     #[error(
         "{0} is the same machine as the node {1}. To rename a node, remove it in one apply and add it in the next. If the machine was cloned, run `{RENEW_IDENTITY}` on the clone and reboot it"
@@ -36,12 +42,27 @@ pub enum Refusal {
     /// A node that this run has started did not become ready. The second field is the cause.
     #[error("{0} did not become ready, so no further nodes are drained: {1}")]
     NotReady(Name, String),
+    /// A drained node failed the sandbox test after its restart. The second field is the error of the container runtime.
+    #[error(
+        "{0} cannot start pods after its restart, so it stays cordoned and no further nodes are drained. Undo the change to the pool or repair the host, and apply again. To accept the node as it is, run `kubectl uncordon {0}` before the apply. The test sandbox failed with: {1}"
+    )]
+    NoSandbox(Name, String),
+    /// A new node failed the sandbox test that precedes a drain. The second field is the error of the container runtime.
+    #[error(
+        "the new node {0} cannot start pods, so no further nodes are drained. Correct `container_runtime`, repair the host or remove {0} from `nodes`, and apply again. The test sandbox failed with: {1}"
+    )]
+    NoSandboxOnNewNode(Name, String),
     /// These hosts are unreachable, and their nodes are drained or have not joined yet.
     #[error("the apply cannot finish while these hosts are unreachable: {}. Start them, or remove them from `nodes`", List(.0))]
     Unreachable(Vec<Name>),
     /// A destroy cannot clean up these unreachable hosts, so their pods would keep running.
     #[error("these hosts are unreachable and were not cleaned up, so their pods may still be running: {}. Start them, or add them to `lost_hosts` and apply", List(.0))]
     UnreachableAtDestroy(Vec<Name>),
+    /// A destroy must drain the nodes, and no API server answers.
+    #[error(
+        "no API server answers, so the nodes cannot be drained before the destroy. Repair the control plane. To stop the pods without a drain, set `drain_on_destroy = false` and apply first"
+    )]
+    NoApiAtDestroy,
 }
 
 impl Refusal {
@@ -52,9 +73,12 @@ impl Refusal {
             Self::Unsuitable(..) => "A host cannot run a kubelet",
             Self::Skew(..) => "The kubelet version is incompatible with the control plane",
             Self::NameTaken(_) => "A node name is already in use",
+            Self::ProviderId(..) => "A node's provider ID cannot change",
+            Self::NoApiAtDestroy => "The nodes cannot be drained before the destroy",
             Self::SameMachine(..) => "Two nodes are the same machine",
             Self::NoPodRange(..) => "Too few pod address ranges are free",
             Self::NotReady(..) => "A node did not become ready",
+            Self::NoSandbox(..) | Self::NoSandboxOnNewNode(..) => "A node cannot start pods",
             Self::Unreachable(_) => "Hosts of the node pool are unreachable",
             Self::UnreachableAtDestroy(_) => "Unreachable hosts block the destroy of the node pool",
         }
@@ -87,4 +111,7 @@ pub enum Obstacle {
         "the host uses cgroup v1, on which kubelet 1.35 and later refuse to start. Boot the host with `systemd.unified_cgroup_hierarchy=1`, or set `kubelet.config.failCgroupV1 = false`"
     )]
     CgroupV1,
+    /// The kernel of a new host lacks modules that containerd or the pod network needs.
+    #[error("{0}")]
+    KernelModules(MissingModules),
 }

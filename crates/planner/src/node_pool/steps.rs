@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{Cordon, Facts, Files, Health, NodeFacts, Observed, Progress};
+use super::{Cordon, Facts, Files, Health, NodeFacts, Observed, Progress, Sandbox};
 use crate::Kind;
 use crate::host::Owner;
 use crate::name::{List, Name};
@@ -31,7 +31,7 @@ impl Eq for Step {}
 /// The reason why a node is drained, restarted or removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// The node's units or configuration files differ from the desired ones.
+    /// The node was started with other settings.
     Outdated,
     /// The node's files are current, but its kubelet is not serving.
     Unhealthy,
@@ -52,6 +52,8 @@ pub enum Action {
     Install,
     /// Import image archives into the running container runtime.
     ImportImages,
+    /// Write the registry files and, unless the node awaits a restart, its units and configuration files. Nothing is restarted.
+    Rewrite,
     /// Create, update or delete the Kubernetes objects that nodes need, including the add-ons.
     ApplyObjects,
     /// Give up ownership of the add-ons, so that another pool can manage them.
@@ -61,6 +63,8 @@ pub enum Action {
     Register,
     /// Write the units and configuration files, then start or restart containerd and the kubelet. Containers keep running.
     Start,
+    /// Start and remove a pod sandbox. A sandbox that fails is a result for the next observation, and does not fail the step.
+    TestSandbox,
     /// Cordon the node and evict its pods, respecting their disruption budgets.
     Drain,
     /// Cordon the node and delete its pods, ignoring their disruption budgets.
@@ -112,12 +116,14 @@ impl fmt::Display for Step {
             Action::TakeOwnership => "write the pool's ownership record on ",
             Action::Install => "install containerd and the kubelet on ",
             Action::ImportImages => "import the image archives on ",
+            Action::Rewrite => "rewrite the units and configuration files on ",
             Action::ApplyObjects => {
                 "apply the kubelet bootstrap objects and the add-ons to the cluster"
             }
             Action::ReleaseObjects => "release the add-ons, so that another pool can manage them",
             Action::Register => "set labels and taints on the Node object of ",
             Action::Start => "configure and start the kubelet on ",
+            Action::TestSandbox => "start a test sandbox on ",
             Action::Drain => "drain ",
             Action::StopPods => "stop the pods on ",
             Action::Uncordon => "uncordon ",
@@ -126,6 +132,9 @@ impl fmt::Display for Step {
             Action::Record => "record the applied configuration on ",
         };
         write!(f, "{text}{}", List(&self.nodes))?;
+        if self.action == Action::Rewrite {
+            f.write_str(" (no restart)")?;
+        }
         for (index, (reason, nodes)) in self.reasons.iter().enumerate() {
             write!(f, "{} {reason}", if index == 0 { ":" } else { ";" })?;
             if nodes.len() < self.nodes.len() {
@@ -149,12 +158,15 @@ pub fn predict(observed: &mut Observed, Step { action, nodes, .. }: &Step) {
             (Action::Record, Some(host), _) => host.owner = Owner::Ours { is_current: true },
             (Action::Install, Some(host), _) => host.is_installed = true,
             (Action::ImportImages, Some(host), _) => host.lacks_images = false,
+            (Action::Rewrite, Some(host), _) => host.needs_rewrite = false,
+            (Action::TestSandbox, Some(host), _) => host.sandbox = Sandbox::Started,
             (Action::Register, _, Some(node)) => node.matches_spec = true,
             (Action::Register, _, None) => {
                 drop(cluster.nodes.insert(name.clone(), NodeFacts::new(None)));
             }
             (Action::Start, Some(host), Some(node)) => {
                 (host.files, host.health) = (Files::Current, Health::Serving);
+                (host.needs_rewrite, host.sandbox) = (false, Sandbox::Untested);
                 (node.machine, node.is_alive) = (Some(host.machine.clone()), true);
             }
             (Action::Drain | Action::StopPods, _, Some(node)) => node.cordon = Cordon::Drained,

@@ -126,15 +126,18 @@ impl Agent for Calls {
     }
 
     async fn run(&self, request: Request<RunRequest>) -> Answer<RunReply> {
-        let request = request.into_inner();
-        let line = format!("run {}", request.program().as_str_name().to_lowercase());
-        let path = request.arguments.last().map(|it| String::from_utf8_lossy(it));
-        let rejection = self.host.check(request.program(), &path.unwrap_or_default());
-        let (status, stderr) = rejection.map(|it| (it.status, it.output)).unwrap_or_default();
-        // The fake program prints whatever output the caller waits for.
-        let (end, stdout) = (Some(run_reply::End::Status(status)), request.until);
-        let ended = RunReply { end, stdout, stderr: stderr.into(), ..RunReply::default() };
-        self.change(request.claim, line, |_| Ok(ended)).await
+        self.run_program(request.into_inner()).await
+    }
+
+    async fn check_sandbox(&self, call: Request<CheckSandboxRequest>) -> Answer<CheckSandboxReply> {
+        self.start_sandbox(call.into_inner()).await
+    }
+
+    async fn fetch_checksums(
+        &self,
+        _: Request<FetchChecksumsRequest>,
+    ) -> Answer<FetchChecksumsReply> {
+        Err(Status::failed_precondition("connection refused"))
     }
 
     async fn ensure_packages(
@@ -166,16 +169,7 @@ impl Agent for Calls {
         &self,
         request: Request<Streaming<UploadArtifactRequest>>,
     ) -> Answer<UploadArtifactReply> {
-        let mut requests = request.into_inner();
-        let first = requests.message().await?.and_then(|it| it.message);
-        let Some(upload_artifact_request::Message::Open(open)) = first else {
-            return Err(Status::invalid_argument("the first message opens the upload"));
-        };
-        while requests.message().await?.is_some() {}
-        let artifact = open.artifact.unwrap_or_default();
-        let line = format!("take {}", artifact.file);
-        let take = |it: &mut State| Ok(UploadArtifactReply { changed: it.install(&artifact) });
-        self.change(open.claim, line, take).await
+        self.receive_artifact(request.into_inner()).await
     }
 
     async fn switch_artifact(

@@ -3,7 +3,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use agent_api::{Disk, FactsReply, FactsRequest, Obstacle};
+use agent_api::{Disk, FactsReply, FactsRequest, Obstacle, Package};
 
 use super::pki;
 use super::state::State;
@@ -27,6 +27,11 @@ impl State {
                 is_read_only: false,
             }
         };
+        let package = |name: &String| Package {
+            name: name.clone(),
+            version: if self.packages.contains(name) { "1" } else { "" }.to_owned(),
+            ..Package::default()
+        };
         let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let clock = (clock + self.clock_ahead).as_nanos();
         FactsReply {
@@ -36,6 +41,8 @@ impl State {
             hostname: self.machine.clone(),
             boot_id: self.machine.clone(),
             systemd: true,
+            os: self.os.clone(),
+            packages: request.packages.iter().filter(|_| self.os.is_some()).map(package).collect(),
             selinux: if self.enforces_selinux { "enforcing" } else { "" }.to_owned(),
             open_files: 1 << 20,
             addresses: self.addresses.clone(),

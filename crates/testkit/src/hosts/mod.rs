@@ -13,6 +13,7 @@ mod hooks;
 mod locks;
 mod network;
 mod pki;
+mod programs;
 mod restore;
 mod slow;
 mod state;

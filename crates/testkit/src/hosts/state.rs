@@ -8,7 +8,7 @@ use agent_api::file::Kind;
 use agent_api::service_request::Action;
 use agent_api::{
     Address, Artifact, Claim, EnsurePackagesReply, InstalledFile, InstalledVersion, JournalEntry,
-    ListenReply, Package, Project, Record,
+    ListenReply, OperatingSystem, Package, Project, Record,
 };
 use sha256::Sha256;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,10 @@ pub(super) struct State {
     /// The installed releases, by project.
     pub(super) projects: BTreeMap<String, Project>,
     pub(super) packages: BTreeSet<String>,
+    /// The distribution. A host without one reports no packages.
+    pub(super) os: Option<OperatingSystem>,
+    /// The error with which containerd fails to start a sandbox, or an empty string.
+    pub(super) sandbox_error: String,
     /// The number of keys that were generated at each path.
     pub(super) keys: BTreeMap<String, u32>,
     /// The latest generation of each lock.
@@ -106,6 +110,8 @@ impl State {
             records: BTreeMap::new(),
             projects: BTreeMap::new(),
             packages: BTreeSet::new(),
+            os: None,
+            sandbox_error: String::new(),
             keys: BTreeMap::new(),
             generations: BTreeMap::new(),
             held: BTreeSet::new(),
@@ -144,6 +150,9 @@ impl State {
                 program => format!("/usr/sbin/{program}"),
             };
             self.edit(&path, b"a program");
+            if ["containerd", "runc"].contains(&name.as_str()) {
+                self.put("/usr/sbin/runc".to_owned(), b"a program", 0o755);
+            }
         }
         self.packages.extend(names);
         EnsurePackagesReply { changed, packages }

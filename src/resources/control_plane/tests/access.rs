@@ -63,7 +63,7 @@ async fn warns_when_tokens_can_claim_admin_group() {
 #[tokio::test]
 async fn refuses_incomplete_logins() {
     let part = async |edit: Json, path: &str, words: &str| {
-        check(login(edit), &format!("authentication.jwt[0].{path}"), words).await;
+        Box::pin(check(login(edit), &format!("authentication.jwt[0].{path}"), words)).await;
     };
     let username = async |it: Json, words: &str| {
         part(json!({"claim_mappings": {"username": it}}), "claim_mappings.username", words).await;

@@ -44,8 +44,12 @@ impl ControlPlaneEnv {
 
     /// Like [`Self::offer`], for any name that `scripts/lab-binaries` knows.
     pub fn offer_of(&self, name: &str, version: &str) {
-        let script = &paths::script("lab-binaries");
-        let home = crate::lab::program::run(script, &[name, version]).unwrap();
+        self.offer_output_of("lab-binaries", &[name, version]);
+    }
+
+    /// Adds the files in the directory that a script prints to the artifacts.
+    pub fn offer_output_of(&self, script: &str, arguments: &[&str]) {
+        let home = crate::lab::program::run(&paths::script(script), arguments).unwrap();
         for entry in fs::read_dir(PathBuf::from(home.trim())).unwrap() {
             let entry = entry.unwrap();
             let offered = self.on.artifacts().join(entry.file_name());

@@ -9,6 +9,7 @@ pub mod faults;
 pub mod host;
 pub mod network;
 pub mod program;
+pub mod virtual_machine;
 
 use std::env;
 use std::fs::{self, File};
@@ -68,6 +69,14 @@ impl Lab {
     /// Starts hosts that have HAProxy and keepalived, and can install containerd and run containers.
     pub fn with_nodes(count: usize) -> Option<Self> {
         or_skip(Self::new(SUITE, count, &["nodes", "base"]))
+    }
+
+    /// Like [`Self::with_nodes`], with `docker-registry`, `tinyproxy` and `ufw` installed but not enabled.
+    pub fn with_services(count: usize) -> Option<Self> {
+        or_skip(run(&paths::script("lab-services"), &[]).and_then(|path| {
+            let layer = path.trim().rsplit('/').next().unwrap();
+            Self::new(SUITE, count, &[layer, "nodes", "base"])
+        }))
     }
 
     /// Starts hosts without HAProxy and keepalived.
@@ -271,7 +280,7 @@ impl Drop for Lab {
 }
 
 /// Skips the test on a machine that cannot run a lab, except in CI. Records the reason, so that `scripts/stage lab` can report it.
-fn or_skip(lab: Result<Lab, String>) -> Option<Lab> {
+fn or_skip<T>(lab: Result<T, String>) -> Option<T> {
     let reason = match lab {
         Ok(lab) => return Some(lab),
         Err(reason) => reason,

@@ -14,7 +14,7 @@ use harness::engine::Engine;
 use harness::lab::control_plane::VERSION;
 use harness::lab::program::run;
 use harness::paths;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use self::capture::Capture;
 use super::{IMAGE, NodesEnv, hosts, images};
@@ -34,6 +34,11 @@ const SERVICES: [(usize, &str); 8] = [
     (0, "containerd"),
     (1, "kubelet"),
     (1, "containerd"),
+];
+/// Files of a node that today's provider renders differently, each with a word that only the corrected file has.
+const CORRECTIONS: [(&str, &str); 2] = [
+    ("/etc/systemd/system/containerd.service", "nf_conntrack"),
+    ("/etc/kubelet/config.json", "mergeDefaultEvictionSettings"),
 ];
 
 #[test]
@@ -57,10 +62,12 @@ fn updates_provider_without_drain_or_restart() {
 
     let (processes_before, pods_before) = (processes(&env), pods(&env));
     let version = node_list_version(&env);
+    assert_corrected(&env, false);
     let agents = std::env::var_os("HA_AGENT_DIRECTORY").unwrap();
     use_provider(&env, &paths::built(), Path::new(&agents));
     let update = env.example.apply_until_clean().text;
     eprintln!("{update}");
+    assert_corrected(&env, true);
     assert!(!was_cordoned_since(&env, &version), "a node was cordoned");
     assert_eq!(processes(&env), processes_before);
     assert_eq!(pods(&env), pods_before);
@@ -120,6 +127,9 @@ fn finish_rotation_and_maintenance(env: &mut NodesEnv<'_>) {
     fs::write(at.path("terraform.tfstate"), state.to_string()).unwrap();
 
     env.example.variables.insert("trust_previous_ca", "false".to_owned());
+    // The kubelets restart now, and the disk of this machine may be fuller than their default thresholds allow.
+    let kubelet = json!({ "mergeDefaultEvictionSettings": false });
+    env.example.variables.insert("kubelet_config", kubelet.to_string());
     env.example.apply_until_clean().prints("ha_maintenance.this: Modifications complete");
     for (name, host) in HOSTS {
         assert_eq!(env.on.lab().ssh(host, "cat /root/maintenance"), "maintained\n", "{name}");
@@ -138,10 +148,23 @@ fn processes(env: &NodesEnv<'_>) -> BTreeMap<(usize, &'static str), String> {
     SERVICES.map(show).into()
 }
 
-/// Returns the uid and the container id of each pod of the sample application.
+/// Asserts that every node has all of [`CORRECTIONS`], or none.
+#[track_caller]
+fn assert_corrected(env: &NodesEnv<'_>, is_corrected: bool) {
+    for (name, host) in HOSTS {
+        for (path, word) in CORRECTIONS {
+            let content = env.on.lab().ssh(host, &format!("cat {path}"));
+            assert_eq!(content.contains(word), is_corrected, "{path} on {name}:\n{content}");
+        }
+    }
+}
+
+/// Returns the uid and the container id of each pod of the sample application and of kube-proxy.
 fn pods(env: &NodesEnv<'_>) -> String {
     let columns = "UID:.metadata.uid,CONTAINER:.status.containerStatuses[0].containerID";
-    env.kubectl(&format!("get pods -l app=sample -o custom-columns={columns}"))
+    ["app=sample", "k8s-app=kube-proxy"]
+        .map(|label| env.kubectl(&format!("get pods -A -l {label} -o custom-columns={columns}")))
+        .concat()
 }
 
 fn node_list_version(env: &NodesEnv<'_>) -> String {

@@ -1,0 +1,75 @@
+//! The objects of a simulated Kubernetes API server, and its answers to the requests of a pool.
+
+use std::collections::BTreeMap;
+
+use clients::kubernetes::fake::Received;
+use serde_json::{Value as Json, json};
+use testkit::merge_patch;
+
+pub(super) const NODES: &str = "/api/v1/nodes";
+pub(super) const PODS: &str = "/api/v1/namespaces/default/pods";
+
+/// The stored objects, by API path.
+#[derive(Clone, Default)]
+pub(super) struct Objects {
+    pub(super) all: BTreeMap<String, Json>,
+    /// The latest resource version.
+    version: u64,
+}
+
+impl Objects {
+    /// Returns the objects of a collection.
+    pub(super) fn list(&self, collection: &str) -> Vec<Json> {
+        let members = self.all.iter().filter(|it| it.0.starts_with(collection));
+        members.map(|it| it.1.clone()).collect()
+    }
+
+    /// Applies a merge patch, and creates the object if it does not exist. A change gives the object a new resource version.
+    pub(super) fn patch(&mut self, path: &str, change: &Json) -> Json {
+        let object = self.all.entry(path.to_owned()).or_default();
+        let before = object.clone();
+        merge_patch(object, change);
+        if *object != before {
+            self.version += 1;
+            object["metadata"]["resourceVersion"] = self.version.to_string().into();
+        }
+        object.clone()
+    }
+
+    /// Returns the status and the body of the response. An evicted pod terminates at once.
+    pub(super) fn answer(&mut self, request: &Received) -> (u16, Json) {
+        let Received { method, path, query, body } = request;
+        let path = path.trim_end_matches("/status").trim_end_matches("/eviction");
+        let conflict = (409, json!({ "message": "the object exists or has changed" }));
+        match (method.as_str(), path, self.all.get(path).cloned()) {
+            ("GET", "/readyz", _) => (200, Json::Null),
+            ("GET", NODES, _) => (200, json!({ "items": self.list(NODES) })),
+            ("GET", "/api/v1/pods", _) => {
+                let mut pods = self.list(PODS);
+                if let Some(node) =
+                    query.split(['&', ',']).find_map(|it| it.split_once("spec.nodeName="))
+                {
+                    pods.retain(|it| it["spec"]["nodeName"] == node.1);
+                }
+                (200, json!({ "items": pods }))
+            }
+            ("GET", _, Some(object)) => (200, object),
+            ("POST", NODES, _) => {
+                let path = format!("{NODES}/{}", body["metadata"]["name"].as_str().unwrap());
+                if self.all.contains_key(&path) { conflict } else { (201, self.patch(&path, body)) }
+            }
+            ("POST" | "DELETE", _, Some(object)) => {
+                self.all.remove(path);
+                (200, object)
+            }
+            ("PATCH", ..) if query.contains("fieldManager") => (200, self.patch(path, body)),
+            ("PATCH", _, Some(object)) => {
+                let version = &body["metadata"]["resourceVersion"];
+                let is_stale =
+                    version.is_string() && *version != object["metadata"]["resourceVersion"];
+                if is_stale { conflict } else { (200, self.patch(path, body)) }
+            }
+            _ => (404, json!({ "message": "not found" })),
+        }
+    }
+}
