@@ -13,7 +13,7 @@ install:
 
 ## make test         Run all checks required before a merge; installs the tools that they need
 test:
-	@scripts/stages setup fmt shell deny advisories build agents tfplugindocs providers nextest lab doctest go-plugin
+	@scripts/stages setup fmt shell deny advisories build parts agents tfplugindocs providers nextest lab doctest go-plugin
 
 ## make check        Run the quick checks: formatting, lints and unit tests
 check:
@@ -24,8 +24,9 @@ lab:
 	@scripts/stages setup agents lab
 
 ## make soak         Run the long tests, such as killing the provider after every step (needs root)
+##                     PART=lab-etcd         run one part of .config/soak-parts.txt; all of them take many hours
 soak:
-	@scripts/stages setup build agents soak
+	@parts=$$(scripts/soak parts $(PART)) && scripts/stages setup build agents $$(printf 'soak-%s ' $$parts)
 
 ## make demo         Create, break, repair, restore and destroy a control plane on this machine
 ##                     ENGINE=tofu           use OpenTofu instead of Terraform

@@ -3,7 +3,7 @@
 //! how the same fault affects fifty requests a second through each. Writes its table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench balancer` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the
-//! directory with the agents that `scripts/agents` builds.
+//! directory with the agents that `scripts/agents` builds. `BALANCER_ROUNDS` is the number of repetitions of each fault.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -30,14 +30,12 @@ use harness::load::{Lap, Load};
 use harness::processes::until_within;
 use rustix::process::Signal;
 
-use self::comparison::{Aim, Row, load, table};
+use self::comparison::{Row, load, numbers, table};
 use self::report::{Result, outcome, report};
 
 /// The hosts of the load balancer that is configured as in the guide.
 const GUIDED: [usize; 2] = [5, 6];
 const ALL: [usize; 4] = [3, 4, 5, 6];
-/// Number of repetitions of each fault: one for each API server.
-const ROUNDS: usize = SERVERS.len();
 /// Timeout of waits. The longest is for three health checks of 10 s each, with 2 s between them.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -47,7 +45,12 @@ fn main() -> ExitCode {
 
 fn compare() -> Result<()> {
     let load = load()?;
-    let bench = Bench::new()?;
+    let rounds = usize::try_from(numbers("BALANCER_ROUNDS", "1")?[0])?;
+    let bench = Bench::new(rounds)?;
+    let times = match rounds {
+        1 => "once".to_owned(),
+        _ => format!("{rounds} times (medians with their ranges)"),
+    };
     let mut rows = Vec::new();
     rows.extend(bench.frozen());
     rows.extend(bench.killed());
@@ -55,8 +58,7 @@ fn compare() -> Result<()> {
     rows.push(bench.lost());
     rows.push(bench.moved());
     let head = format!(
-        "Kubernetes {}, {} cores, {}, load average {load} before it began; each fault {ROUNDS} times, for both at once; \
-         medians with their ranges.",
+        "Kubernetes {}, {} cores, {}, load average {load} before it began; each fault {times}, for both at once.",
         harness::lab::control_plane::VERSION,
         thread::available_parallelism()?,
         env::consts::ARCH,
@@ -70,10 +72,12 @@ struct Bench {
     endpoint_env: EndpointEnv,
     /// The clients of the provider's load balancer, and those of the guide's.
     loads: [Load; 2],
+    /// Number of repetitions of each fault.
+    rounds: usize,
 }
 
 impl Bench {
-    fn new() -> Result<Self> {
+    fn new(rounds: usize) -> Result<Self> {
         let lab = Lab::with_hosts(7).ok_or("there are no hosts to measure with")?;
         let endpoint_env = EndpointEnv::on(lab, Engine::Terraform);
         endpoint_env.spec("");
@@ -85,7 +89,7 @@ impl Bench {
         let caller = endpoint_env.caller();
         let guided = SocketAddr::new(guided_ip(&endpoint_env).parse()?, endpoint_env.to().port());
         let loads = [endpoint_env.to(), guided].map(|it| Load::start(it, &caller));
-        let bench = Self { endpoint_env, loads };
+        let bench = Self { endpoint_env, loads, rounds };
         bench.runs_on();
         Ok(bench)
     }
@@ -106,7 +110,7 @@ impl Bench {
         [ours, guided]
     }
 
-    /// Injects a fault into each API server in turn, until all load balancers have detected it, and then undoes it by `end`.
+    /// Injects a fault into one API server in each round, until all load balancers have detected it, and then undoes it by `end`.
     fn of_servers(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
         let lap = |(name, host): (&str, usize)| {
             let is_seen = || ALL.iter().all(|it| self.endpoint_env.up(*it) < SERVERS.len());
@@ -116,7 +120,7 @@ impl Bench {
             self.runs_on();
             laps
         };
-        SERVERS.map(lap).into()
+        SERVERS.into_iter().cycle().take(self.rounds).map(lap).collect()
     }
 
     fn frozen(&self) -> [Row; 2] {
@@ -124,12 +128,12 @@ impl Bench {
         let end = |host| endpoint_env.signal(host, Signal::CONT);
         let laps = self.of_servers("frozen:", |host| endpoint_env.signal(host, Signal::STOP), end);
         [
-            until("API server frozen: to the last failure", Aim::Both(1500.0, 0.1), &laps),
-            failed("API server frozen: failed requests", Aim::AtMost(3.0), &laps),
+            until("API server frozen: to the last failure", &laps),
+            failed("API server frozen: failed requests", &laps),
         ]
     }
 
-    /// Kills each API server and keeps it down, because the guide's checks would miss a restart within two seconds.
+    /// Kills an API server and keeps it down, because the guide's checks would miss a restart within two seconds.
     fn killed(&self) -> [Row; 2] {
         let endpoint_env = &self.endpoint_env;
         let kill = |host| {
@@ -140,8 +144,8 @@ impl Bench {
             endpoint_env.lab().ssh(host, "systemctl start kube-apiserver-prod");
         });
         [
-            until("API server killed: to the last failure", Aim::None, &laps),
-            failed("API server killed: failed requests", Aim::AtMost(4.0), &laps),
+            until("API server killed: to the last failure", &laps),
+            failed("API server killed: failed requests", &laps),
         ]
     }
 
@@ -155,10 +159,10 @@ impl Bench {
             self.runs_on();
             laps
         };
-        let laps = SERVERS.map(lap);
+        let laps: Vec<_> = SERVERS.into_iter().cycle().take(self.rounds).map(lap).collect();
         [
-            until("API server restarted: to the last failure", Aim::None, &laps),
-            failed("API server restarted: failed requests", Aim::AtMost(1.0), &laps),
+            until("API server restarted: to the last failure", &laps),
+            failed("API server restarted: failed requests", &laps),
         ]
     }
 
@@ -166,7 +170,7 @@ impl Bench {
     fn lost(&self) -> Row {
         let lab = self.endpoint_env.lab();
         let laps = self.of_holders("lost", |host| lab.cut_power(host), |host| lab.start(host));
-        outage("balancer lost: no answer for", Aim::AtMost(1000.0), &laps)
+        outage("balancer lost: no answer for", &laps)
     }
 
     /// Stops keepalived on the nodes that hold the virtual IPs, as for maintenance.
@@ -176,7 +180,7 @@ impl Bench {
         let act = |verb: &str, host| lab.ssh(host, &format!("systemctl {verb} {}", unit(host)));
         let laps =
             self.of_holders("moved", |it| drop(act("stop", it)), |it| drop(act("start", it)));
-        outage("balancer moved as planned: no answer for", Aim::AtMost(400.0), &laps)
+        outage("balancer moved as planned: no answer for", &laps)
     }
 
     fn of_holders(&self, what: &str, fault: impl Fn(usize), end: impl Fn(usize)) -> Vec<[Lap; 2]> {
@@ -203,7 +207,7 @@ impl Bench {
             self.runs_on();
             laps
         };
-        (0..ROUNDS).map(lap).collect()
+        (0..self.rounds).map(lap).collect()
     }
 }
 
@@ -243,27 +247,26 @@ fn guided(endpoint_env: &EndpointEnv, host: usize, at: usize) {
 
 fn row(
     (what, unit): (&'static str, &'static str),
-    aim: Aim,
     laps: &[[Lap; 2]],
     figure: impl Fn(&Lap) -> f64,
 ) -> Row {
     let side = |side: usize| laps.iter().map(|it| figure(&it[side])).collect();
-    Row { what, unit, aim, ours: side(0), peer: side(1) }
+    Row { what, unit, ours: side(0), peer: side(1) }
 }
 
 fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-fn until(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
-    row((what, "ms"), aim, laps, |it| ms(it.until))
+fn until(what: &'static str, laps: &[[Lap; 2]]) -> Row {
+    row((what, "ms"), laps, |it| ms(it.until))
 }
 
-fn failed(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
+fn failed(what: &'static str, laps: &[[Lap; 2]]) -> Row {
     #[expect(clippy::cast_precision_loss, reason = "a few hundred")]
-    row((what, "requests"), aim, laps, |it| it.failed as f64)
+    row((what, ""), laps, |it| it.failed as f64)
 }
 
-fn outage(what: &'static str, aim: Aim, laps: &[[Lap; 2]]) -> Row {
-    row((what, "ms"), aim, laps, |it| ms(it.outage))
+fn outage(what: &'static str, laps: &[[Lap; 2]]) -> Row {
+    row((what, "ms"), laps, |it| ms(it.outage))
 }

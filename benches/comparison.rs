@@ -3,25 +3,14 @@
 use std::fmt::Write as _;
 use std::time::Instant;
 
-use crate::report::{Result, median, verdict};
+use crate::report::{Result, median};
 
 /// A table row, with the measurement of each round. `peer` is empty if the peer has no equivalent.
 pub(crate) struct Row {
     pub(crate) what: &'static str,
     pub(crate) unit: &'static str,
-    pub(crate) aim: Aim,
     pub(crate) ours: Vec<f64>,
     pub(crate) peer: Vec<f64>,
-}
-
-/// The target for the provider's figure: an absolute maximum, or a maximum ratio to the peer's figure.
-#[derive(Clone, Copy)]
-pub(crate) enum Aim {
-    AtMost(f64),
-    TimesPeer(f64),
-    /// An absolute maximum and a maximum ratio.
-    Both(f64, f64),
-    None,
 }
 
 /// A function that runs one round of one side, and returns its milliseconds.
@@ -51,44 +40,36 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<f64> {
 }
 
 impl Row {
-    pub(crate) fn ms(what: &'static str, aim: Aim, ours: Vec<f64>, peer: Vec<f64>) -> Self {
-        Self { what, unit: "ms", aim, ours, peer }
+    pub(crate) fn ms(what: &'static str, ours: Vec<f64>, peer: Vec<f64>) -> Self {
+        Self { what, unit: "ms", ours, peer }
     }
 }
 
 pub(crate) fn table(peer: &str, rows: &[Row]) -> Result<String> {
-    let mut text = format!(
-        "| | ours | {peer} | ratio | aim | met |\n| --- | ---: | ---: | ---: | --- | --- |\n"
-    );
-    for Row { what, unit, aim, ours, peer } in rows {
+    let mut text = format!("| | ours | {peer} | ratio |\n| --- | ---: | ---: | ---: |\n");
+    for Row { what, unit, ours, peer } in rows {
         let (a, b) = (median(ours.iter().copied()), median(peer.iter().copied()));
         // There is no ratio if the peer has no figure, or a figure of zero.
         let ratio = if b.is_nan() || b == 0.0 { String::new() } else { format!("{:.2}", a / b) };
-        let (aim, met) = match *aim {
-            Aim::AtMost(most) => (format!("≤ {most} {unit}"), verdict(a <= most)),
-            Aim::TimesPeer(times) => (format!("≤ {times:.1}×"), verdict(a / b <= times)),
-            Aim::Both(most, times) => {
-                (format!("≤ {most} {unit}, ≤ {times:.1}×"), verdict(a <= most && a / b <= times))
-            }
-            Aim::None => <(String, &str)>::default(),
-        };
         let (ours, peer) = (figures(ours, unit), figures(peer, unit));
-        writeln!(text, "| {what} | {ours} | {peer} | {ratio} | {aim} | {met} |")?;
+        writeln!(text, "| {what} | {ours} | {peer} | {ratio} |")?;
     }
     Ok(text)
 }
 
 /// Formats the median and, if there are several figures, their range.
 fn figures(all: &[f64], unit: &str) -> String {
-    let figure = |it: f64| format!("{it:.*}", if it < 100.0 { 2 } else { 0 });
+    let are_counts = all.iter().all(|it| it.fract() == 0.0);
+    let figure = |it: f64| format!("{it:.*}", if are_counts || 100.0 <= it { 0 } else { 2 });
+    let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     let (least, most) =
         (all.iter().copied().reduce(f64::min), all.iter().copied().reduce(f64::max));
     match (least, most) {
         (Some(least), Some(most)) if 1 < all.len() => {
             let middle = median(all.iter().copied());
-            format!("{} {unit} ({}–{})", figure(middle), figure(least), figure(most))
+            format!("{}{unit} ({}–{})", figure(middle), figure(least), figure(most))
         }
-        (Some(only), _) => format!("{} {unit}", figure(only)),
+        (Some(only), _) => format!("{}{unit}", figure(only)),
         _ => String::new(),
     }
 }

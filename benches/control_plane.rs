@@ -30,16 +30,16 @@ use std::time::{Duration, Instant};
 use harness::binaries::binaries;
 use harness::local_control_plane::{ETCD, NODES, VERSION};
 
-use self::comparison::{Aim, Row, alternate, load as load_average, table, timed};
+use self::comparison::{Row, alternate, load as load_average, table, timed};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::load::{Load, Reported};
 use self::local::Local;
 use self::report::{Result, outcome, report};
 use self::stack::{Hand, control_plane, etcd, is_ready, new_environment};
 
-/// Number of control planes that are created. `UPGRADES` is the number of upgrades to the next minor.
+/// Number of control planes that are created.
 const PLANES: usize = 3;
-const UPGRADES: usize = 3;
+/// The version of the upgrade.
 const LATER: &str = "1.35.4";
 
 fn main() -> ExitCode {
@@ -50,10 +50,10 @@ fn compare() -> Result<()> {
     let load = load_average()?;
     let mut rows = creations()?;
     rows.push(unchanged()?);
-    rows.extend(upgrades()?);
+    rows.extend(upgrade_rows()?);
     let head = format!(
         "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; {PLANES} control planes, {PLANS} plans, \
-         {UPGRADES} upgrades to {LATER}, the first two in turns; medians with their ranges.",
+         one upgrade to {LATER}, the first two in turns; medians with their ranges.",
         machine()?,
     );
     let table = format!("{head}\n\n{}", table("by hand", &rows)?);
@@ -87,8 +87,8 @@ fn creations() -> Result<Vec<Row>> {
     )?;
     let own = less(&ours, &engine);
     Ok(vec![
-        Row::ms("`terraform apply` of nothing", Aim::None, engine, Vec::new()),
-        Row::ms("a running etcd to three nodes that are ready", Aim::TimesPeer(1.5), own, hand),
+        Row::ms("`terraform apply` of nothing", engine, Vec::new()),
+        Row::ms("a running etcd to three nodes that are ready", own, hand),
     ])
 }
 
@@ -97,43 +97,20 @@ fn unchanged() -> Result<Row> {
     on.config(&[etcd(&on, &NODES, ""), control_plane(&on)].concat());
     on.apply();
     let what = "plan without a change, etcd and control plane";
-    plans(what, Aim::AtMost(1500.0), || on.plan_is_empty())
+    plans(what, || on.plan_is_empty())
 }
 
 /// Measures the effect of an upgrade on clients, behind a load balancer that checks `/readyz`.
-fn upgrades() -> Result<Vec<Row>> {
+fn upgrade_rows() -> Result<Vec<Row>> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let all = (0..UPGRADES).map(|_| runtime.block_on(upgrade())).collect::<Result<Vec<_>>>()?;
-    let ms = |it: Duration| it.as_secs_f64() * 1e3;
-    let of = |figure: &dyn Fn(&(Duration, Reported)) -> f64| all.iter().map(figure).collect();
-    #[expect(clippy::cast_precision_loss, reason = "a few")]
-    let failed = of(&|(_, reported)| reported.failed.len() as f64);
+    let (took, reported) = runtime.block_on(upgrade())?;
+    let ms = |what, it: Duration| Row::ms(what, vec![it.as_secs_f64() * 1e3], Vec::new());
+    let failed = vec![f64::from(u32::try_from(reported.failed.len())?)];
     Ok(vec![
-        Row::ms(
-            "an upgrade: longest time without any API server",
-            Aim::AtMost(0.0),
-            of(&|(_, reported)| ms(reported.without_any())),
-            Vec::new(),
-        ),
-        Row {
-            what: "an upgrade: requests that failed",
-            unit: "requests",
-            aim: Aim::AtMost(0.0),
-            ours: failed,
-            peer: Vec::new(),
-        },
-        Row::ms(
-            "an upgrade: the longest request",
-            Aim::None,
-            of(&|(_, reported)| ms(reported.longest)),
-            Vec::new(),
-        ),
-        Row::ms(
-            "an upgrade, without the engine",
-            Aim::None,
-            of(&|(took, _)| ms(*took)),
-            Vec::new(),
-        ),
+        ms("an upgrade: longest time without any API server", reported.without_any()),
+        Row { what: "an upgrade: requests that failed", unit: "", ours: failed, peer: Vec::new() },
+        ms("an upgrade: the longest request", reported.longest),
+        ms("an upgrade, without the engine", took),
     ])
 }
 

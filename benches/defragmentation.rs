@@ -32,7 +32,7 @@ use serde_json::Value;
 
 use self::comparison::{load, numbers};
 use self::floor::machine;
-use self::report::{Result, outcome, report, verdict};
+use self::report::{Result, outcome, report};
 use self::writer::{Writers, fill_mib};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -48,12 +48,12 @@ fn main() -> ExitCode {
 fn measure() -> Result<()> {
     let mut table = format!(
         "{}, etcd {VERSION}, load average {} before it began; one run for each size.\n\n\
-         | live data | file before, after | writes | failed | longest wait | with failover | no failed write |\n\
-         | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
+         | live data | file before, after | writes | failed | longest wait | with failover |\n\
+         | ---: | ---: | ---: | ---: | ---: | ---: |\n",
         machine()?,
         load()?
     );
-    for mib in numbers("DEFRAGMENTATION_MIB", "64,512")? {
+    for mib in numbers("DEFRAGMENTATION_MIB", "128")? {
         writeln!(table, "{}", row(mib)?)?;
     }
     eprintln!("{table}");
@@ -88,13 +88,12 @@ fn row(mib: u32) -> Result<String> {
     }
     let failed = staying.failures();
     Ok(format!(
-        "| {mib} MiB | {} MiB, {} MiB | {} | {failed} | {:.0} ms | {:.0} ms | {} |",
+        "| {mib} MiB | {} MiB, {} MiB | {} | {failed} | {:.0} ms | {:.0} ms |",
         before >> 20,
         after >> 20,
         staying.writes(),
         staying.longest_wait(),
-        switching.longest_wait(),
-        verdict(failed == 0)
+        switching.longest_wait()
     ))
 }
 

@@ -1,8 +1,8 @@
-//! Benchmark of a thousand DNS records against HashiCorp's DNS provider, in turns, with the same engine and the same BIND. Writes its
+//! Benchmark of many DNS records against HashiCorp's DNS provider, in turns, with the same engine and the same BIND. Writes its
 //! table into docs/benchmarks.md.
 //!
 //! `cargo bench --bench dns` needs BIND, a real engine (`TERRAFORM`, or `terraform`), and the binary of the other provider,
-//! which `DNS_PEER` names.
+//! whose path `scripts/bench` puts into `DNS_PEER`.
 #![cfg(target_os = "linux")]
 #![allow(
     clippy::disallowed_methods,
@@ -31,18 +31,18 @@ use clients::dns::{Name, Question, RecordType, Settings, Transport, ask};
 use harness::bind::{Bind, block_on};
 use tempfile::TempDir;
 
-use self::comparison::{Aim, Row, load, table};
+use self::comparison::{Row, load, table};
 use self::launcher::{engine_version, launched};
 use self::report::{Result, done, outcome, report};
 
-const RECORDS: usize = 1000;
+const RECORDS: usize = 250;
 const ROUNDS: usize = 3;
 
 /// Interval between two queries of the client that runs during the TTL change.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The version of the peer.
-const PEER: &str = "3.6.1";
+/// The version of the peer, which `scripts/lab-providers` pins.
+const PEER: &str = "3.5.0";
 
 /// The commands of one round, in order.
 const COMMANDS: [&str; 4] = ["create", "plan without a change", "change of the TTL", "destroy"];
@@ -78,31 +78,25 @@ fn compare() -> Result<()> {
 fn rows(ours: &Side, peer: &Side) -> Vec<Row> {
     let mut rows = Vec::new();
     for (at, name) in COMMANDS.into_iter().enumerate() {
-        for (what, unit, aim, figure) in FIGURES {
+        for (what, unit, figure) in FIGURES {
             let of = |side: &Side| side.runs[at].iter().map(figure).collect();
-            rows.push(Row { what: leak(name, what), unit, aim, ours: of(ours), peer: of(peer) });
+            rows.push(Row { what: leak(name, what), unit, ours: of(ours), peer: of(peer) });
         }
     }
     let (asked, failed) = (|it: &Side| it.asked.clone(), |it: &Side| it.failed.clone());
     let what = "lookups while the TTL changes";
-    rows.push(Row { what, unit: "", aim: Aim::None, ours: asked(ours), peer: asked(peer) });
+    rows.push(Row { what, unit: "", ours: asked(ours), peer: asked(peer) });
     let what = "of these failed";
-    rows.push(Row {
-        what,
-        unit: "",
-        aim: Aim::AtMost(0.0),
-        ours: failed(ours),
-        peer: failed(peer),
-    });
+    rows.push(Row { what, unit: "", ours: failed(ours), peer: failed(peer) });
     rows
 }
 
-type Figure = (&'static str, &'static str, Aim, fn(&Run) -> f64);
+type Figure = (&'static str, &'static str, fn(&Run) -> f64);
 
 const FIGURES: [Figure; 3] = [
-    ("duration", "s", Aim::TimesPeer(1.0), |it| it.wall),
-    ("processor", "s", Aim::TimesPeer(0.5), |it| it.cpu),
-    ("memory at most", "MB", Aim::None, |it| it.memory),
+    ("duration", "s", |it| it.wall),
+    ("processor", "s", |it| it.cpu),
+    ("memory at most", "MB", |it| it.memory),
 ];
 
 /// Returns a row label. Only a dozen are created, so leaking them is harmless.

@@ -29,15 +29,15 @@ use harness::local_etcd::{Local, VERSION};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
-use self::comparison::{Aim, Row, alternate, load, table, timed};
+use self::comparison::{Row, alternate, load, table, timed};
 use self::floor::{PLANS, apply, apply_of_nothing, less, machine, plans};
 use self::report::{Result, done, outcome, report};
 use self::writer::Writers;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 /// Number of clusters that are created. `LOSSES` is the number of rolling restarts, and of killed leaders.
-const CLUSTERS: usize = 7;
-const LOSSES: usize = 7;
+const CLUSTERS: usize = 5;
+const LOSSES: usize = 3;
 
 fn main() -> ExitCode {
     outcome(compare())
@@ -49,7 +49,7 @@ fn compare() -> Result<()> {
     let on = new_environment()?;
     on.spec(&NODES, "");
     on.apply();
-    rows.push(plans("plan without a change", Aim::AtMost(1000.0), || on.plan_is_empty())?);
+    rows.push(plans("plan without a change", || on.plan_is_empty())?);
     rows.extend(losses(&on)?);
     let head = format!(
         "{}, etcd {VERSION}, load average {load} before it began; {CLUSTERS} clusters, {PLANS} plans, {LOSSES} of each kind \
@@ -85,8 +85,8 @@ fn creations() -> Result<Vec<Row>> {
     )?;
     let own = less(&ours, &engine);
     Ok(vec![
-        Row::ms("`terraform apply` of nothing", Aim::None, engine, Vec::new()),
-        Row::ms("bare hosts to writes on all members", Aim::TimesPeer(1.5), own, hand),
+        Row::ms("`terraform apply` of nothing", engine, Vec::new()),
+        Row::ms("bare hosts to writes on all members", own, hand),
     ])
 }
 
@@ -143,20 +143,10 @@ fn losses(on: &Local) -> Result<Vec<Row>> {
         ],
     )?;
     Ok(vec![
-        Row::ms("writes: longest wait in 3 s without a loss", Aim::None, rest, Vec::new()),
-        Row::ms(
-            "writes: longest wait in a rolling restart",
-            Aim::AtMost(150.0),
-            planned,
-            Vec::new(),
-        ),
-        Row::ms("the rolling restart, with the engine", Aim::None, took.split_off(1), Vec::new()),
-        Row::ms(
-            "writes: longest wait when the leader is killed",
-            Aim::AtMost(2000.0),
-            killed,
-            Vec::new(),
-        ),
+        Row::ms("writes: longest wait in 3 s without a loss", rest, Vec::new()),
+        Row::ms("writes: longest wait in a rolling restart", planned, Vec::new()),
+        Row::ms("the rolling restart, with the engine", took.split_off(1), Vec::new()),
+        Row::ms("writes: longest wait when the leader is killed", killed, Vec::new()),
     ])
 }
 

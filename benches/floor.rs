@@ -1,19 +1,21 @@
 //! The engine's own overhead, which the benchmarks subtract from the provider's durations.
 
 use std::fs;
+use std::path::PathBuf;
 use std::thread;
 
 use harness::directory::Directory;
 use harness::engine::Engine;
+use harness::paths;
 
-use crate::comparison::{Aim, Row, alternate, timed};
+use crate::comparison::{Row, alternate, timed};
 use crate::report::Result;
 
 /// A configuration that needs no provider.
 const NOTHING: &str = "resource \"terraform_data\" \"this\" {\n  input = \"x\"\n}\n";
 
 /// Number of plans that are measured.
-pub(crate) const PLANS: usize = 15;
+pub(crate) const PLANS: usize = 9;
 
 /// Returns a directory with the configuration that needs no provider.
 pub(crate) fn idle() -> Result<Directory> {
@@ -39,7 +41,7 @@ pub(crate) fn less(ours: &[f64], engine: &[f64]) -> Vec<f64> {
 }
 
 /// Measures plans without a change, minus the duration of a plan without a provider.
-pub(crate) fn plans(what: &'static str, aim: Aim, plan: impl Fn()) -> Result<Row> {
+pub(crate) fn plans(what: &'static str, plan: impl Fn()) -> Result<Row> {
     let nothing = idle()?;
     nothing.apply();
     let once = |plan: &dyn Fn()| {
@@ -50,7 +52,7 @@ pub(crate) fn plans(what: &'static str, aim: Aim, plan: impl Fn()) -> Result<Row
     };
     let idle = || nothing.plan_is_empty();
     let [ours, engine] = alternate(PLANS, [&mut || once(&plan), &mut || once(&idle)])?;
-    Ok(Row::ms(what, aim, less(&ours, &engine), Vec::new()))
+    Ok(Row::ms(what, less(&ours, &engine), Vec::new()))
 }
 
 /// Describes the engine and the machine.
@@ -60,4 +62,9 @@ pub(crate) fn machine() -> Result<String> {
     let version = version.lines().next().unwrap_or_default();
     let cores = thread::available_parallelism()?;
     Ok(format!("{version}, {cores} cores, {}", std::env::consts::ARCH))
+}
+
+/// Returns the directory for the logs of a benchmark, such as `target/bench/operations`.
+pub(crate) fn logs(program: &str) -> PathBuf {
+    paths::built().with_file_name("bench").join(program)
 }

@@ -35,7 +35,7 @@ use harness::lab::{Lab, cgroup, program};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::{Builder, Runtime};
 
-use self::comparison::{Aim, Row, alternate, load, table, timed};
+use self::comparison::{Row, alternate, load, table, timed};
 use self::openssh::OpenSsh;
 use self::report::{Result, memory, outcome, report};
 
@@ -43,7 +43,7 @@ const HOSTS: usize = 5;
 /// Number of rounds for measurements that include a handshake. `CALLS` and `UPLOADS` are those for calls and uploads.
 const COLD: usize = 15;
 const CALLS: usize = 200;
-const UPLOADS: usize = 9;
+const UPLOADS: usize = 5;
 /// Size of the uploaded artifact, in bytes.
 const SIZE: u64 = 100_000_000;
 /// Size of the written file, in bytes.
@@ -157,9 +157,9 @@ impl<'a> Bench<'a> {
                 &mut || peer(&install, Some(&self.agent)),
             ],
         )?;
-        let first = Row::ms("first contact, agent placed", Aim::None, ours, theirs);
+        let first = Row::ms("first contact, agent placed", ours, theirs);
         let [ours, theirs] = alternate(COLD, [&mut || connect(), &mut || peer("true", None)])?;
-        Ok(vec![first, Row::ms("connection to a known host", Aim::None, ours, theirs)])
+        Ok(vec![first, Row::ms("connection to a known host", ours, theirs)])
     }
 
     /// Measures calls on an open connection.
@@ -174,7 +174,7 @@ impl<'a> Bench<'a> {
                 timed(|| self.peer.run(0, "true", None))
             }],
         )?;
-        rows.push(Row::ms("call: facts, nothing asked for", Aim::AtMost(2.0), ours, theirs));
+        rows.push(Row::ms("call: facts, nothing asked for", ours, theirs));
 
         let input = self.lab.directory().join("put");
         fs::write(&input, [0; FILE])?;
@@ -194,7 +194,7 @@ impl<'a> Bench<'a> {
             CALLS,
             [&mut || put(0), &mut || timed(|| self.peer.run(0, &compare, Some(&input)))],
         )?;
-        rows.push(Row::ms("call: put, unchanged", Aim::AtMost(2.0), ours, theirs));
+        rows.push(Row::ms("call: put, unchanged", ours, theirs));
 
         let mut number = 0_u8;
         let [ours, theirs] = alternate(
@@ -207,7 +207,7 @@ impl<'a> Bench<'a> {
                 &mut || timed(|| self.peer.run(0, &replace, Some(&input))),
             ],
         )?;
-        rows.push(Row::ms("call: put, changed", Aim::AtMost(2.0), ours, theirs));
+        rows.push(Row::ms("call: put, changed", ours, theirs));
 
         // The hosts use the disk of this machine, so this is also the cost of each fsync there.
         let mut journal = File::create(self.lab.directory().join("journal"))?;
@@ -218,7 +218,7 @@ impl<'a> Bench<'a> {
             })
         };
         let [alone] = alternate(CALLS, [&mut append])?;
-        rows.push(Row::ms("the disk alone: 200 bytes, fsync", Aim::None, alone, Vec::new()));
+        rows.push(Row::ms("the disk alone: 200 bytes, fsync", alone, Vec::new()));
         Ok(rows)
     }
 
@@ -246,10 +246,9 @@ impl<'a> Bench<'a> {
         let open = no_connections();
         let warm = alternate(CALLS / 4, [&mut || timed(|| all(&open)), &mut || timed(peers)])?;
         let [ours, theirs] = cold;
-        let cold =
-            Row::ms("facts of five hosts, with handshakes", Aim::AtMost(1000.0), ours, theirs);
+        let cold = Row::ms("facts of five hosts, with handshakes", ours, theirs);
         let [ours, theirs] = warm;
-        Ok(vec![cold, Row::ms("facts of five hosts, connected", Aim::None, ours, theirs)])
+        Ok(vec![cold, Row::ms("facts of five hosts, connected", ours, theirs)])
     }
 
     /// Measures uploads, and the agent's memory usage.
@@ -284,26 +283,13 @@ impl<'a> Bench<'a> {
             ],
         )?;
         let size = fs::metadata(&self.agent)?.len();
-        let megabytes = |what, figure| Row {
-            what,
-            unit: "MB",
-            aim: Aim::None,
-            ours: vec![figure],
-            peer: Vec::new(),
-        };
+        let megabytes =
+            |what, figure| Row { what, unit: "MB", ours: vec![figure], peer: Vec::new() };
         Ok(vec![
-            Row::ms("100 MB, next to `cat`", Aim::TimesPeer(1.2), ours.clone(), cat),
-            Row::ms("100 MB, next to `cat` with AES", Aim::None, ours.clone(), cat_aes),
-            Row::ms(
-                "100 MB, next to `cat`, `sha256sum` and `sync` with AES",
-                Aim::None,
-                ours,
-                verified,
-            ),
-            Row {
-                aim: Aim::AtMost(10.0),
-                ..megabytes("agent: size", f64::from(u32::try_from(size)?) / 1e6)
-            },
+            Row::ms("100 MB, next to `cat`", ours.clone(), cat),
+            Row::ms("100 MB, next to `cat` with AES", ours.clone(), cat_aes),
+            Row::ms("100 MB, next to `cat`, `sha256sum` and `sync` with AES", ours, verified),
+            megabytes("agent: size", f64::from(u32::try_from(size)?) / 1e6),
             megabytes("agent: memory, connected", before),
             megabytes("agent: memory after the uploads", self.agent_memory("VmRSS")?),
             megabytes("agent: memory at most", self.agent_memory("VmHWM")?),

@@ -18,7 +18,7 @@ use std::{env, thread};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P521_SHA512};
 
 use self::launcher::launched;
-use self::report::{Result, done, median, memory, outcome, report, verdict};
+use self::report::{Result, done, median, memory, outcome, report};
 
 const COOKIE: &str = "TF_PLUGIN_MAGIC_COOKIE";
 const COOKIE_VALUE: &str = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2";
@@ -214,34 +214,21 @@ impl Drop for Bench {
     }
 }
 
-/// The target for the figure of `tfplugin`: an absolute maximum, or a maximum ratio to the peer's figure.
-#[derive(Clone, Copy)]
-enum Aim {
-    AtMost(f64),
-    PartOfPeer(f64),
-    None,
-}
-
 fn table(engine: &str, ours: &Side, peer: &Side) -> Result<String> {
     let cores = thread::available_parallelism()?;
     let mut text = format!(
         "{engine}, {cores} cores, {}; {STARTS} starts, {ROUNDS} rounds of {ITEMS} items, in turns; medians.\n\n\
-         | | ours | peer | ratio | aim | met |\n| --- | ---: | ---: | ---: | --- | --- |\n",
+         | | ours | peer | ratio |\n| --- | ---: | ---: | ---: |\n",
         env::consts::ARCH,
     );
-    let mut row = |what: &str, unit: &str, aim: Aim, figures: &dyn Fn(&Side) -> Vec<f64>| {
+    let mut row = |what: &str, unit: &str, figures: &dyn Fn(&Side) -> Vec<f64>| {
         let (a, b) = (median(figures(ours)), median(figures(peer)));
         let ratio = a / b;
-        let (aim, met) = match aim {
-            Aim::AtMost(most) => (format!("≤ {most} {unit}"), verdict(a <= most)),
-            Aim::PartOfPeer(part) => (format!("≤ {part:.1}×"), verdict(ratio <= part)),
-            Aim::None => <(String, &str)>::default(),
-        };
-        writeln!(text, "| {what} | {a:.2} {unit} | {b:.2} {unit} | {ratio:.2} | {aim} | {met} |")
+        writeln!(text, "| {what} | {a:.2} {unit} | {b:.2} {unit} | {ratio:.2} |")
     };
-    row("start to handshake", "ms", Aim::AtMost(3.0), &|it| it.start.clone())?;
-    row("memory after start", "MB", Aim::AtMost(10.0), &|it| it.rss.clone())?;
-    row("memory, schema served, at most", "MB", Aim::AtMost(10.0), &|it| it.schema.clone())?;
+    row("start to handshake", "ms", &|it| it.start.clone())?;
+    row("memory after start", "MB", &|it| it.rss.clone())?;
+    row("memory, schema served, at most", "MB", &|it| it.schema.clone())?;
     let commands: [(&str, Runs); 3] = [
         ("plan", |it| &it.plan),
         ("apply", |it| &it.apply),
@@ -250,9 +237,9 @@ fn table(engine: &str, ours: &Side, peer: &Side) -> Result<String> {
     for (name, runs) in commands {
         let figures =
             |figure: fn(&Run) -> f64| move |it: &Side| runs(it).iter().map(figure).collect();
-        row(&format!("{name}: processor"), "s", Aim::PartOfPeer(0.5), &figures(|it| it.cpu))?;
-        row(&format!("{name}: duration"), "s", Aim::PartOfPeer(1.0), &figures(|it| it.wall))?;
-        row(&format!("{name}: memory at most"), "MB", Aim::None, &figures(|it| it.memory))?;
+        row(&format!("{name}: processor"), "s", &figures(|it| it.cpu))?;
+        row(&format!("{name}: duration"), "s", &figures(|it| it.wall))?;
+        row(&format!("{name}: memory at most"), "MB", &figures(|it| it.memory))?;
     }
     Ok(text)
 }

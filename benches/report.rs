@@ -12,10 +12,15 @@ const REPORT: &str = "docs/benchmarks.md";
 
 /// Replaces the table that an earlier run of this binary wrote, and nothing else.
 pub(crate) fn report(program: &str, table: &str) -> Result<()> {
+    report_part(program, program, table)
+}
+
+/// Like [`report`], for a binary that writes to several sections of the page. `part` is the name in the markers.
+pub(crate) fn report_part(program: &str, part: &str, table: &str) -> Result<()> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(REPORT);
-    let begin = format!("<!-- {program}: written by `cargo bench --bench {program}` -->");
+    let begin = format!("<!-- {part}: written by `cargo bench --bench {program}` -->");
     let old = fs::read_to_string(&path)?;
-    let end = format!("<!-- {program}: end -->");
+    let end = format!("<!-- {part}: end -->");
     let (Some(begins), Some(ends)) = (old.find(&begin), old.find(&end)) else {
         return Err(format!("{}: the markers of this table are missing", path.display()).into());
     };
@@ -59,8 +64,4 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
-}
-
-pub(crate) fn verdict(met: bool) -> &'static str {
-    if met { "yes" } else { "**no**" }
 }

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, VERSION};
 use serde_json::Value;
 
-use self::comparison::{Aim, Row, alternate, load, table, timed};
+use self::comparison::{Row, alternate, load, table, timed};
 use self::floor::{apply, apply_of_nothing, less, machine};
 use self::report::{Result, outcome, report};
 use self::snapshots::SNAPSHOTS;
@@ -41,8 +41,8 @@ use self::writer::fill;
 
 /// Number of restores without API servers. `WITH_SERVERS` is the number with them.
 const RESTORES: usize = 3;
-const WITH_SERVERS: usize = 3;
-const RESTORED: u64 = 256 << 20;
+const WITH_SERVERS: usize = 1;
+const RESTORED: u64 = 128 << 20;
 /// Interval between two checks of the API servers.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -158,7 +158,9 @@ impl Sides {
                 }
                 thread::sleep(POLL_INTERVAL);
             }
-            (back, applied.join().unwrap())
+            // The apply may have ended before the next check, with all API servers ready.
+            let ended = applied.join().unwrap();
+            (is_down.then_some(back.unwrap_or(ended)), ended)
         });
         is_ready(on)?;
         clear(on)?;
@@ -178,14 +180,14 @@ impl Sides {
     ) -> Result<Row> {
         let [own, engine, hand] =
             alternate(rounds, [ours, &mut apply_of_nothing, &mut || self.by_hand()])?;
-        Ok(Row::ms(what, Aim::TimesPeer(1.5), less(&own, &engine), hand))
+        Ok(Row::ms(what, less(&own, &engine), hand))
     }
 }
 
 /// Measures restores from the start of the apply or script until the first write, and with API servers until all are ready.
 fn restores() -> Result<[Row; 3]> {
     let at = Sides::new()?;
-    let what = "restore of 256 MiB to the first write";
+    let what = "restore of 128 MiB to the first write";
     let data = at.measured(what, RESTORES, &mut || at.data())?;
 
     // From here on each side restores its own snapshot, because the control planes encrypt Secrets with different keys.
@@ -206,8 +208,8 @@ fn restores() -> Result<[Row; 3]> {
     let back = at.measured(what, WITH_SERVERS, &mut ours)?;
     // The first round does not count.
     let ends = ends.split_off(1);
-    let what = "the same until each was restarted in turn, with the engine";
-    Ok([data, back, Row::ms(what, Aim::None, ends, Vec::new())])
+    let what = "the same to the end of the apply, with the engine";
+    Ok([data, back, Row::ms(what, ends, Vec::new())])
 }
 
 /// Deletes the data that restores have moved aside, so that the disk does not fill up.

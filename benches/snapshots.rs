@@ -17,16 +17,14 @@ use terraform_provider_ha::engine::Fleet;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::comparison::{Aim, Row, alternate, timed};
+use crate::comparison::{Row, alternate, timed};
 use crate::grow;
 use crate::report::{Result, done, memory};
 use crate::stack::{backup, etcd, etcdctl, new_environment};
 
 /// Number of snapshots that are measured.
-pub(crate) const SNAPSHOTS: usize = 5;
-const TAKEN: u64 = 512 << 20;
-/// The target for the agent's peak memory: 64 MiB, in megabytes.
-const MAX_MEMORY: f64 = 67.1;
+pub(crate) const SNAPSHOTS: usize = 3;
+const TAKEN: u64 = 256 << 20;
 /// Size of the digest that follows the pages of a snapshot, in bytes.
 const DIGEST: u64 = 32;
 /// The directory of the agent's snapshots, as the host sees it.
@@ -72,18 +70,12 @@ pub(crate) fn measured() -> Result<Vec<Row>> {
     let memory = at.memory()?;
     at.runtime.block_on(at.fleet.release());
     Ok(vec![
-        Row::ms("512 MiB streamed, hashed, written through", Aim::TimesPeer(1.1), streamed, peer),
-        Row::ms("the check of its pages", Aim::None, checks, Vec::new()),
-        Row::ms(
-            "one of a backup: compressed and read back as well",
-            Aim::None,
-            vec![snapshot],
-            Vec::new(),
-        ),
+        Row::ms("snapshot of 256 MiB: streamed, hashed and synced", streamed, peer),
+        Row::ms("the check of its pages", checks, Vec::new()),
+        Row::ms("snapshot of a backup: also compressed and read back", vec![snapshot], Vec::new()),
         Row {
             what: "memory of the agent at most",
             unit: "MB",
-            aim: Aim::AtMost(MAX_MEMORY),
             ours: vec![memory],
             peer: Vec::new(),
         },

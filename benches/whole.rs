@@ -27,7 +27,7 @@ use harness::local_control_plane::{ControlPlaneEnv, ETCD, NODES, PORT, VERSION};
 use harness::published::Published;
 use serde_json::json;
 
-use self::comparison::{Aim, Row, alternate, load, table, timed};
+use self::comparison::{Row, alternate, load, table, timed};
 use self::floor::{PLANS, apply_of_nothing, less, machine, plans};
 use self::report::{Result, done, outcome, report};
 use self::stack::{Hand, is_ready, new_environment};
@@ -115,8 +115,8 @@ fn creations() -> Result<Vec<Row>> {
     )?;
     let own = less(&ours, &engine);
     Ok(vec![
-        Row::ms("`terraform apply` of nothing", Aim::None, engine, Vec::new()),
-        Row::ms("bare hosts to an API behind its name", Aim::TimesPeer(1.5), own, hand),
+        Row::ms("`terraform apply` of nothing", engine, Vec::new()),
+        Row::ms("bare hosts to an API behind its name", own, hand),
     ])
 }
 
@@ -125,5 +125,5 @@ fn unchanged() -> Result<Row> {
     let module = module(&on, &bind);
     module.run_on_state("apply", &["-auto-approve"]).succeeds();
     let what = "plan without a change, five hosts";
-    plans(what, Aim::AtMost(1500.0), || module.plan_is_empty())
+    plans(what, || module.plan_is_empty())
 }

@@ -1,4 +1,5 @@
 # Paths and helper functions shared by the scripts. Source this file; do not execute it.
+# This file and the scripts behind `make install` also run on macOS, with bash 3.2 and BSD tools.
 # shellcheck shell=bash
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -33,6 +34,17 @@ platform() {
     aarch64) arch=arm64 ;;
     esac
     say "${os}_${arch}"
+}
+
+# rust_target TRIPLE: installs the standard library for a target. If Rust was not installed by rustup, it must already be installed.
+rust_target() { [[ -d $(rustc --print sysroot)/lib/rustlib/$1/lib ]] || rustup target add "$1" >&2; }
+
+# default_agents: prints the architectures for which `make install` builds the agent. That of a Mac says nothing about the hosts.
+default_agents() {
+    case $(platform) in
+    linux_*) platform | sed 's/.*_//' ;;
+    *) say 'amd64 arm64' ;;
+    esac
 }
 
 # processes PATH…: prints the IDs of the processes whose command line contains one of the paths.

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use terraform_provider_ha::commands::{status, support};
 use terraform_provider_ha::resources::registry;
 use tfplugin::serve::{About, Command, run_with_commands};
@@ -26,6 +27,23 @@ const SUPPORT: Command = Command {
     run: support::run,
 };
 
+/// `OPEN_MAX` of macOS, above which it may refuse a limit of open files.
+const MAX_OPEN_FILES: u64 = 10_240;
+
+/// Raises the soft limit of open files, which is 256 on macOS. Each host takes one descriptor, or several with a proxy command.
+fn raise_open_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(MAX_OPEN_FILES).min(MAX_OPEN_FILES);
+    if limit.current.is_some_and(|it| it < wanted) {
+        limit.current = Some(wanted);
+        // The lower limit is enough for all but large node pools.
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
+}
+
 fn main() -> ExitCode {
+    if cfg!(target_os = "macos") {
+        raise_open_file_limit();
+    }
     run_with_commands(&ABOUT, &[STATUS, SUPPORT], |lifecycle| Service::new(registry(), lifecycle))
 }

@@ -3,11 +3,15 @@
 use std::error::Error;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let files = ["proto/tfplugin6.proto", "proto/go_plugin.proto", "proto/grpc_health.proto"];
+    let files = [
+        "../../proto/tfplugin6.proto",
+        "../../proto/go_plugin.proto",
+        "../../proto/grpc_health.proto",
+    ];
     for file in files {
         println!("cargo::rerun-if-changed={file}");
     }
-    let descriptors = protox::compile(files, ["proto"])?;
+    let descriptors = protox::compile(files, ["../../proto"])?;
     tonic_prost_build::configure()
         .build_client(true)
         .build_server(true)

@@ -64,6 +64,14 @@ locals {
   control_plane_nodes = var.control_plane_nodes == null ? keys(var.hosts) : tolist(var.control_plane_nodes)
 }
 
+# Installs Kubernetes on new hosts while etcd is being set up. Local hosts gain nothing from that, and are left out.
+resource "ha_preinstall" "control_plane" {
+  name               = var.name
+  hosts              = { for name in local.control_plane_nodes : name => var.hosts[name] if var.hosts[name].transport != "local" }
+  kubernetes_version = var.kubernetes_version
+  lost_hosts         = var.lost_hosts
+}
+
 resource "ha_control_plane" "this" {
   name     = var.name
   version  = var.kubernetes_version
@@ -181,6 +189,8 @@ resource "ha_control_plane" "this" {
   deletion_protection = var.deletion_protection
   on_destroy          = var.on_destroy
   timeouts            = var.control_plane_timeouts
+
+  depends_on = [ha_preinstall.control_plane]
 }
 
 # The load balancer in front of the API servers, and its DNS record.
@@ -192,6 +202,23 @@ locals {
 
   # The addresses for the DNS record.
   addresses = var.dns_addresses == null ? one(ha_load_balancer.this[*].addresses) : tolist(var.dns_addresses)
+}
+
+# Installs the packages on new hosts while the control plane is being set up.
+resource "ha_preinstall" "load_balancer" {
+  count = length(var.load_balancer_nodes) == 0 ? 0 : 1
+
+  name       = var.name
+  hosts      = { for name in var.load_balancer_nodes : name => var.hosts[name] if var.hosts[name].transport != "local" }
+  lost_hosts = var.lost_hosts
+
+  load_balancer = var.load_balancer_install == "never" ? null : {
+    engine     = var.load_balancer_engine
+    keepalived = var.virtual_ip != null
+  }
+
+  # The disk writes of a package manager would slow down new etcd members. etcd has also waited for its hosts to boot.
+  depends_on = [ha_etcd_cluster.this]
 }
 
 resource "ha_load_balancer" "this" {
@@ -228,6 +255,8 @@ resource "ha_load_balancer" "this" {
 
   lost_hosts = var.lost_hosts
   timeouts   = var.load_balancer_timeouts
+
+  depends_on = [ha_preinstall.load_balancer]
 }
 
 locals {

@@ -26,6 +26,7 @@ pub mod node_pool;
 mod owned_files;
 mod owned_resource;
 mod ownership;
+pub mod preinstall;
 pub mod programs;
 mod renewal;
 mod services;

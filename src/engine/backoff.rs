@@ -14,8 +14,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Returns the default backoff, from 200 ms to 5 s. The first delay is short compared with a service's startup time (1 to 5 s), and
-    /// a change is noticed at most 5 s late.
+    /// Returns the default backoff, from 200 ms to 5 s. The first delay is short compared with a service's startup time (1 to 5 s).
     pub fn seeded(seed: u64) -> Self {
         Self { first: Duration::from_millis(200), most: Duration::from_secs(5), seed }
     }
@@ -23,7 +22,17 @@ impl Backoff {
     /// Returns the delay after `attempts` attempts: between half and all of the exponential delay.
     pub fn pause(&self, attempts: u32) -> Duration {
         let doubled = 2_u32.saturating_pow(attempts);
-        let whole = self.first.saturating_mul(doubled).min(self.most);
+        self.with_jitter(self.first.saturating_mul(doubled), attempts)
+    }
+
+    /// Returns the delay before the next observation of a wait that has lasted `waited` and made `polls` observations. The delay is at
+    /// most a tenth of `waited` or the first delay, so a short wait ends promptly and a long wait puts little load on the hosts.
+    pub fn poll(&self, waited: Duration, polls: u32) -> Duration {
+        self.with_jitter((waited / 10).max(self.first), polls)
+    }
+
+    fn with_jitter(&self, whole: Duration, attempts: u32) -> Duration {
+        let whole = whole.min(self.most);
         let [high, low, ..] = scatter(self.seed.wrapping_add(u64::from(attempts))).to_be_bytes();
         whole.mul_f64(1.0 - f64::from(u16::from_be_bytes([high, low])) / f64::from(1_u32 << 17))
     }
@@ -55,6 +64,15 @@ mod tests {
         check(4, 3_200);
         check(5, 5_000);
         check(u32::MAX, 5_000);
+    }
+
+    #[test]
+    fn polls_at_tenth_of_time_waited() {
+        for (waited, whole) in [(0, 200), (2, 200), (8, 800), (30, 3_000), (3_600, 5_000)] {
+            let whole = Duration::from_millis(whole);
+            let pause = Backoff::seeded(7).poll(Duration::from_secs(waited), 9);
+            assert!(whole / 2 < pause && pause <= whole, "{waited}: {pause:?} of {whole:?}");
+        }
     }
 
     #[test]

@@ -55,6 +55,17 @@ const LAST_OBSERVATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of times that a run performs the same step. Needing it more often suggests that two steps undo each other.
 const MAX_STEP_REPETITIONS: usize = 5;
 
+/// The duration from which work between steps appears in the apply log.
+const SLOW: Duration = Duration::from_secs(1);
+
+/// Logs the duration of work between steps, if it was slow.
+pub(super) fn log_if_slow(work: &str, began: Instant) {
+    let took = began.elapsed();
+    if SLOW <= took {
+        info!(took = format!("{took:.1?}"), "{work}");
+    }
+}
+
 /// Observes the hosts, performs the next step and repeats, until the planner is done or the run is stopped.
 ///
 /// # Guarantees
@@ -74,6 +85,7 @@ pub async fn converge<W: World>(world: &mut W, run: &Run) -> Converged<W::Observ
         is_fresh: false,
         failures: 0,
         waits: 0,
+        waiting_since: None,
         wait_reason: LastLogged::default(),
     };
     let mut stopped = run_state.follow(world, run).await.err();
@@ -120,6 +132,8 @@ struct RunState<O, S> {
     failures: u32,
     /// Number of waits since the last successful step.
     waits: u32,
+    /// The start of the current wait, if the planner's last answer was to wait.
+    waiting_since: Option<Instant>,
     /// The last logged reason for waiting since the last successful step.
     wait_reason: LastLogged,
 }
@@ -130,8 +144,18 @@ impl<O, S: Step> RunState<O, S> {
         W: World<Observed = O, Step = S>,
     {
         loop {
+            let began = Instant::now();
             let observed = self.observe(world, run).await?;
-            match world.next(observed) {
+            let next = world.next(observed);
+            match self.waiting_since {
+                None => log_if_slow("observed the hosts", began),
+                Some(_) if matches!(next, Next::Wait(_)) => {}
+                Some(since) => {
+                    log_if_slow("finished waiting", since);
+                    self.waiting_since = None;
+                }
+            }
+            match next {
                 Next::Done => return Ok(()),
                 Next::Refuse(refusal) => return Err(Stopped::Refused(Box::new(refusal))),
                 Next::Wait(reason) => self.wait(reason, run).await?,
@@ -175,7 +199,8 @@ impl<O, S: Step> RunState<O, S> {
             info!("waiting for {reason}");
         }
         self.waits += 1;
-        match run.pause(self.waits - 1).await {
+        let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
+        match run.sleep(run.backoff.poll(waited, self.waits)).await {
             Paused::Over => Ok(()),
             Paused::Cancelled => Err(self.cancelled()),
             Paused::TimedOut => Err(Stopped::TimedOut { waiting_for: reason }),
@@ -246,7 +271,11 @@ enum Paused {
 
 impl Run {
     async fn pause(&self, attempts: u32) -> Paused {
-        let until = Instant::now() + self.backoff.pause(attempts);
+        self.sleep(self.backoff.pause(attempts)).await
+    }
+
+    async fn sleep(&self, delay: Duration) -> Paused {
+        let until = Instant::now() + delay;
         select! {
             biased;
             () = self.cancelled.cancelled() => Paused::Cancelled,

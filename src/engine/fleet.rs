@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -16,9 +17,10 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::Stopped;
+use super::converge::log_if_slow;
 use super::last_logged::LastLogged;
 
-/// Time for which an unreachable host is not contacted again. Each attempt takes seconds and would delay every observation.
+/// Time for which a run keeps regarding a host as unreachable before it asks the connection pool again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(10);
 
 /// Number of retries for an interrupted observation. A broken connection may take a moment to be detected as closed.
@@ -77,6 +79,11 @@ impl Fleet {
         matches!(transport, Some(Transport::Local { .. }))
     }
 
+    /// Returns the IP addresses of the hosts that currently do not answer, including those of other resources.
+    pub fn silent_addresses(&self) -> BTreeSet<IpAddr> {
+        self.hosts.silent_addresses()
+    }
+
     /// Locks all reachable hosts. Waits until `by` for the hosts in `awaited`, which may still be booting; the others get one attempt.
     /// An unreachable host is logged and then counts as unobserved.
     ///
@@ -88,8 +95,10 @@ impl Fleet {
                 if awaited.contains(key) { WaitPolicy::Boot(by) } else { WaitPolicy::Once };
             member.locked(wait_policy).await.err()
         });
-        let mut taken = None;
-        for error in join_all(locks).await.into_iter().flatten() {
+        let (began, mut taken) = (Instant::now(), None);
+        let errors = join_all(locks).await;
+        log_if_slow("connected to the hosts and locked them", began);
+        for error in errors.into_iter().flatten() {
             match error {
                 HostError::Failed { .. } => taken = Some(error),
                 HostError::Interrupted { .. } => {
@@ -211,7 +220,7 @@ impl Fleet {
         A: Future<Output = Result<T, HostError>>,
     {
         member.fail_if_recently_unreachable()?;
-        let host = self.hosts.connect(member.lease.target(), WaitPolicy::Once).await;
+        let host = self.hosts.connect_to_read(member.lease.target()).await;
         member.remember(&host);
         let host = host?;
         if let Some(shown) = host.key() {
@@ -347,10 +356,12 @@ pub fn chain(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "a test chooses a time limit")]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
     use std::time::Duration;
 
-    use host::Cause;
+    use host::{Cause, ConnectError, Connector, Stream};
     use testkit::hosts::FakeHost;
+    use tokio::io::{DuplexStream, duplex};
 
     use super::*;
 
@@ -410,6 +421,57 @@ mod tests {
         assert_eq!(answers().await, 2);
         tokio::time::advance(RECONNECT_DELAY).await;
         assert_eq!(answers().await, 3);
+    }
+
+    /// A connector to a host that accepts connections, but answers only after `is_thawed` is set.
+    #[derive(Debug)]
+    struct Frozen {
+        host: FakeHost,
+        is_thawed: AtomicBool,
+        unanswered: Mutex<Vec<DuplexStream>>,
+    }
+
+    impl Connector for Frozen {
+        fn key(&self) -> String {
+            "frozen".to_owned()
+        }
+
+        fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
+            if self.is_thawed.load(Ordering::Relaxed) {
+                return Connector::connect(&self.host);
+            }
+            let (ours, theirs) = duplex(1 << 16);
+            self.unanswered.lock().unwrap().push(theirs);
+            Ok(Box::new(ours))
+        }
+
+        fn host_key(&self) -> Option<String> {
+            None
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn notices_lost_host_that_answers_again() {
+        let frozen = Arc::new(Frozen {
+            host: FakeHost::new("m1"),
+            is_thawed: AtomicBool::new(false),
+            unanswered: Mutex::default(),
+        });
+        let target =
+            Target { name: "a".parse().unwrap(), transport: Transport::Custom(frozen.clone()) };
+        let hosts = Arc::new(Hosts::new("anna".to_owned(), None));
+        hosts.expect_lost(&target);
+        let mut fleet = Fleet::new(hosts, BTreeMap::from([("a".to_owned(), target)]), "service-x");
+        fleet.lock(&BTreeSet::new(), Instant::now()).await.unwrap();
+        for _ in 0..3 {
+            sleep(Duration::from_secs(30)).await;
+            let began = Instant::now();
+            assert!(fleet.each(async |_, _| Ok(())).await["a"].is_err());
+            assert_eq!(began.elapsed(), Duration::ZERO);
+        }
+        frozen.is_thawed.store(true, Ordering::Relaxed);
+        sleep(Duration::from_secs(30)).await;
+        assert!(fleet.each(async |_, _| Ok(())).await["a"].is_ok());
     }
 
     #[tokio::test]

@@ -18,8 +18,9 @@ use crate::shared::checks;
 model! {
     /// Highly available Kubernetes control planes on existing hosts.
     ///
-    /// Secrets are set only in the provider block or in environment variables; resources refer to them by name. Any value may be unknown
-    /// until apply, such as a key that is created in the same run.
+    /// Credentials for SSH, DNS and object stores are set in the provider block or in environment variables. Resources take their own
+    /// secrets, such as the key of a CA, in write-only arguments whose names end in `_wo`. Neither kind is stored in the state. Any value
+    /// may be unknown until apply, such as a key that is created in the same run.
     pub struct Settings {
         /// Default SSH settings, for every host that does not name a connection.
         ssh: Value<ConnectionSettings> = optional(),
@@ -77,7 +78,8 @@ model! {
         /// Path of an OpenSSH configuration file, such as `~/.ssh/config`. It supplies the settings that neither this connection nor the
         /// host specifies, including a `ProxyCommand` to run. Default: no file is read.
         config_file: Value<String> = optional().check(not_empty()),
-        /// Time limit for connecting and logging in. Default: `10s`.
+        /// Time limit for connecting and logging in. Default: `10s`. A check of an existing host waits only 35 % of it, but at least
+        /// 3.5 seconds, for the TCP connection; the provider then keeps trying in the background.
         connect_timeout: Value<Duration> = optional().check(min_connect_timeout()),
         /// Maximum time that a create or an update waits for a host that is still booting. Default: `5m`.
         boot_wait: Value<Duration> = optional(),

@@ -12,6 +12,7 @@ mod model;
 mod options;
 mod outcome;
 mod placeholders;
+mod postponement;
 mod ranges;
 mod recovery;
 mod refresh;
@@ -27,15 +28,18 @@ pub(crate) mod tests;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use planner::control_plane::{Rotation, Settings, UnmanagedEncryption};
 use planner::pki::rotation::issuers;
 use planner::pki::transition::CaStatuses;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 
 use self::model::ControlPlaneModel;
+use self::postponement::Remaining;
 use crate::actions::control_plane::{HostObservation, ca_statuses, key_rotation};
 use crate::engine::ApprovedChanges;
 use crate::shared::host_key_pins::{HostKeyPins, Locations};
@@ -64,7 +68,7 @@ pub(crate) struct PrivateState {
     /// The unmanaged entries that were last observed in each node's encryption configuration.
     #[serde(default)]
     unmanaged: BTreeMap<String, UnmanagedEncryption>,
-    /// The hosts on which an interrupted apply started to set up a node.
+    /// The hosts on which an interrupted apply started to set up a node, and those of the nodes whose removal was postponed.
     #[serde(default)]
     begun: UnfinishedHosts,
     /// The status of each CA when a host last reported it.
@@ -73,6 +77,15 @@ pub(crate) struct PrivateState {
     /// The state of the keyring when a node last reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key_rotation: Option<Rotation>,
+    /// The API servers of the last successful apply, if an apply has failed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    balanced: Option<BTreeSet<SocketAddr>>,
+    /// The entries of `nodes` that a plan removes. Its apply needs them if it postpones a removal.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    departing: Map<String, Json>,
+    /// The work that the last apply has postponed.
+    #[serde(default, skip_serializing_if = "Remaining::is_empty")]
+    remaining: Remaining,
 }
 
 /// The last observed settings of an API server.
@@ -81,12 +94,21 @@ struct Last {
     version: String,
     /// True if the settings matched the Terraform state at that time.
     is_current: bool,
+    /// The etcd members that the process was started with, if they differed from `etcd.endpoints`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    etcd_servers: Option<Vec<String>>,
 }
 
 /// Returns errors for the changes that are refused regardless of the state of the hosts.
-fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
+fn check_change(
+    prior: &ControlPlaneModel,
+    planned: &ControlPlaneModel,
+    private: &PrivateState,
+) -> Diagnostics {
     let mut errors = ranges::check_change(prior, planned);
-    errors.extend(rotations::check_change(prior, planned));
+    // After a postponement, the state may have key generations that the nodes do not use yet.
+    let active = private.key_rotation.filter(|_| !private.remaining.is_empty()).map(|it| it.active);
+    errors.extend(rotations::check_change(prior, planned, active));
     errors.extend(account_issuers::check_change(prior, planned));
     errors.extend(other_ca(prior, planned));
     errors
@@ -123,7 +145,10 @@ fn remember(
     for (key, observation) in observations {
         private.host_key_pins.trust_on_first_use(locations, key, observation.host_key());
         if let Some(Settings { version, is_current }) = observation.running() {
-            let last = Last { version: version.to_string(), is_current };
+            let members = observation.etcd_servers();
+            let etcd_servers =
+                members.map(|all| all.iter().map(|it| it.as_str().to_owned()).collect());
+            let last = Last { version: version.to_string(), is_current, etcd_servers };
             private.last.insert(key.clone(), last);
         }
         match observation.unmanaged() {

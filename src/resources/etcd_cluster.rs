@@ -40,6 +40,7 @@ pub(crate) struct EtcdCluster;
 
 /// The private state that Terraform stores along with the resource's attributes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts in a stored format")]
 pub(crate) struct PrivateState {
     #[serde(rename = "announced")]
     approved: ApprovedChanges,
@@ -79,6 +80,9 @@ pub(crate) struct PrivateState {
     /// True if the last refresh found a member that is no longer at the address in the state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_moved_member: bool,
+    /// True if a control plane used the cluster when its hosts were last observed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_consumers: bool,
 }
 
 /// The settings that a member was running when it was last observed.
@@ -128,6 +132,9 @@ pub(crate) fn remember(
         (&degraded::corrupt(cluster), damaged),
         is_member,
     );
+    if !observations.is_empty() {
+        private.has_consumers = observations.values().any(HostObservation::has_consumers);
+    }
     let cas = ca_statuses(observations);
     if !cas.is_empty() {
         private.cas = cas;

@@ -16,6 +16,7 @@ pub(crate) mod load_balancer_status;
 pub(crate) mod maintenance;
 pub(crate) mod node_join;
 pub(crate) mod node_pool;
+pub(crate) mod preinstall;
 
 use tfplugin::api::Registry;
 
@@ -33,6 +34,7 @@ pub fn registry() -> Registry<Ha> {
         .resource(OnHosts(load_balancer::LoadBalancer))
         .resource(maintenance::HostMaintenance)
         .resource(OnHosts(node_pool::NodePool))
+        .resource(preinstall::Preinstall)
         .data_source(control_plane_status::ControlPlaneStatus)
         .data_source(dns_lookup::DnsLookup)
         .data_source(etcd_snapshots::EtcdSnapshots)

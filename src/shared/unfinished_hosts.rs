@@ -23,6 +23,11 @@ impl UnfinishedHosts {
         self.0.iter().filter_map(part).collect()
     }
 
+    /// Adds a host that a later apply must clean up, unless its key already has an entry.
+    pub(crate) fn add(&mut self, key: String, part: Json) {
+        self.0.entry(key).or_insert(part);
+    }
+
     /// Removes the observations of former hosts from `observations`, and forgets the hosts that turn out to be clean. Returns a drift
     /// line for each observed host that still needs cleaning up.
     pub(crate) fn drift<HostObservation: SeenHost>(

@@ -3,6 +3,7 @@
 mod planned_steps;
 mod scenario;
 mod sequences;
+mod stranded_api_servers;
 mod unknown_values;
 mod warnings;
 

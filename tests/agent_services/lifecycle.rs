@@ -42,7 +42,9 @@ async fn starts_and_stops_service() {
     assert_eq!(id(&host.act(Action::Start).await.unwrap()), id(&unit));
     let facts = FactsRequest { units: vec![UNIT.to_owned()], ..FactsRequest::default() };
     let facts = host.agent.client.facts(facts).await.unwrap().into_inner();
-    assert_eq!((facts.systemd, facts.units), (false, vec![unit]));
+    // Only facts have the arguments. The shell has replaced itself with `sleep 600`.
+    let expected = agent_api::Unit { arguments: vec!["600".to_owned()], ..unit };
+    assert_eq!((facts.systemd, facts.units), (false, vec![expected]));
     assert_eq!(host.running().len(), 3, "a supervisor, the program, and what it started");
 
     let began = Instant::now();

@@ -99,9 +99,9 @@ fn plans_with_hidden_inputs(engine: Engine, depths: &[usize]) {
     let on = directory(engine);
     for &depth in depths {
         configure(&on, |_, it| hcl(it, depth, &|it| format!("sensitive({it})")), "");
-        on.plan().prints("10 to add").never_prints("sesame");
+        on.plan().prints("12 to add").never_prints("sesame");
         configure(&on, |name, it| unknown(name, it, depth), "");
-        on.plan().prints("10 to add").never_prints("sesame");
+        on.plan().prints("12 to add").never_prints("sesame");
     }
 }
 
@@ -156,7 +156,7 @@ fn gives_workers_their_addresses_and_keeps_others_known() {
 fn takes_first_snapshot_after_control_plane() {
     let on = directory(Engine::Terraform);
     let plan = on.run(&["plan", "-target=module.it.ha_etcd_backup.this"]).succeeds();
-    plan.prints("module.it.ha_control_plane.this will be created").prints("3 to add");
+    plan.prints("module.it.ha_control_plane.this will be created").prints("4 to add");
 }
 
 /// A targeted plan contains exactly the targets and the resources that they wait for.

@@ -14,9 +14,7 @@ fn adds_and_removes_nodes_and_recovers_state() {
     let first = on.components("a");
 
     on.spec(&NODES, "", "");
-    on.plan()
-        .prints("start the API server of the new node b")
-        .prints("start the API server of the new node c");
+    on.plan().prints("start the API servers of the new nodes b, c");
     on.apply_until_clean();
     assert_eq!(on.components("a"), first, "the first was touched");
     let read = ["get", "configmap", "fruit", "-o", "jsonpath={.data.name}"];

@@ -45,7 +45,7 @@ module "control_plane" {
 "#;
 
 /// The maximum number of lines in the first plan of [`THREE_HOSTS`], so that the plan cannot grow unnoticed.
-const MAX_LINES: usize = 550;
+const MAX_LINES: usize = 570;
 
 /// Returns true if HAProxy is installed. Otherwise prints a notice, or fails in CI.
 fn has_haproxy() -> bool {
@@ -101,7 +101,7 @@ fn runs_local_example() {
     example.variables.insert("etcd_quota_backend_bytes", "1073741824".to_owned());
     example.apply_until_clean().prints("restart etcd on");
 
-    example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("6 destroyed");
+    example.run_on_state("destroy", &["-auto-approve"]).succeeds().prints("8 destroyed");
     assert_eq!(bind.shows("api", "A"), "-");
     for node in NODES.into_iter().chain(["front"]) {
         // The agent of a local host exits with the provider, and the engine does not wait for that.

@@ -52,7 +52,7 @@ fn restores_namespace_for_controllers() {
         "1",
         "restore = { generation = 1, directory = \"/srv/etcd\", discard_current_data = true }",
     );
-    on.plan().prints("stop etcd on etcd").prints("restart");
+    on.plan().prints("stop etcd on etcd");
     on.apply();
     on.plan_is_empty();
     for (node, before) in NODES[..2].iter().zip(before) {
@@ -67,6 +67,7 @@ fn restores_namespace_for_controllers() {
         }
         let journal = journal(&on, node);
         assert!(journal.contains("STOP \"kube-apiserver-prod.service\""), "{journal}");
+        assert!(!journal.contains("RESTART \"kube-"), "a component was started twice: {journal}");
     }
     // Resource versions continue above those from before the restore, so watching clients do not miss changes.
     on.kubectl("a", &["label", "namespace", "shop", "is=back"]);

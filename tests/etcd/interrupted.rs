@@ -6,7 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use harness::local_etcd::Local;
-use harness::processes::{Running, children, until_within};
+use harness::local_hosts::processes_of;
+use harness::processes::{Running, children, until, until_within};
 use harness::run::Run;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
@@ -22,8 +23,8 @@ const REST: &str = "deletion_protection = false\n  on_destroy = \"purge\"";
 const OTHER: &str =
     "deletion_protection = false\n  on_destroy = \"purge\"\n  election_timeout = \"2s\"";
 
-/// Starts an apply that scales one member to three, and returns once the first learner runs.
-fn apply_until_learner_runs(on: &Local) -> Running {
+/// Starts an apply that scales one member to three, and freezes the first learner as soon as it runs, so that it is not promoted.
+fn apply_until_learner_runs(on: &Local) -> (Running, Pid) {
     on.spec(&["a"], REST);
     on.apply_until_clean();
     on.spec(&["a", "b", "c"], REST);
@@ -32,11 +33,24 @@ fn apply_until_learner_runs(on: &Local) -> Running {
     command.env("TF_LOG_PROVIDER", "INFO").env("TF_LOG_PATH", &log);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     let running = Running::new(command.spawn().unwrap());
-    until_within(LIMIT, "the start of the learner", || {
+    until_within(LIMIT, "the addition of the learner", || {
         let log = fs::read_to_string(&log).unwrap_or_default();
-        log.contains("start the learner b").then_some(())
+        log.contains("add b as a learner").then_some(())
     });
-    running
+    let flag = format!("--data-dir={}/", on.root("b").display());
+    // The agent's launcher has the same arguments until it executes etcd.
+    let find = || processes_of(&flag).into_iter().find(|it| !it.1.starts_with("ha-agent"));
+    let learner = until("the start of the learner", find).0;
+    kill_process(learner, Signal::STOP).unwrap();
+    (running, learner)
+}
+
+/// Resumes the frozen learner, and waits until it has joined the cluster.
+fn resume(on: &Local, learner: Pid) {
+    kill_process(learner, Signal::CONT).unwrap();
+    until("the name of the learner in the member list", || {
+        on.etcdctl("a", &["member", "list"]).contains(", b, ").then_some(())
+    });
 }
 
 fn pid(number: u32) -> Pid {
@@ -44,9 +58,10 @@ fn pid(number: u32) -> Pid {
 }
 
 fn cleans_up_after_interrupt(on: &Local) {
-    let running = apply_until_learner_runs(on);
+    let (running, learner) = apply_until_learner_runs(on);
     kill_process_group(pid(running.pid()), Signal::INT).unwrap();
     Run::new("interrupted", &running.end_within(LIMIT)).fails();
+    resume(on, learner);
     assert!(on.etcdctl("a", &["member", "list"]).contains(", true"), "there is no learner");
 
     // Revert the configuration, so that it matches the state again.
@@ -67,12 +82,13 @@ fn cleans_up_after_interrupt(on: &Local) {
 
 /// A killed provider saves no state, so only the cluster's member list reveals the learner.
 fn cleans_up_after_killed_provider(on: &Local) {
-    let running = apply_until_learner_runs(on);
+    let (running, learner) = apply_until_learner_runs(on);
     for provider in children(running.pid()) {
         // The process may have exited already.
         let _ = kill_process(pid(provider), Signal::KILL);
     }
     Run::new("killed", &running.end_within(LIMIT));
+    resume(on, learner);
     on.spec(&["a"], REST);
     on.plan()
         .prints("b: an interrupted apply left this learner at https://")

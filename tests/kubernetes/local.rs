@@ -217,6 +217,7 @@ impl Local {
                 extra_sans: self.extra_sans.clone(),
             },
             is_known: self.is_known,
+            balanced: None,
             last: BTreeMap::new(),
             hosts: Arc::clone(&self.hosts),
             programs: self.programs(Project::Kubernetes),
@@ -263,7 +264,7 @@ impl Local {
         let (mut fleet, mut etcd) = (self.fleet(targets), self.etcd_fleet());
         fleet.lock(&boots, Instant::now() + Duration::from_secs(30)).await.unwrap();
         let mut world = ControlPlane::new(&mut fleet, &mut etcd, run_config, layouts, destroys);
-        let done = converge(&mut world, &run(true)).await;
+        let done = Box::pin(converge(&mut world, &run(true))).await;
         for it in &done.steps {
             eprintln!("{:>7.2?} {}", it.took, it.step);
         }

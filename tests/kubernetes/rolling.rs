@@ -32,7 +32,7 @@ async fn served() -> Option<Local> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_during_change_of_arguments_and_certificates() {
-    let Some(mut at) = served().await else { return };
+    let Some(mut at) = Box::pin(served()).await else { return };
     let load = Load::begin(&at).await;
     at.spec.api_server.arguments =
         Arguments::new(Component::ApiServer, vec!["--v=1".to_owned()]).unwrap();
@@ -82,7 +82,7 @@ fn expire(at: &Local, node: &str) {
 #[ignore = "another Kubernetes is built for it, which takes minutes; `make soak` runs it"]
 async fn serves_during_minor_upgrade() {
     let Some(later) = binaries("kubernetes", "1.35.4") else { return };
-    let Some(mut at) = served().await else { return };
+    let Some(mut at) = Box::pin(served()).await else { return };
     let load = Load::begin(&at).await;
     (at.programs, at.spec.version) = (later, "1.35.4".parse().unwrap());
     let done = at.converge(false).await;
@@ -99,7 +99,7 @@ async fn serves_during_minor_upgrade() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "each API server restarts three times; `make soak` runs it"]
 async fn serves_during_rotation_of_keys() {
-    let Some(mut at) = served().await else { return };
+    let Some(mut at) = Box::pin(served()).await else { return };
     let load = Load::begin(&at).await;
     (at.spec.rotations.encryption_key, at.spec.rotations.service_account_key) = (2, 2);
     let done = at.converge(false).await;

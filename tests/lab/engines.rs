@@ -1,5 +1,5 @@
-//! A comparison of HAProxy and Nginx in front of the same three API servers, under the same faults. It prints the table in the load
-//! balancer guide.
+//! A comparison of HAProxy and Nginx in front of the same three API servers, under the same faults. It prints what clients
+//! notice.
 
 use std::time::Duration;
 use std::{fs, thread};

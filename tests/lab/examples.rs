@@ -63,6 +63,9 @@ fn runs_ssh_example_on_five_hosts() {
     let virtual_ip = on.lab().virtual_ip();
     assert_eq!(bind.shows("api", "A"), format!("30: {virtual_ip}"));
 
+    // The journal names the lock under which each binary was installed.
+    on.lab().ssh(0, "grep -r preinstall- /var/lib/ha-agent/journal | grep -q -e fetch -e take");
+
     // Replace a host while clients write to etcd and call the API.
     let client = Client::start(&on.control_plane.on, &ALL);
     let load = Load::start(on.to(), &on.caller());
@@ -202,6 +205,11 @@ fn runs_stacked_example_on_debian_12() {
 #[test]
 fn runs_stacked_example_on_debian_13() {
     runs_stacked_example_on("trixie", Engine::Tofu);
+}
+
+#[test]
+fn runs_stacked_example_on_ubuntu_24_04() {
+    runs_stacked_example_on("noble", Engine::Terraform);
 }
 
 #[test]

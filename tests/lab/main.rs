@@ -32,6 +32,7 @@ mod machines;
 mod nodes;
 mod regressions;
 mod renewal;
+mod replacements;
 mod secrets;
 mod ssh;
 mod systemd;

@@ -70,7 +70,7 @@ fn renews_certificates_without_apply() {
 }
 
 #[test]
-#[ignore = "two hours, or RENEWAL_MINUTES; `make soak` runs it"]
+#[ignore = "two hours, or RENEWAL_MINUTES; `make soak` runs it for 45 minutes"]
 fn outlives_its_certificates() {
     let Some(on) = create() else { return };
     let minutes = env::var("RENEWAL_MINUTES").map_or(120, |it| it.parse().unwrap());

@@ -1,6 +1,6 @@
 //! The host agent: a small binary that the provider starts on each host and calls over its standard input and output.
 //!
-//! `crates/agent-api/proto/agent.proto` lists everything that the agent can do. The agent accepts calls only on its standard input. It
+//! `proto/agent.proto` lists everything that the agent can do. The agent accepts calls only on its standard input. It
 //! exits when its client disconnects, which releases its locks. Only services keep running, under systemd or each under a `supervise`
 //! process. Every call that changes the host must name a held lock, is journaled before and after, and runs to completion even if the
 //! client disconnects.

@@ -67,6 +67,8 @@ impl Binaries {
             return Self::in_directory(Path::new(&directory));
         }
         let program = env::current_exe().map_err(BinariesError::Lost)?;
+        // On macOS, this may be the path of a symlink to the binary.
+        let program = program.canonicalize().unwrap_or(program);
         Self::in_directory(program.parent().unwrap_or(Path::new("/")))
     }
 

@@ -18,10 +18,12 @@ mod local;
 mod locked;
 mod name;
 mod network;
+mod opener;
 mod pki;
 mod pool;
 mod restore;
 mod retry_delay;
+mod slot;
 mod snapshot;
 pub mod ssh;
 

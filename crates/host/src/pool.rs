@@ -1,18 +1,21 @@
 //! The connection pool: one connection to each host, shared by all resources for the life of the process.
 #![expect(clippy::disallowed_methods, reason = "waits for hosts to start")]
 
-use std::collections::HashMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{debug, info};
+use tracing::info;
 
-use super::connect::{ConnectError, Connector, Stream};
-use super::{Binaries, Host, HostError, HostName, InstallDirectory, local, ssh};
-use crate::retry_delay::{self, Pace};
+use super::connect::{ConnectError, Connector};
+use super::{Host, HostError, HostName, InstallDirectory, ssh};
+use crate::opener::Opener;
+use crate::retry_delay::{self, Pace, Patience};
+use crate::slot::{SLOW_ATTEMPT, Silence, Slot, again};
 
 /// A host to connect to.
 #[derive(Clone, Debug)]
@@ -81,7 +84,8 @@ pub enum Transport {
 /// The policy for waiting for a host that does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitPolicy {
-    /// Makes one attempt, for an observation: the host may not exist yet. Does not create the directory of a local host.
+    /// Makes one attempt, for an observation: the host may not exist yet. Does not create the directory of a local host. After a slow
+    /// unanswered attempt, fails at once until a background attempt gets an answer.
     Once,
     /// Retries until the host has booted or this deadline passes.
     Boot(Instant),
@@ -89,78 +93,29 @@ pub enum WaitPolicy {
 
 /// The time that a single attempt waits while another task is connecting to the same host.
 const SINGLE_ATTEMPT_WAIT: Duration = Duration::from_secs(10);
-/// Unanswered attempts that fail faster than this are cheap to repeat, so they are not cached.
-const SLOW_ATTEMPT: Duration = Duration::from_secs(1);
+
+/// The slots of one address and login, by the host keys that their targets pin.
+type Slots = HashMap<[Option<String>; 2], Arc<Mutex<Slot>>>;
 
 /// A pool of connections to agents, indexed by destination.
 #[derive(Debug)]
 pub struct Hosts {
-    caller: String,
-    directory: Option<PathBuf>,
-    agents: OnceLock<Result<Binaries, String>>,
-    connectors: HashMap<String, Arc<dyn Connector>>,
-    slots: std::sync::Mutex<HashMap<String, Arc<Mutex<Slot>>>>,
-}
-
-/// The connection to one destination, and its recent failures.
-#[derive(Debug, Default)]
-struct Slot {
-    host: Option<Host>,
-    /// The last rejected login, and the earliest time at which any caller may try again.
-    refusal: Option<(Instant, Arc<ConnectError>)>,
-    /// The last unanswered attempt, and the time until which its error is also returned for [`WaitPolicy::Once`].
-    no_answer: Option<(Instant, Arc<ConnectError>)>,
-}
-
-impl Slot {
-    /// Caches a connection error and returns it. A rejected login is cached so that other callers do not add to sshd's penalty count. A
-    /// slow unanswered attempt is cached so that they do not wait for the same timeout.
-    fn note(&mut self, error: ConnectError, until: Instant, took: Duration) -> ConnectError {
-        let (noted, until) = match error {
-            ConnectError::Closed(_) | ConnectError::Denied(_) => (&mut self.refusal, until),
-            ConnectError::NoAnswer(_) if SLOW_ATTEMPT <= took => {
-                (&mut self.no_answer, Instant::now() + retry_delay::skip(took))
-            }
-            ConnectError::NoAnswer(_) | ConnectError::Refused(_) => return error,
-        };
-        again(&noted.insert((until, Arc::new(error))).1)
-    }
-}
-
-fn again(error: &Arc<ConnectError>) -> ConnectError {
-    let cause = Box::new(Arc::clone(error));
-    match **error {
-        ConnectError::NoAnswer(_) => ConnectError::NoAnswer(cause),
-        ConnectError::Closed(_) => ConnectError::Closed(cause),
-        ConnectError::Denied(_) => ConnectError::Denied(cause),
-        ConnectError::Refused(_) => ConnectError::Refused(cause),
-    }
+    opener: Opener,
+    slots: std::sync::Mutex<HashMap<String, Slots>>,
 }
 
 impl Hosts {
     /// Creates an empty pool. `caller` is shown to other runs that find a lock held by this one. The agent binaries are read from
-    /// `directory`, or located by [`Binaries::find`] if it is `None`.
+    /// `directory`, or located by [`Binaries::find`](crate::Binaries::find) if it is `None`.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
-        let (agents, connectors) = (OnceLock::new(), HashMap::new());
-        Self { caller, directory, agents, connectors, slots: std::sync::Mutex::default() }
+        Self { opener: Opener::new(caller, directory), slots: std::sync::Mutex::default() }
     }
 
     /// Overrides the transport for some hosts. Each key of `connectors` is the address of an SSH host or the root of a local host.
     #[must_use]
-    pub fn with_connectors(self, connectors: HashMap<String, Arc<dyn Connector>>) -> Self {
-        Self { connectors, ..self }
-    }
-
-    /// Returns the agent binaries. They are loaded once, on first use.
-    fn agents(&self) -> Result<&Binaries, ConnectError> {
-        let found = self.agents.get_or_init(|| {
-            let found = match &self.directory {
-                Some(directory) => Binaries::in_directory(directory),
-                None => Binaries::find(),
-            };
-            found.map_err(|it| it.to_string())
-        });
-        found.as_ref().map_err(|it| ConnectError::Refused(it.clone().into()))
+    pub fn with_connectors(mut self, connectors: HashMap<String, Arc<dyn Connector>>) -> Self {
+        self.opener.connectors = connectors;
+        self
     }
 
     /// Returns the SHA-256 of the agent binary for the architecture `machine`.
@@ -168,7 +123,7 @@ impl Hosts {
     /// # Errors
     /// Returns a message if no agent for that architecture can be loaded.
     pub fn agent_digest(&self, machine: &str) -> Result<[u8; 32], String> {
-        let agents = self.agents().map_err(|err| err.to_string())?;
+        let agents = self.opener.agents().map_err(|err| err.to_string())?;
         let agent = agents.of(machine).map(|it| it.sha256);
         agent
             .ok_or_else(|| format!("the provider includes no agent for the architecture {machine}"))
@@ -176,7 +131,7 @@ impl Hosts {
 
     /// Returns the caller description that is sent to agents.
     pub fn caller(&self) -> &str {
-        &self.caller
+        &self.opener.caller
     }
 
     /// Returns the open connection to a host, or connects if there is none.
@@ -193,27 +148,31 @@ impl Hosts {
             host: target.name.clone(),
             source: Box::new(source),
         };
-        let slot = self.slot(&target.transport);
+        let shared = self.slot(&target.transport);
         let limit = match wait_policy {
             WaitPolicy::Once => SINGLE_ATTEMPT_WAIT,
             WaitPolicy::Boot(by) => {
                 by.saturating_duration_since(Instant::now()).max(SINGLE_ATTEMPT_WAIT)
             }
         };
-        let Ok(mut slot) = timeout(limit, slot.lock()).await else {
+        let Ok(mut slot) = timeout(limit, shared.lock()).await else {
             let what = "another connection attempt to this host is still in progress";
             return Err(unreachable(ConnectError::NoAnswer(what.into())));
         };
-        if let Some(host) = slot.host.as_ref().filter(|it| it.is_open()) {
-            return Ok(host.clone());
+        if let Some(host) = slot.open_host() {
+            return Ok(host);
         }
-        if let Some((until, error)) = &slot.no_answer
-            && wait_policy == WaitPolicy::Once
-            && Instant::now() < *until
+        if wait_policy == WaitPolicy::Once
+            && let Some(silence) = &mut slot.silence
         {
-            return Err(unreachable(again(error)));
+            return Err(unreachable(silence.report()));
         }
-        slot.no_answer = None;
+        let patience = match wait_policy {
+            WaitPolicy::Once if slot.is_lost => Patience::Lost,
+            WaitPolicy::Once => Patience::Short,
+            WaitPolicy::Boot(_) => Patience::Full,
+        };
+        slot.silence = None;
         let may_wait = |until: Instant| matches!(wait_policy, WaitPolicy::Boot(by) if until < by);
         let refusal = slot.refusal.clone().filter(|(until, _)| Instant::now() < *until);
         if let Some((until, error)) = refusal {
@@ -225,15 +184,24 @@ impl Hosts {
         let (began, mut pace, mut tries) = (Instant::now(), Pace::default(), 0);
         loop {
             let since = Instant::now();
-            let error = match self.open(target, wait_policy).await {
-                Ok(host) => return Ok(slot.host.insert(host).clone()),
+            let error = match self.opener.open(target, wait_policy, patience).await {
+                Ok(host) => return Ok(slot.keep(host)),
                 Err(error) => error,
             };
             tries += 1;
             let pause = pace.pause(&error, began.elapsed());
             let until = Instant::now() + pause.unwrap_or(retry_delay::FIRST_DELAY);
             if pause.is_none() || !may_wait(until) {
-                return Err(unreachable(slot.note(error, until, since.elapsed())));
+                return Err(unreachable(match error {
+                    ConnectError::Closed(_) | ConnectError::Denied(_) => {
+                        again(&slot.refusal.insert((until, Arc::new(error))).1)
+                    }
+                    ConnectError::NoAnswer(_) if SLOW_ATTEMPT <= since.elapsed() => {
+                        let silence = Silence::begin(error, &shared, &self.opener, target);
+                        slot.silence.insert(silence).report()
+                    }
+                    ConnectError::NoAnswer(_) | ConnectError::Refused(_) => error,
+                }));
             }
             if tries == 1 {
                 info!(host = %target.name, reason = %error, "waiting for the host to become reachable");
@@ -242,73 +210,91 @@ impl Hosts {
         }
     }
 
+    /// Connects like [`WaitPolicy::Once`], for calls that need no lock. Reuses the result for a target that differs only in its pinned
+    /// host keys: a data source has no pins, and would otherwise log in to every host a second time.
+    ///
+    /// # Errors
+    /// Fails like [`Hosts::connect`].
+    pub async fn connect_to_read(&self, target: &Target) -> Result<Host, HostError> {
+        match self.reuse(target) {
+            Some(Ok(host)) => Ok(host),
+            Some(Err(source)) => {
+                Err(HostError::Unreachable { host: target.name.clone(), source: Box::new(source) })
+            }
+            None => self.connect(target, WaitPolicy::Once).await,
+        }
+    }
+
+    /// Returns an open connection whose host key `target` accepts, or else the error of an address that does not answer.
+    fn reuse(&self, target: &Target) -> Option<Result<Host, ConnectError>> {
+        let own = self.slot(&target.transport);
+        if let Some(host) = own.try_lock().ok().and_then(|it| it.open_host()) {
+            return Some(Ok(host));
+        }
+        let others: Vec<_> = self.all().get(&target.transport.route())?.values().cloned().collect();
+        let open: Vec<_> = others.iter().filter_map(|it| it.try_lock().ok()?.open_host()).collect();
+        if !open.is_empty() {
+            return open.into_iter().find(|it| self.opener.trusts(target, it)).map(Ok);
+        }
+        others
+            .iter()
+            .find_map(|it| it.try_lock().ok()?.silence.as_mut().map(Silence::report))
+            .map(Err)
+    }
+
+    /// Shortens the first wait for a host that the user has declared lost. The host is still contacted, and is used if it answers.
+    pub fn expect_lost(&self, target: &Target) {
+        let shared = self.slot(&target.transport);
+        // If another task is connecting, its result is cached anyway.
+        if let Ok(mut slot) = shared.try_lock() {
+            slot.is_lost = true;
+        }
+    }
+
+    /// Returns the IP addresses of the SSH hosts that currently do not answer.
+    pub fn silent_addresses(&self) -> BTreeSet<IpAddr> {
+        let all = self.all();
+        let slots = all.values().flat_map(HashMap::values);
+        slots.filter_map(|it| it.try_lock().ok()?.silence.as_ref()?.address).collect()
+    }
+
+    /// Waits until other tasks have finished connecting to a host, and returns the connection if one is open. Makes no attempt itself.
+    pub async fn opened_by_others(&self, target: &Target) -> Option<Host> {
+        let shared = self.slot(&target.transport);
+        shared.lock().await.open_host()
+    }
+
     fn slot(&self, transport: &Transport) -> Arc<Mutex<Slot>> {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(slots.entry(transport.key()).or_default())
+        let mut all = self.all();
+        Arc::clone(all.entry(transport.route()).or_default().entry(transport.pins()).or_default())
     }
 
-    async fn open_local(
-        &self,
-        root: &Path,
-        wait_policy: WaitPolicy,
-    ) -> Result<Box<dyn Stream>, ConnectError> {
-        let machine = std::env::consts::ARCH;
-        let Some(agent) = self.agents()?.of(machine) else {
-            let text = format!("the provider includes no agent for the architecture {machine}");
-            return Err(ConnectError::Refused(text.into()));
-        };
-        let may_make = matches!(wait_policy, WaitPolicy::Boot(_));
-        Ok(Box::new(local::open(&agent.path, root, may_make).await?))
-    }
-
-    async fn open(&self, target: &Target, wait_policy: WaitPolicy) -> Result<Host, ConnectError> {
-        let began = Instant::now();
-        let (stream, key): (Box<dyn Stream>, _) = match &target.transport {
-            Transport::Local { root } => {
-                match self.connectors.get(root.to_str().unwrap_or_default()) {
-                    Some(it) => (it.connect()?, None),
-                    None => (self.open_local(root, wait_policy).await?, None),
-                }
-            }
-            Transport::Ssh(target) => {
-                if let Some(connector) = self.connectors.get(&target.address) {
-                    let (stream, key) = (connector.connect()?, connector.host_key());
-                    let is_previous = key.is_some() && target.previous_host_key == key;
-                    if target.host_key.is_some() && target.host_key != key && !is_previous {
-                        return Err(ConnectError::Refused(
-                            "its host key does not match the pinned key".into(),
-                        ));
-                    }
-                    (stream, key)
-                } else {
-                    let opened = ssh::open(target, self.agents()?).await?;
-                    (opened.stream, Some(opened.host_key))
-                }
-            }
-            Transport::Custom(connector) => (connector.connect()?, None),
-        };
-        let host = Host::open(target.name.clone(), stream, &self.caller, key).await?;
-        debug!(host = %target.name, took = ?began.elapsed(), "connected");
-        Ok(host)
+    fn all(&self) -> std::sync::MutexGuard<'_, HashMap<String, Slots>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Transport {
-    /// Returns the pool key, which is equal for transports that reach the same host with the same credentials.
-    fn key(&self) -> String {
+    /// Returns a key that is equal for transports that reach the same host with the same credentials.
+    fn route(&self) -> String {
         match self {
             Self::Local { root } => format!("local {}", root.display()),
             // The pointer is a stable identity, because a connection of the provider block lives as long as the process.
             Self::Ssh(it) => format!(
-                "ssh {}@{}:{} {:?} {:?} {:p}",
+                "ssh {}@{}:{} {:p}",
                 it.user,
                 it.address,
                 it.port,
-                it.host_key,
-                it.previous_host_key,
                 Arc::as_ptr(&it.connection)
             ),
             Self::Custom(connector) => format!("custom {}", connector.key()),
+        }
+    }
+
+    fn pins(&self) -> [Option<String>; 2] {
+        match self {
+            Self::Ssh(it) => [it.host_key.clone(), it.previous_host_key.clone()],
+            Self::Local { .. } | Self::Custom(_) => [None, None],
         }
     }
 }
@@ -316,8 +302,11 @@ impl Transport {
 #[cfg(test)]
 mod tests {
     use tokio::io::{DuplexStream, duplex};
+    use tokio::time::sleep;
 
     use super::*;
+    use crate::Stream;
+    use crate::slot::IDLE_LIMIT;
 
     /// A connector that accepts connections and never answers. It keeps the far end of each connection open.
     #[derive(Debug, Default)]
@@ -339,23 +328,45 @@ mod tests {
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn waits_once_for_dead_host() {
-        let (hosts, frozen) = (Hosts::new("anna".to_owned(), None), Arc::new(Frozen::default()));
+    fn frozen_host() -> (Hosts, Arc<Frozen>, Target) {
+        let frozen = Arc::new(Frozen::default());
         let target =
             Target { name: "a".parse().unwrap(), transport: Transport::Custom(frozen.clone()) };
-        let tries_after = async |wait_policy| {
-            assert!(hosts.connect(&target, wait_policy).await.unwrap_err().is_transient());
-            frozen.0.lock().unwrap().len()
-        };
-        assert_eq!(tries_after(WaitPolicy::Once).await, 1);
-        assert_eq!(tries_after(WaitPolicy::Once).await, 1);
-        assert_eq!(
-            tries_after(WaitPolicy::Boot(Instant::now())).await,
-            2,
-            "a step that needs it tries"
+        (Hosts::new("anna".to_owned(), None), frozen, target)
+    }
+
+    /// Returns the time that a failing connection takes.
+    async fn wait(hosts: &Hosts, target: &Target, wait_policy: WaitPolicy) -> Duration {
+        let began = Instant::now();
+        assert!(hosts.connect(target, wait_policy).await.unwrap_err().is_transient());
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waits_once_for_dead_host() {
+        let (hosts, frozen, target) = frozen_host();
+        assert!(SLOW_ATTEMPT <= wait(&hosts, &target, WaitPolicy::Once).await);
+        for _ in 0..10 {
+            assert_eq!(wait(&hosts, &target, WaitPolicy::Once).await, Duration::ZERO);
+            sleep(Duration::from_secs(30)).await;
+        }
+        let tries = frozen.0.lock().unwrap().len();
+        assert!((8..20).contains(&tries), "{tries} attempts in the background");
+        let needed = wait(&hosts, &target, WaitPolicy::Boot(Instant::now())).await;
+        assert!(SLOW_ATTEMPT <= needed, "a step that needs it tries");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn forgets_dead_host_that_nobody_asks_for() {
+        let (hosts, frozen, target) = frozen_host();
+        wait(&hosts, &target, WaitPolicy::Once).await;
+        sleep(IDLE_LIMIT * 2).await;
+        let tries = frozen.0.lock().unwrap().len();
+        sleep(IDLE_LIMIT).await;
+        assert_eq!(frozen.0.lock().unwrap().len(), tries);
+        assert!(
+            SLOW_ATTEMPT <= wait(&hosts, &target, WaitPolicy::Once).await,
+            "the old error is not reused"
         );
-        tokio::time::advance(Duration::from_secs(30)).await;
-        assert_eq!(tries_after(WaitPolicy::Once).await, 3);
     }
 }

@@ -14,10 +14,27 @@ const MAX_DELAY: Duration = Duration::from_secs(30);
 /// unless the host has shown other signs of booting.
 const SETTLED: Duration = Duration::from_secs(20);
 
-/// Returns the time for which observations skip a host after an unanswered attempt that lasted `took`. Otherwise every resource would
-/// wait that long again.
-pub(super) fn skip(took: Duration) -> Duration {
-    (took * 5).min(MAX_DELAY)
+/// The time that an attempt gives a host to accept the TCP connection. The login that follows always gets the rest of the timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// The whole connection timeout.
+    Full,
+    /// Enough for three SYN packets, which are sent after 0, 1 and 3 s. For observations.
+    Short,
+    /// Enough for two SYN packets. For a host that the user has declared lost.
+    Lost,
+}
+
+impl Patience {
+    /// Returns the limit for the TCP connection. It grows with a `connect_timeout` above the default of 10 s.
+    pub(super) fn dial_limit(self, connect_timeout: Duration) -> Option<Duration> {
+        let percent = match self {
+            Self::Full => return None,
+            Self::Short => 35,
+            Self::Lost => 15,
+        };
+        Some(connect_timeout.max(Duration::from_secs(10)) / 100 * percent)
+    }
 }
 
 /// The retry state of one wait for a host.
@@ -60,6 +77,17 @@ mod tests {
             now += pause;
         }
         tries
+    }
+
+    #[test]
+    fn scales_dial_limit_with_timeout() {
+        let limits = |seconds| {
+            [Patience::Full, Patience::Short, Patience::Lost]
+                .map(|it| it.dial_limit(Duration::from_secs(seconds)).map(|it| it.as_millis()))
+        };
+        assert_eq!(limits(1), [None, Some(3_500), Some(1_500)]);
+        assert_eq!(limits(10), [None, Some(3_500), Some(1_500)]);
+        assert_eq!(limits(60), [None, Some(21_000), Some(9_000)]);
     }
 
     #[test]

@@ -31,6 +31,11 @@ pub(crate) trait Case: Sized {
     fn next(&self) -> Next<Self::Step, Self::Refusal>;
     fn predict(&mut self, step: &Self::Step);
     fn warnings(&self) -> Vec<String>;
+
+    /// Describes the work that is left for the next apply when the planner is done.
+    fn postponed(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Phrases of the case notation, each with the edit that it applies. They are tried in order, so "healthy leader" must precede
@@ -155,7 +160,7 @@ fn answer_of<C: Case>(mut case: C, keyword: &str) -> String {
             }
             Next::Wait(reason) => break print("wait", &[format!("for {reason}")]),
             Next::Refuse(refusal) => break print("refuse", &[refusal.to_string()]),
-            Next::Done => break print("done", &[]),
+            Next::Done => break print("done", case.postponed().as_slice()),
         }
     };
     if steps.is_empty() { end } else { print("steps", &steps) + &end }

@@ -32,6 +32,24 @@ run "plans_with_mocks" {
   }
 }
 
+run "preinstalls_software_of_each_role" {
+  command = plan
+
+  variables {
+    control_plane_nodes = ["b", "c"]
+  }
+
+  assert {
+    condition     = join(" ", keys(ha_preinstall.control_plane.hosts)) == "b c" && ha_preinstall.control_plane.kubernetes_version == "1.34.4"
+    error_message = "Kubernetes is not installed early on exactly the control plane nodes."
+  }
+
+  assert {
+    condition     = join(" ", keys(ha_preinstall.load_balancer[0].hosts)) == "a b" && ha_preinstall.load_balancer[0].load_balancer.keepalived
+    error_message = "The packages with keepalived are not installed early on exactly the load balancer nodes."
+  }
+}
+
 run "applies_with_mocks" {
   assert {
     condition     = ha_dns_record.this[0].name == "api" && output.control_plane.id != ""

@@ -19,7 +19,8 @@ pub(super) async fn directory_on_host(
     }
 }
 
-/// Removes the backup's metrics file from `directory`, unless that is the configured directory.
+/// Removes the metrics file from the earlier `directory` after `metrics_directory` has changed. Otherwise the node exporter would keep
+/// serving its last values.
 pub(super) async fn remove_if_moved(
     host: &Locked,
     run_config: &RunConfig,

@@ -21,6 +21,11 @@ pub trait Rotates: World {
     /// Observes the hosts without querying their services, because that would need a valid CA.
     fn observe_cas(&mut self) -> impl Future<Output = ()> + Send;
 
+    /// Returns true if a run that ended with this observation has left restarts or removals to the next apply.
+    fn has_postponed_work(&self, _: &Self::Observed) -> bool {
+        false
+    }
+
     /// Returns the hosts as they were last observed, and discards the credentials of the run. Returns `None` during a destroy.
     fn holders(&mut self) -> Option<Holders<'_>>;
 }
@@ -75,7 +80,7 @@ pub fn approve_removal(approved: &mut ApprovedChanges, ca: &str) {
     approved.add(Kind::Remove, [subject(ca).as_str()]);
 }
 
-/// Runs [`converge`], and runs it again after each transition.
+/// Runs [`converge`], and runs it again after each transition. A run that postpones work leaves the remaining transitions too.
 pub async fn converge_with_rotation<W: Rotates>(
     world: &mut W,
     run: &Run,
@@ -85,8 +90,12 @@ pub async fn converge_with_rotation<W: Rotates>(
     }
     loop {
         let mut converged = converge(world, run).await;
+        let is_postponed =
+            converged.observed.as_ref().is_some_and(|it| world.has_postponed_work(it));
         let Some(mut holders) = world.holders() else { return converged };
         match &converged.stopped {
+            // The next phase requires that every service runs with the CAs of this one.
+            None if is_postponed => {}
             None => match holders.advance(run).await {
                 Ok(true) => continue,
                 Ok(false) => {}

@@ -1,20 +1,21 @@
-//! Creation and renewal of keys and certificates. Runs the certificate planner to completion for each CA in turn.
+//! Creation and renewal of keys and certificates. Runs the certificate planner to completion for each CA.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use host::messages::SignRequest;
 use host::{File, HostError, Locked};
 use planner::Next;
 use planner::control_plane::{API_SERVER_LEAVES, CaKind, Component};
 use planner::name::Name;
-use planner::pki::transition::CaStatuses;
-use planner::pki::{self, Desired, Found, Leaf, Pair, Seen, Spec, Step};
+use planner::pki::{self, Desired, Found, Leaf, Pair, Profile, Seen, Spec, Step};
 
+use super::ca_holders::rotations;
 use super::layout::user;
 use super::observation::now;
 use super::recovery::put_ca;
-use super::{ControlPlane, HostLayout, HostObservation, RunConfig, profiles};
-use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
+use super::restart::put_all;
+use super::{ControlPlane, HostLayout, HostObservation, RunConfig, all_ok, profiles};
 use crate::actions::is_former;
 use crate::actions::signing::{request, subject};
 use crate::engine::most_severe;
@@ -122,10 +123,14 @@ impl ControlPlane<'_> {
             && !self.observations.values().any(|it| it.facts.is_begun);
         let from = keys.first().map_or("", String::as_str);
         let profiles = profiles(&self.run_config.desired, &self.run_config.certificates);
+        // Unless a rotation file was written, the observation that led to this step is still accurate.
+        let mut is_stale = self.observations.values().any(|it| it.ca_rotation.is_recorded());
         loop {
-            for which in ALL {
-                self.advance(which, &keys).await?;
+            if is_stale {
+                self.observe_hosts().await;
             }
+            is_stale = true;
+            self.advance(&keys).await?;
             if !self
                 .run_config
                 .cas()
@@ -166,28 +171,35 @@ impl ControlPlane<'_> {
         most_severe(made.await).map(drop)
     }
 
-    async fn advance(&mut self, which: CaKind, keys: &BTreeSet<String>) -> Result<(), HostError> {
-        let refused = |called, reason: String| {
-            let call = "issue certificates".to_owned();
-            HostError::Failed { host: called, call, reason }
-        };
+    /// Runs the certificate planner until it is done with all CAs. They are independent, so one observation serves a step of each.
+    async fn advance(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
         let called = self.run_config.called.clone();
-        let desired = desired(&self.run_config, which, &self.layouts, keys)
-            .map_err(|it| refused(called.clone(), it))?;
+        let refused = |reason: String| {
+            let call = "issue certificates".to_owned();
+            HostError::Failed { host: called.clone(), call, reason }
+        };
         for _ in 0..MAX_STEPS {
-            self.observe_hosts().await;
-            let observed =
-                observed(&self.run_config, which, &self.layouts, &self.observations, keys);
-            match pki::next(&desired, &observed) {
-                Next::Done | Next::Wait(_) => return Ok(()),
-                Next::Refuse(refusal) => return Err(refused(called, refusal.to_string())),
-                Next::Act(step) => self.make(which, &desired, &step).await?,
+            let mut steps = Vec::new();
+            for which in ALL {
+                let desired =
+                    desired(&self.run_config, which, &self.layouts, keys).map_err(refused)?;
+                let observed =
+                    observed(&self.run_config, which, &self.layouts, &self.observations, keys);
+                match pki::next(&desired, &observed) {
+                    Next::Done | Next::Wait(_) => {}
+                    Next::Refuse(refusal) => return Err(refused(refusal.to_string())),
+                    Next::Act(step) => steps.push((which, desired, step)),
+                }
             }
+            if steps.is_empty() {
+                return Ok(());
+            }
+            for (which, desired, step) in &steps {
+                self.make(*which, desired, step).await?;
+            }
+            self.observe_again(keys).await?;
         }
-        Err(refused(
-            called,
-            format!("the certificates are still incomplete after {MAX_STEPS} steps"),
-        ))
+        Err(refused(format!("the certificates are still incomplete after {MAX_STEPS} steps")))
     }
 
     async fn make(
@@ -211,12 +223,11 @@ impl ControlPlane<'_> {
             Step::MakeKeys(leaves) => {
                 let keys = hosts(leaves);
                 let made = self.fleet.some(&keys, async |key, host| {
+                    let mut calls = Vec::new();
                     for leaf in leaves.iter().filter(|it| it.host == key) {
-                        let path = layouts[&key].pki(&format!("{}.key", leaf.name));
-                        let user = owner(&leaf.name);
-                        host.make_key(&path, (user, user)).await?;
+                        calls.push(make_key(&host, &layouts[&key], &leaf.name));
                     }
-                    Ok(())
+                    all_ok(join_all(calls).await)
                 });
                 most_severe(made.await).map(drop)
             }
@@ -267,14 +278,12 @@ impl ControlPlane<'_> {
         let profile = |leaf: &Leaf| desired.hosts().get(&leaf.host)?.leaves.get(&leaf.name);
         let keys = hosts(leaves);
         let asked = self.fleet.some(&keys, async |key, host| {
-            let mut requests = Vec::new();
+            let mut calls = Vec::new();
             for leaf in leaves.iter().filter(|it| it.host == key) {
                 let Some(profile) = profile(leaf) else { continue };
-                let own = layouts[&key].pki(&format!("{}.key", leaf.name));
-                let csr = host.make_csr(&own, subject(profile)).await?;
-                requests.push((leaf.clone(), request(profile, signer.clone(), csr)));
+                calls.push(make_request(&host, &layouts[&key], leaf, profile, &signer));
             }
-            Ok(requests)
+            all_ok(join_all(calls).await)
         });
         let asked: Vec<_> = most_severe(asked.await)?.into_values().flatten().collect();
         let (leaves_of, requests): (Vec<Leaf>, Vec<SignRequest>) = asked.into_iter().unzip();
@@ -287,23 +296,41 @@ impl ControlPlane<'_> {
         let made: Vec<_> = leaves_of.into_iter().zip(made).collect();
         let layouts = &self.layouts;
         let put = self.fleet.some(&keys, async |key, host| {
+            let mut files = Vec::new();
             for (leaf, pem) in made.iter().filter(|(leaf, _)| leaf.host == key) {
                 let path = layouts[&key].pki(&format!("{}.crt", leaf.name));
                 let content = pem.clone().into_bytes();
-                host.put(File { path, content, mode: 0o644, ..File::default() }).await?;
+                files.push(File { path, content, mode: 0o644, ..File::default() });
             }
-            Ok(())
+            put_all(&host, files).await
         });
         most_severe(put.await).map(drop)
     }
 }
 
-async fn sign_all(host: &Locked, requests: &[SignRequest]) -> Result<Vec<String>, HostError> {
-    let mut made = Vec::new();
-    for request in requests {
-        made.push(host.sign(request.clone()).await?);
-    }
-    Ok(made)
+async fn make_key(host: &Locked, layout: &HostLayout, leaf: &str) -> Result<(), HostError> {
+    let (path, user) = (layout.pki(&format!("{leaf}.key")), owner(leaf));
+    host.make_key(&path, (user, user)).await.map(drop)
+}
+
+/// Returns the request for a leaf certificate from the CA in the directory `signer`.
+async fn make_request(
+    host: &Locked,
+    layout: &HostLayout,
+    leaf: &Leaf,
+    profile: &Profile,
+    signer: &str,
+) -> Result<(Leaf, SignRequest), HostError> {
+    let csr = host.make_csr(&layout.pki(&format!("{}.key", leaf.name)), subject(profile)).await?;
+    Ok((leaf.clone(), request(profile, signer.to_owned(), csr)))
+}
+
+/// Signs the requests concurrently, and returns the certificates in the same order.
+pub(super) async fn sign_all(
+    host: &Locked,
+    requests: &[SignRequest],
+) -> Result<Vec<String>, HostError> {
+    all_ok(join_all(requests.iter().map(|it| host.sign(it.clone()))).await)
 }
 
 fn hosts(leaves: &[Leaf]) -> BTreeSet<String> {
@@ -319,55 +346,4 @@ fn owner(leaf: &str) -> &'static str {
         "controller-manager" => user(Component::ControllerManager),
         _ => user(Component::Scheduler),
     }
-}
-
-impl Rotates for ControlPlane<'_> {
-    async fn observe_cas(&mut self) {
-        if !self.is_destroy {
-            self.observe_hosts().await;
-        }
-    }
-
-    fn holders(&mut self) -> Option<Holders<'_>> {
-        self.credentials = None;
-        let (observations, run_config) = (&self.observations, &self.run_config);
-        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
-        let holders = Holders {
-            set: run_config.cas(),
-            fleet: self.fleet,
-            hosts: host_cas(observations),
-            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
-            profiles: profiles(&run_config.desired, &run_config.certificates),
-            clients: None,
-        };
-        (!self.is_destroy).then_some(holders)
-    }
-}
-
-fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
-    let holders = observations.iter().filter(|(_, it)| it.signs());
-    holders
-        .map(|(key, it)| {
-            let signer = |which: &CaKind| Some((which.file(), &it.pki.get(which)?.ca.certificate));
-            let signers = CaKind::OWN.iter().filter_map(signer).collect();
-            (key, HostCas { rotation: &it.ca_rotation, signers })
-        })
-        .collect()
-}
-
-/// Returns the status of each CA. The result is empty if no node that answered holds the CAs.
-pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
-    ca_rotation::statuses(host_cas(observations).values())
-}
-
-/// Returns the CA rotation state of the hosts that can sign and of the hosts in `keys`.
-fn rotations<'a>(
-    observations: &'a BTreeMap<String, HostObservation>,
-    keys: &BTreeSet<String>,
-) -> ca_rotation::Seen<'a> {
-    observations
-        .iter()
-        .filter(|it| it.1.signs() || keys.contains(it.0))
-        .map(|it| (it.0, &it.1.ca_rotation))
-        .collect()
 }

@@ -1,7 +1,7 @@
 //! The health check of a control plane.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use clients::kubernetes::{Api, Credentials};
 use host::messages::FactsRequest;
@@ -75,7 +75,8 @@ pub(in crate::actions) async fn check(fleet: &Fleet, access: &Access, by: Instan
         check_hosts(fleet, (KIND, access.name.as_str()), by, async |key, host, applied| {
             let Some(server) = access.nodes.get(&key).copied() else { return Ok(None) };
             let placement = Placement { address: server.ip(), is_local: fleet.is_local(&key) };
-            let node = NodeCheck { key: &key, host: &host, name: &access.name, applied, placement };
+            let (name, silent) = (&access.name, fleet.silent_addresses());
+            let node = NodeCheck { key: &key, host: &host, name, applied, placement, silent };
             Box::pin(node.run(server, credentials)).await.map(Some)
         })
         .await;
@@ -106,6 +107,8 @@ struct NodeCheck<'a> {
     name: &'a ClusterName,
     applied: Applied,
     placement: Placement,
+    /// The addresses of the hosts that do not answer the provider.
+    silent: BTreeSet<IpAddr>,
 }
 
 impl NodeCheck<'_> {
@@ -125,7 +128,7 @@ impl NodeCheck<'_> {
             services.check(&units[1], || controller(Component::ControllerManager)),
             services.check(&units[2], || controller(Component::Scheduler)),
             services.check_if_installed(&units[3]),
-            Links::dial(self.host, &members, files),
+            Links::dial_with_silent(self.host, &members, files, &self.silent),
             self.expiries()
         );
 

@@ -1,5 +1,6 @@
 //! Dry runs: each binary validates its new arguments and files before a service is restarted with them.
 
+use futures_util::future::join_all;
 use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::{FactsRequest, RunRequest};
@@ -9,14 +10,15 @@ use planner::control_plane::{
 };
 use sha256::Sha256;
 
-use super::HostLayout;
 use super::layout::{Wanted, user};
+use super::restart::put_all;
+use super::{HostLayout, all_ok};
 
 /// The lowest port for a dry run. The range is below the kernel's ephemeral ports and above the ports of most services.
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 10_000;
 
-/// Runs a component with its desired arguments and with temporary copies of its desired files.
+/// Runs components concurrently, each with its desired arguments and with temporary copies of its desired files.
 ///
 /// # Errors
 /// Returns the binary's own message if it rejects them.
@@ -24,15 +26,17 @@ pub(super) async fn dry_run(
     host: &Locked,
     layout: &HostLayout,
     desired: &Desired,
-    component: Component,
-    (version, wanted): (Version, &Wanted),
+    version: Version,
+    wanted: &[(Component, Wanted)],
 ) -> Result<(), HostError> {
     let dir = format!("{}/rehearsal", layout.dir());
-    let user = user(component);
-    host.make_directory(&dir, 0o700, (user, user), true).await?;
-    let tried = attempt(host, layout, desired, component, (version, wanted), &dir).await;
+    host.make_directory(&dir, 0o755, ("", ""), true).await?;
+    let attempts = join_all(
+        wanted.iter().map(|it| attempt(host, layout, desired, it.0, (version, &it.1), &dir)),
+    );
+    let tried = all_ok(attempts.await);
     host.remove(&dir, true).await?;
-    tried
+    tried.map(drop)
 }
 
 async fn attempt(
@@ -41,8 +45,10 @@ async fn attempt(
     desired: &Desired,
     component: Component,
     (version, wanted): (Version, &Wanted),
-    dir: &str,
+    parent: &str,
 ) -> Result<(), HostError> {
+    let (dir, owner) = (format!("{parent}/{}", component.program()), user(component));
+    host.make_directory(&dir, 0o700, (owner, owner), false).await?;
     let failed = |reason: String| HostError::Failed {
         host: host.name().clone(),
         call: format!(
@@ -53,13 +59,14 @@ async fn attempt(
     let reported = |path: &str| format!("{}{path}", layout.root);
     let scratch = Scratch {
         port: if component == Component::ApiServer { free_port(host, layout).await? } else { 1 },
-        dir: reported(dir)
+        dir: reported(&dir)
             .parse()
             .map_err(|it: planner::name::TextError| failed(it.to_string()))?,
     };
     let mut lines =
         dry_run_flags(desired, component, layout.placement, layout.reported(), &scratch);
     let copy_of = |path: &str| format!("{dir}/{}", path.rsplit('/').next().unwrap_or_default());
+    let mut copies = Vec::new();
     for file in &wanted.files {
         let copy = copy_of(&file.path);
         for line in &mut lines {
@@ -71,9 +78,10 @@ async fn attempt(
             content = content.replace(&reported(&other.path), &reported(&copy_of(&other.path)));
         }
         let (content, mode) = (content.into_bytes(), 0o600);
-        let (user, group) = (user(component).to_owned(), user(component).to_owned());
-        host.put(File { path: copy, content, mode, user, group }).await?;
+        let (user, group) = (owner.to_owned(), owner.to_owned());
+        copies.push(File { path: copy, content, mode, user, group });
     }
+    put_all(host, copies).await?;
     let (program, until) = match component {
         Component::ApiServer => (Program::KubeApiserver, LOADED),
         Component::ControllerManager => (Program::KubeControllerManager, ""),
@@ -87,7 +95,7 @@ async fn attempt(
         directory: layout.programs(version).into(),
         arguments: lines.into_iter().map(Into::into).collect(),
         until: until.into(),
-        user: user(component).to_owned(),
+        user: owner.to_owned(),
         environment: environment.map(|(name, it)| (name.to_owned(), it.to_owned())).collect(),
         ..RunRequest::default()
     };

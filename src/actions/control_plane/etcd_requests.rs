@@ -11,6 +11,7 @@ use planner::name::Name;
 use serde_json::Value as Json;
 
 use super::adoption::take_offer;
+use super::certificates::sign_all;
 use super::{ControlPlane, RunConfig};
 use crate::actions::etcd::{self, Consumer, Consumers, issue};
 use crate::actions::host_state::Journal as _;
@@ -99,13 +100,7 @@ impl ControlPlane<'_> {
         let mut why = None;
         for key in keys {
             let one = BTreeSet::from([key]);
-            let signed = self.etcd.some(&one, async |_, host| {
-                let mut made = Vec::new();
-                for request in requests {
-                    made.push(host.sign(request.clone()).await?);
-                }
-                Ok(made)
-            });
+            let signed = self.etcd.some(&one, async |_, host| sign_all(&host, requests).await);
             match signed.await.into_values().next() {
                 Some(Ok(made)) => return Ok(made),
                 Some(Err(error)) => why = Some(error),

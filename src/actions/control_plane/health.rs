@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use clients::kubernetes::{Api, Binding, CallError, Credentials};
 use host::{Host, HostError};
-use planner::control_plane::{CaKind, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders};
+use planner::control_plane::{
+    CaKind, Cidr, Component, Desired, Facts, KUBELET_CLIENT, Leader, Leaders,
+};
 use planner::host::Unit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::access::{ADMINISTRATORS, Access, PROVIDER, credentials};
+use super::running::{flag, socket};
 use super::{ControlPlane, HostLayout, HostObservation};
 use crate::actions::is_former;
 use crate::actions::signing::ClientKey;
@@ -115,7 +118,14 @@ impl ControlPlane<'_> {
             }
         }
         self.round.conclude(&alive, serves, &reported);
-        self.round.give_up_on(|(key, it)| observations[key].looping.contains(it));
+        // An API server that knows none of etcd's members cannot become ready.
+        let is_cut_off = |key: &String| {
+            let list = observations[key].etcd_servers();
+            list.is_some_and(|all| !all.iter().any(|it| desired.etcd.endpoints.contains(it)))
+        };
+        self.round.give_up_on(|(key, it)| {
+            observations[key].looping.contains(it) || *it == Component::ApiServer && is_cut_off(key)
+        });
         Ok(())
     }
 
@@ -185,6 +195,13 @@ impl Server {
         Self { at, identity: service.unwrap_or(at.ip()) }
     }
 
+    /// Returns the server that has these arguments.
+    pub(super) fn started_with(arguments: &[String]) -> Option<Self> {
+        let at = socket(arguments)?;
+        let range = flag(arguments, "--service-cluster-ip-range=")?.split(',').next()?;
+        Some(Self { at, identity: range.parse::<Cidr>().ok()?.second() })
+    }
+
     pub(super) async fn open(
         self,
         host: &Host,
@@ -203,6 +220,17 @@ async fn reported_by(host: &Host, server: Server, credentials: &Credentials) -> 
             None => sleep(POLL_INTERVAL).await,
         }
     }
+}
+
+/// Returns true if an API server becomes ready before it counts as stuck.
+pub(super) async fn becomes_ready(host: &Host, server: Server, credentials: &Credentials) -> bool {
+    timeout(STUCK_AFTER, reported_by(host, server, credentials)).await.is_ok()
+}
+
+/// Returns true if an API server is ready now.
+pub(super) async fn is_ready(host: &Host, server: Server, credentials: &Credentials) -> bool {
+    let ask = async { server.open(host, credentials).await?.ok()?.is_ready().await.ok() };
+    timeout(OBSERVATION_LIMIT, ask).await.ok().flatten().unwrap_or(false)
 }
 
 /// Polls a controller manager or scheduler until it is healthy.
@@ -290,7 +318,7 @@ impl Round {
         self.holders = reported.iter().find_map(|it| it.holders.clone());
     }
 
-    /// Marks the components that keep exiting as stuck at once, unless a restart of their API server explains the exits.
+    /// Marks the components that keep exiting or cannot become ready as stuck at once, unless a restart of their API server explains the exits.
     fn give_up_on(&mut self, is_looping: impl Fn(&At) -> bool) {
         let looping =
             self.since.keys().filter(|it| is_looping(it) && !self.lost_server.contains(it));
@@ -368,21 +396,8 @@ mod tests {
             unit: Unit::Starting,
             ..planner::control_plane::Part::ABSENT
         };
-        let mut facts = Facts {
-            machine: planner::host::MachineId("m".to_owned()),
-            owner: planner::host::Owner::Unowned,
-            keys: None,
-            is_begun: true,
-            installed: BTreeSet::new(),
-            parts: [part; 3],
-            previous: None,
-            certificates: planner::host::Certificates::Good,
-            bundle: planner::control_plane::StoredBundle::Absent,
-            rotation: planner::control_plane::Rotation::default(),
-            unmanaged: None,
-            stores_plaintext: false,
-            had_other_etcd: false,
-        };
+        let mut facts = Facts::new(planner::host::MachineId("m".to_owned()));
+        facts.parts = [part; 3];
         round.judge("a", &mut facts);
         facts.part(component).unit
     }

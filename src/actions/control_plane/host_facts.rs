@@ -7,8 +7,7 @@ use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::control_plane::{
-    CaKind, Component, Desired, Keyring, Part, Settings, Version, has_version, is_secret_file,
-    settings,
+    CaKind, Component, Keyring, Part, Settings, Version, has_version, is_secret_file, settings,
 };
 use planner::health::{Activity, Service};
 use planner::host::{Certificates, Unit};
@@ -187,7 +186,11 @@ impl HostReply<'_> {
         let on_disk = settings(desired, component, placement, at, (text, environment), files)
             .map(|it| Settings { is_current: it.is_current && !is_lost, ..it });
         let unit = self.unit(component).map_or(Unit::Absent, state);
-        let running = if unit.is_down() { None } else { self.running(component, keyring)? };
+        let running = if unit.is_down() {
+            None
+        } else {
+            self.running(component, keyring, definition.as_ref())?
+        };
         let started = on_disk.zip(definition.as_ref()).map(|(found_settings, definition)| {
             let released = service::render_released(definition);
             let digest = |it: &File| match self.content(&it.path) {
@@ -226,13 +229,13 @@ impl HostReply<'_> {
         all.filter(|it| self.unit(*it).map(service).is_some_and(is_looping)).collect()
     }
 
-    fn unit(&self, component: Component) -> Option<&messages::Unit> {
+    pub(super) fn unit(&self, component: Component) -> Option<&messages::Unit> {
         let name = self.layout.unit(component);
         self.facts.units.iter().find(|it| it.name == name)
     }
 
     /// Returns the version of the binary that a component is running, or `None` if it is not running or the version is unknown.
-    fn runs(&self, component: Component) -> Option<Version> {
+    pub(super) fn runs(&self, component: Component) -> Option<Version> {
         self.unit(component)?.version.parse().ok()
     }
 
@@ -240,29 +243,6 @@ impl HostReply<'_> {
     pub(super) fn mislabeled(&self, component: Component) -> Option<(Version, Version)> {
         let started = self.host_state.started(component)?.version.parse().ok()?;
         self.runs(component).filter(|it| *it != started).map(|it| (it, started))
-    }
-
-    /// Returns the settings with which a component was started, according to the journal. A process without an entry counts as outdated.
-    fn running(
-        &self,
-        component: Component,
-        keyring: &Keyring,
-    ) -> Result<Option<Settings>, HostError> {
-        let Some(started) = self.host_state.started(component) else {
-            let version = self.runs(component).unwrap_or(self.run_config.desired.version);
-            return Ok(Some(Settings { version, is_current: false }));
-        };
-        let Ok(version) = started.version.parse() else { return Ok(None) };
-        let is_like = |desired: &Desired| {
-            let wanted = self.layout.wanted(desired, component, version, keyring)?;
-            Ok::<_, HostError>(started.stamp == wanted.stamp())
-        };
-        let desired = &self.run_config.desired;
-        let is_current = match desired.with_first_member(self.layout.placement) {
-            Some(before) => is_like(desired)? || is_like(&before)?,
-            None => is_like(desired)?,
-        };
-        Ok(Some(Settings { version, is_current }.with_actual(self.runs(component))))
     }
 
     /// Returns the worst status of the leaf certificates and of the copies of keys and CAs that the components read.

@@ -17,6 +17,10 @@ pub(super) struct HostState {
     pub(super) previous: Option<Previous>,
     /// The settings with which each process was started, by binary name.
     pub(super) started: BTreeMap<String, Started>,
+    /// The etcd generation after which a restore has started each process, by binary name. An entry lasts until the unit has that
+    /// generation too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    restored: BTreeMap<String, u64>,
 }
 
 /// A description of the files that were saved for a rollback.
@@ -49,9 +53,23 @@ impl HostState {
     }
 
     pub(super) fn start(&mut self, component: Component, started: Option<Started>) {
+        self.restored.remove(component.program());
         match started {
             Some(it) => drop(self.started.insert(component.program().to_owned(), it)),
             None => drop(self.started.remove(component.program())),
+        }
+    }
+
+    /// Returns the etcd generation after which a restore has started the process.
+    pub(super) fn restored(&self, component: Component) -> Option<u64> {
+        self.restored.get(component.program()).copied()
+    }
+
+    /// Records that a stopped process is about to start with the restored data. Does nothing if its settings are unknown, as they are
+    /// after an unfinished change.
+    pub(super) fn start_after_restore(&mut self, component: Component, generation: u64) {
+        if self.previous.is_none() && self.started(component).is_some() {
+            self.restored.insert(component.program().to_owned(), generation);
         }
     }
 
@@ -67,6 +85,20 @@ mod tests {
 
     use super::*;
     use crate::engine::record::Claim;
+
+    /// Earlier provider versions refuse a journal with a field that they do not know.
+    #[test]
+    fn keeps_restore_only_until_next_stamp() {
+        let (mut journal, server) = (HostState::default(), Component::ApiServer);
+        journal.start_after_restore(server, 2);
+        assert_eq!(journal.restored(server), None);
+        let started = Started { version: "1.34.4".to_owned(), stamp: "ab".to_owned() };
+        journal.start(server, Some(started.clone()));
+        journal.start_after_restore(server, 2);
+        assert_eq!(journal.restored(server), Some(2));
+        journal.start(server, Some(started));
+        assert!(!serde_json::to_string(&journal).unwrap().contains("restored"));
+    }
 
     #[test]
     fn refuses_unreadable_state() {

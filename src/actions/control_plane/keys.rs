@@ -12,6 +12,7 @@ use sha256::{Sha256, hex};
 
 use super::host_facts::HostReply;
 use super::layout::user;
+use super::restart::put_all;
 use super::{ControlPlane, HostObservation};
 use crate::actions::identity::random_bytes;
 use crate::engine::most_severe;
@@ -121,12 +122,11 @@ impl ControlPlane<'_> {
     /// encryption key.
     ///
     /// The keys come from a host that has started an API server, or else from any host that has them. They are generated only if no host
-    /// has them.
+    /// has them. The observations must show the CAs as they are now.
     pub(super) async fn share_keys(
         &mut self,
         keys: &BTreeSet<String>,
     ) -> Result<Option<EncryptionKey>, HostError> {
-        self.observe_hosts().await;
         let (accounts, secret) = (self.service_account_key(keys).await?, self.secret()?);
         let public = derive_public_key(&accounts).map_err(|reason| self.key_error(reason))?;
         let (layouts, observations) = (&self.layouts, &self.observations);
@@ -160,10 +160,11 @@ impl ControlPlane<'_> {
             }
             let content = secret.as_ref().map(|it| format!("{}\n", it.base64()));
             files.extend(content.map(|it| own(SECRETBOX, it.as_bytes(), "")));
-            for file in files {
-                host.put(file).await?;
-            }
-            Ok(())
+            // The encryption key comes last, because a host that has it counts as having the keys of the control plane.
+            let (last, first): (Vec<_>, Vec<_>) =
+                files.into_iter().partition(|it| it.path == layout.pki(SECRETBOX));
+            put_all(&host, first).await?;
+            put_all(&host, last).await
         });
         most_severe(put.await).map(|_| secret)
     }

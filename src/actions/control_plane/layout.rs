@@ -16,7 +16,7 @@ use sha256::{Sha256, hex};
 use host::{File, HostError, HostName};
 
 /// The directory of systemd unit files.
-const UNITS: &str = "/etc/systemd/system";
+pub(super) const UNITS: &str = "/etc/systemd/system";
 
 /// Returns the directory with a CA's key and certificate. Only the agent reads it; the components have their own copies.
 pub(super) fn ca(name: &ClusterName, which: CaKind) -> String {
@@ -71,7 +71,7 @@ pub(super) struct Wanted {
     pub(super) unit: File,
     /// The unit as an earlier provider version rendered it. Stamps use this text, so that a provider upgrade restarts nothing.
     released_unit: String,
-    environment: File,
+    pub(super) environment: File,
     pub(super) files: Vec<File>,
 }
 
@@ -82,9 +82,14 @@ impl Wanted {
 
     /// Returns a digest of the unit and the files. A different stamp requires a restart.
     pub(super) fn stamp(&self) -> String {
+        self.stamp_with_unit_of(self)
+    }
+
+    /// Returns the stamp that these files would have with the unit of `other`.
+    pub(super) fn stamp_with_unit_of(&self, other: &Self) -> String {
         let files =
             self.files.iter().map(|it| (it.path.as_str(), start_digest(&it.path, &it.content)));
-        let unit = (self.unit.path.as_str(), Sha256::digest(&self.released_unit).to_vec());
+        let unit = (self.unit.path.as_str(), Sha256::digest(&other.released_unit).to_vec());
         stamp(std::iter::once(unit).chain(files))
     }
 }

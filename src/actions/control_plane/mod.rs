@@ -2,10 +2,12 @@
 //!
 //! [`ControlPlane`] implements `World` for one run. `observation` collects the facts of a node from its agent. `health` probes the
 //! components and looks up the leaders through that agent. `host_state` is the node's journal. `etcd_requests` has the requests to the
-//! etcd hosts.
+//! etcd hosts, and `api_server` has those of the etcd resource to a node.
 
 mod access;
 mod adoption;
+mod api_server;
+mod ca_holders;
 mod certificates;
 mod check;
 mod discovery;
@@ -17,6 +19,7 @@ mod etcd_requests;
 #[allow(clippy::disallowed_methods, reason = "a component knows since when it runs")]
 pub(crate) mod fake;
 mod health;
+mod host_drift;
 mod host_facts;
 mod host_state;
 mod issuers;
@@ -31,6 +34,7 @@ mod restart;
 mod retired_cas;
 mod rotation;
 mod run_config;
+mod running;
 mod sealed_bundle;
 mod session;
 mod status;
@@ -47,7 +51,10 @@ use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
 pub(in crate::actions) use self::adoption::offer_adoption;
-pub use self::certificates::ca_statuses;
+pub(super) use self::api_server::{
+    is_at_rest, observe_api_server, restart_api_server, start_after_restore,
+};
+pub use self::ca_holders::ca_statuses;
 pub(super) use self::check::{check, units};
 pub use self::discovery::{Discovered, discover};
 pub(super) use self::etcd_ca::depends_on_other_ca;
@@ -61,11 +68,12 @@ pub use self::preflight::{needs, network_needs};
 pub use self::recovery::{LastApplied, Recovery, RecoveryError};
 pub use self::retired_cas::{RETIRED_CA_DRIFT, RemoveRetiredCas, retired_ca_drift};
 pub use self::run_config::{RunConfig, profiles};
+pub use self::running::with_generation;
 pub use self::sealed_bundle::is_bundle_drift;
 pub use self::session::Session;
 pub use self::status::{NodeReport, Report, status};
 use crate::actions::{is_former, seen, split_answers};
-use crate::engine::{Fleet, World};
+use crate::engine::{Fleet, World, most_severe};
 
 /// The resource kind in the records on the hosts.
 pub const KIND: &str = "control_plane";
@@ -144,6 +152,17 @@ impl<'a> ControlPlane<'a> {
         encryption::judge(&mut self.observations, run_config.recovery.as_ref());
     }
 
+    /// Observes the hosts in `keys` again, within a step that changes no other host.
+    async fn observe_again(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+        let (layouts, run_config) = (&self.layouts, &self.run_config);
+        let answers = self.fleet.some(keys, async |key, host| {
+            observation::observe(&host, &layouts[&key], run_config).await
+        });
+        self.observations.extend(most_severe(answers.await)?);
+        encryption::judge(&mut self.observations, run_config.recovery.as_ref());
+        Ok(())
+    }
+
     fn assemble(&self) -> Observed {
         let node = |key: &str| match self.observations.get(key) {
             Some(observation) => {
@@ -151,8 +170,9 @@ impl<'a> ControlPlane<'a> {
                 self.round.judge(key, &mut facts);
                 // An interrupted run left files to roll back to, but this API server does not run the wanted settings yet. They
                 // may be the remedy, such as the keys for a restored snapshot, so they are tried first.
+                let running = facts.part(Component::ApiServer).running;
                 if self.round.is_stuck(key, Component::ApiServer)
-                    && facts.part(Component::ApiServer).running.is_some_and(|it| !it.is_current)
+                    && (running.is_some_and(|it| !it.is_current) || facts.etcd_servers.is_some())
                     && !self.reconfigured.contains(key)
                 {
                     facts.previous = None;
@@ -171,6 +191,7 @@ impl<'a> ControlPlane<'a> {
             nodes,
             former,
             is_known: self.run_config.is_known,
+            balanced: self.run_config.balanced.clone(),
             data: self.data,
             leaders: self.leaders(),
             has_admins: self.round.has_admins,
@@ -209,6 +230,12 @@ impl World for ControlPlane<'_> {
     async fn perform(&mut self, step: &Step) -> Result<(), HostError> {
         self.perform_step(step).await
     }
+}
+
+/// Returns the results of concurrent calls to one host, or the first error. Unlike `try_join_all`, `join_all` leaves no change in
+/// progress when one of them fails.
+fn all_ok<T>(results: Vec<Result<T, HostError>>) -> Result<Vec<T>, HostError> {
+    results.into_iter().collect()
 }
 
 /// Observes every host without locking it, for a refresh. Returns the observations, and the error of each host that did not answer.

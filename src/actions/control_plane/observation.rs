@@ -11,7 +11,7 @@ use host::messages::{self, FactsRequest, file};
 use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::control_plane::{
-    CaKind, Component, Desired, EncryptionKey, Facts, Keyring, Part, Phase, Settings, StoredBundle,
+    CaKind, Component, Desired, EncryptionKey, EtcdEndpoint, Facts, Keyring, Part, Settings,
     UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::host::{MachineId, Owner};
@@ -24,8 +24,8 @@ use super::host_state::{HostState, Started};
 use super::keys::{Copies, keys_id};
 use super::layout::HostLayout;
 use super::run_config::RunConfig;
-use super::sealed_bundle::{OUTDATED, PHASE_DUE, REWRITE_DUE, Sealed};
-use crate::actions::ca_rotation::{MARK, Rotation, UNFINISHED};
+use super::sealed_bundle::Sealed;
+use crate::actions::ca_rotation::{MARK, Rotation};
 use crate::actions::host_state::Journal as _;
 use crate::actions::renewal::Change;
 use crate::actions::{Marker, Recorded, SeenHost, record_name};
@@ -70,13 +70,13 @@ pub struct HostObservation {
     /// The addresses on which the components listen, where known.
     addresses: BTreeMap<Component, IpAddr>,
     /// The components whose unit or files are missing or differ from the desired ones.
-    edited: BTreeSet<Component>,
+    pub(super) edited: BTreeSet<Component>,
     /// The components whose files were written by an earlier provider version.
-    legacy: BTreeSet<Component>,
+    pub(super) legacy: BTreeSet<Component>,
     /// The running version and the recorded version of each component for which they differ.
-    mislabeled: BTreeMap<Component, (Version, Version)>,
+    pub(super) mislabeled: BTreeMap<Component, (Version, Version)>,
     /// The drift line for installed binaries that do not match a pinned checksum.
-    pin_drift: Option<String>,
+    pub(super) pin_drift: Option<String>,
     marker: Option<Marker>,
     host_key: Option<String>,
 }
@@ -123,6 +123,17 @@ impl HostObservation {
         self.facts.part(Component::ApiServer).running
     }
 
+    /// Returns the etcd members that the running API server uses, unless they are the desired ones.
+    pub fn etcd_servers(&self) -> Option<&[EtcdEndpoint]> {
+        self.facts.etcd_servers.as_deref()
+    }
+
+    /// Returns the components that run another version than `version` or outdated settings, each with the version that it runs.
+    pub fn outdated(&self, version: Version) -> Vec<(Component, Version)> {
+        let outdated = self.facts.which(|it| it.runs_other(version)).into_iter();
+        outdated.filter_map(|it| Some((it, self.facts.part(it).running?.version))).collect()
+    }
+
     /// Returns the address at which to probe a component. After a change of address, it listens on the old one until it restarts.
     pub(super) fn socket(
         &self,
@@ -147,70 +158,6 @@ impl HostObservation {
         let pair = self.pki.get(&CaKind::Cluster).map(|it| &it.ca);
         self.is_ours()
             && matches!(pair, Some(Pair { key: Found::Is(_), certificate: Found::Is(_) }))
-    }
-
-    /// Returns true if the component's files on disk come from an unfinished apply and not from a manual edit.
-    fn was_written_by_apply(&self, component: Component) -> bool {
-        let on_disk = self.on_disk.get(&component);
-        let is_what_runs = on_disk.is_some() && on_disk == self.host_state.started(component);
-        is_what_runs || on_disk.is_some() && self.host_state.previous().is_some()
-    }
-
-    /// Returns the drift lines of this host, except those for certificates.
-    pub(super) fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<String> {
-        let name = &layout.name;
-        if !self.facts.owner.is_us() {
-            return vec![format!("{name}: the host has no record of the control plane")];
-        }
-        let mut found: Vec<_> =
-            self.unmanaged().map(|it| format!("{name}: {it}")).into_iter().collect();
-        for component in Component::ALL.iter().copied() {
-            let (part, unit) = (self.facts.part(component), layout.unit(component));
-            let is_newer = part.on_disk.is_some_and(|it| run_config.desired.version < it.version);
-            if let Some((runs, called)) = self.mislabeled.get(&component) {
-                found.push(format!("{name}: {unit} runs version {runs} instead of {called}"));
-            } else if is_newer {
-                // An apply never downgrades, so there is nothing to repair.
-            } else if self.edited.contains(&component) && self.was_written_by_apply(component) {
-                found.push(format!("{name}: {unit} has settings from an unfinished apply"));
-            } else if self.edited.contains(&component) {
-                found.push(format!("{name}: {unit} or a file that it reads was edited"));
-            } else if part.running.is_some_and(|it| !it.is_current) {
-                found.push(format!("{name}: {unit} runs with outdated settings"));
-            } else if self.legacy.contains(&component) {
-                found.push(format!("{name}: {unit} was written by an earlier provider version"));
-            }
-        }
-        found.extend(self.pin_drift.iter().map(|it| format!("{name}: {it}")));
-        if self.facts.keys.is_none() {
-            found.push(format!("{name}: keys of the control plane are missing"));
-        }
-        if self.facts.stores_plaintext {
-            found.push(format!(
-                "{name}: {} stores Secrets unencrypted; an apply reverts the file, restarts the API server and re-encrypts all Secrets",
-                layout.encryption()
-            ));
-        }
-        match self.facts.rotation.next(&run_config.desired) {
-            Some(Phase::Rewrite) => found.push(format!("{name}: {REWRITE_DUE}")),
-            Some(_) => found.push(format!("{name}: {PHASE_DUE}")),
-            None => {}
-        }
-        let is_sealed = match self.facts.bundle {
-            StoredBundle::Absent => run_config.desired.recipients.is_empty(),
-            StoredBundle::Stale | StoredBundle::Earlier(_) => false,
-            StoredBundle::Current(_) => true,
-        };
-        // A bundle cannot be sealed while keys are missing.
-        if !is_sealed && self.facts.keys.is_some() {
-            found.push(format!("{name}: {OUTDATED}"));
-        }
-        found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
-        found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
-        if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
-            found.push(format!("{name}: the provider's record on the host is outdated"));
-        }
-        found
     }
 }
 
@@ -360,6 +307,8 @@ fn assemble(
             && run_config.desired.needs_key(Component::ApiServer)
             && encryption.as_ref().is_ok_and(EncryptionFile::stores_plaintext),
         had_other_etcd: super::etcd_requests::had_other_etcd(&recorded, run_config),
+        etcd_servers: raw.other_etcd_servers(),
+        socket: super::running::socket(raw.server_arguments()),
         machine: MachineId(raw.facts.machine_id.clone()),
         owner: run_config.own.owner(&recorded),
         keys,

@@ -44,8 +44,7 @@ impl ControlPlane<'_> {
                 self.dry_run(&keys, Component::ALL, *version).await?;
                 self.write(&keys, Component::ALL, *version).await
             }
-            Step::Begin { hosts } => self.begin(&Self::keys(hosts)).await,
-            Step::Join { host } => self.begin(&one(host)).await,
+            Step::Begin { hosts } | Step::Join { hosts } => self.begin(&Self::keys(hosts)).await,
             Step::BindAdmins { on } => self.bind_administrators(on).await,
             Step::Start { hosts, components } => {
                 self.run(&Self::keys(hosts), components, Action::Start).await

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use host::HostError;
+use formats::service::environment_path;
+use futures_util::future::join_all;
+use host::messages::service_request::Action;
+use host::messages::{FactsRequest, file};
+use host::{HostError, Locked};
 use planner::control_plane::Component;
 
-use super::ControlPlane;
 use super::host_state::HostState;
-use super::layout::is_own;
+use super::layout::{UNITS, is_own};
 use super::sealed_bundle::Sealed;
+use super::{ControlPlane, HostLayout, all_ok};
 use crate::actions::host_state::Journal as _;
-use crate::actions::{random_id, record_name, remove_own_files, remove_service};
+use crate::actions::{random_id, record_name, remove_own_files, stamp_path};
 use crate::engine::most_severe;
 
 /// The treatment of a node's keys when the node is removed.
@@ -48,11 +52,8 @@ impl ControlPlane<'_> {
         let (layouts, claim) = (&self.layouts, &self.run_config.own.claim);
         let done = self.fleet.some(keys, async |key, host| {
             let layout = &layouts[&key];
-            remove_service(&host, &self.run_config.renewal(layout).unit()).await?;
-            // Stop the API server last, because the other components need it to release their leases.
-            for component in Component::ALL.iter().rev() {
-                remove_service(&host, &layout.unit(*component)).await?;
-            }
+            let renewal = self.run_config.renewal(layout).unit();
+            remove_services(&host, layout, renewal).await?;
             match becomes {
                 Keys::Aside | Keys::AsideForRecovery => {
                     host.move_aside(&layout.dir(), &label).await?;
@@ -71,4 +72,48 @@ impl ControlPlane<'_> {
         });
         most_severe(done.await).map(drop)
     }
+}
+
+/// Stops and removes the three components and the service `renewal`. Unlike four calls of `remove_service`, it stops services
+/// concurrently, and reloads the units once.
+async fn remove_services(
+    host: &Locked,
+    layout: &HostLayout,
+    renewal: String,
+) -> Result<(), HostError> {
+    let units: Vec<_> = Component::ALL.iter().map(|it| layout.unit(*it)).chain([renewal]).collect();
+    let path = |unit: &str| format!("{UNITS}/{unit}");
+    let files = units.iter().map(|it| path(it).into()).collect();
+    let facts = host.facts(FactsRequest { files, ..FactsRequest::default() }).await?;
+    let found = units.iter().zip(&facts.files).filter(|it| it.1.kind() != file::Kind::Absent);
+    let present: Vec<String> = found.map(|it| it.0.clone()).collect();
+    let server = layout.unit(Component::ApiServer);
+    let (last, first): (Vec<_>, Vec<_>) = present.iter().cloned().partition(|it| *it == server);
+    // Stop the API server last, because the other components need it to release their leases.
+    for batch in [first, last] {
+        all_ok(join_all(batch.iter().map(|it| stop(host, it))).await)?;
+    }
+    for unit in &present {
+        host.service(Action::Disable, unit).await?;
+    }
+    if !present.is_empty() {
+        let paths: Vec<_> = present.iter().map(|it| path(it)).collect();
+        remove_all(host, &paths).await?;
+        host.service(Action::ReadUnits, "").await?;
+    }
+    // An environment file is written before its unit, so an interrupted run may have left it without a unit.
+    let rest: Vec<_> = units.iter().flat_map(|it| [environment_path(it), stamp_path(it)]).collect();
+    remove_all(host, &rest).await
+}
+
+async fn stop(host: &Locked, unit: &str) -> Result<(), HostError> {
+    // systemd lists a unit that it had to kill, even when its file is gone.
+    if host.service(Action::Stop, unit).await?.is_some_and(|it| it.active == "failed") {
+        host.service(Action::ResetFailed, unit).await?;
+    }
+    Ok(())
+}
+
+async fn remove_all(host: &Locked, paths: &[String]) -> Result<(), HostError> {
+    all_ok(join_all(paths.iter().map(|it| host.remove(it, false))).await).map(drop)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
 use planner::control_plane::{Component, FailureCause, Version, is_secret_file};
@@ -13,11 +14,11 @@ use super::health::{Server, hangs};
 use super::host_state::{HostState, Previous, Started};
 use super::layout::{HostLayout, Wanted};
 use super::observation::content;
-use super::{ControlPlane, HostObservation};
+use super::{ControlPlane, HostObservation, all_ok};
 use crate::engine::most_severe;
 
 /// Extra seconds for systemd, in addition to the time that a service may take to stop.
-const MARGIN: u64 = 30;
+pub(super) const MARGIN: u64 = 30;
 /// The number of log lines that are searched for the cause of a failure.
 const LOG_LINES: u32 = 200;
 
@@ -54,10 +55,7 @@ impl ControlPlane<'_> {
         let wanted = self.all_wanted(keys, components, version)?;
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let tried = self.fleet.some(keys, async |key, host| {
-            for (component, wanted) in &wanted[&key] {
-                dry_run(&host, &layouts[&key], desired, *component, (version, wanted)).await?;
-            }
-            Ok(())
+            dry_run(&host, &layouts[&key], desired, version, &wanted[&key]).await
         });
         most_severe(tried.await).map(drop)
     }
@@ -73,11 +71,12 @@ impl ControlPlane<'_> {
             self.require_restart_after_plaintext(keys).await?;
         }
         let wanted = self.all_wanted(keys, components, version)?;
+        self.update_stamps(&wanted, version).await?;
         let layouts = &self.layouts;
         let done = self.fleet.some(keys, async |key, host| {
             make_directories(&host, &layouts[&key]).await?;
-            for file in wanted[&key].iter().flat_map(|(_, it)| it.all()) {
-                host.put(file.clone()).await?;
+            for batch in batches(&wanted[&key]) {
+                put_all(&host, batch).await?;
             }
             host.service(Action::ReadUnits, "").await.map(drop)
         });
@@ -124,8 +123,7 @@ impl ControlPlane<'_> {
             let mut refused = Vec::new();
             for component in components {
                 let unit = layouts[&key].unit(*component);
-                host.service(Action::Enable, &unit).await?;
-                host.service(Action::ResetFailed, &unit).await?;
+                prepare_start(&host, &unit).await?;
                 let is_stuck = *component == Component::ApiServer
                     && action == Action::Restart
                     && round.is_stuck(&key, *component);
@@ -217,12 +215,13 @@ impl ControlPlane<'_> {
             let layout = &layouts[&key];
             host.remove(&layout.previous(), true).await?;
             host.make_directory(&layout.previous(), 0o700, ("", ""), true).await?;
-            for file in &files {
-                let Some(content) = content(&host, &file.path).await? else { continue };
-                let copy = File { path: layout.last_good(&file.path), content, ..file.clone() };
-                host.put(copy).await?;
+            let contents = all_ok(join_all(files.iter().map(|it| content(&host, &it.path))).await)?;
+            let mut copies = Vec::new();
+            for (file, content) in files.iter().zip(contents) {
+                let Some(content) = content else { continue };
+                copies.push(File { path: layout.last_good(&file.path), content, ..file.clone() });
             }
-            Ok(())
+            put_all(&host, copies).await
         });
         most_severe(last_good.await)?;
         self.update_journal(&keys, |_, it| it.previous = Some(previous.clone())).await
@@ -320,6 +319,36 @@ impl ControlPlane<'_> {
 
 async fn make_directories(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {
     let server = super::layout::user(Component::ApiServer);
-    host.make_directory(layout.log(), 0o700, (server, server), true).await?;
-    host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await.map(drop)
+    let (log, units) = tokio::join!(
+        host.make_directory(layout.log(), 0o700, (server, server), true),
+        host.make_directory(super::layout::UNITS, 0o755, ("", ""), true)
+    );
+    log.and(units).map(drop)
+}
+
+/// Splits the files of components into batches that are written one after the other: the files that others refer to come first.
+fn batches(wanted: &[(Component, Wanted)]) -> [Vec<File>; 2] {
+    let mut batches = [Vec::new(), Vec::new()];
+    for (_, component) in wanted {
+        for file in component.all() {
+            let is_first = file.path == component.environment.path || is_secret_file(&file.path);
+            batches[usize::from(!is_first)].push(file.clone());
+        }
+    }
+    batches
+}
+
+/// Writes files concurrently. A path that occurs several times is written once.
+pub(super) async fn put_all(host: &Locked, files: Vec<File>) -> Result<(), HostError> {
+    let files: BTreeMap<_, _> = files.into_iter().map(|it| (it.path.clone(), it)).collect();
+    all_ok(join_all(files.into_values().map(|it| host.put(it))).await).map(drop)
+}
+
+/// Enables a unit, and clears its failures if it has any.
+async fn prepare_start(host: &Locked, unit: &str) -> Result<(), HostError> {
+    let found = host.service(Action::Enable, unit).await?.unwrap_or_default();
+    if found.active == "failed" || 0 < found.restarts {
+        host.service(Action::ResetFailed, unit).await?;
+    }
+    Ok(())
 }

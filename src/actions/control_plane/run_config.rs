@@ -1,6 +1,7 @@
 //! The inputs of a run: the planner's desired state, and the settings that only the actions need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use formats::renewal;
@@ -33,6 +34,8 @@ pub struct RunConfig {
     pub own: OwnedResource,
     /// True if the create has finished, so that the control plane is in the Terraform state.
     pub is_known: bool,
+    /// The API servers that the load balancers know: those of the last successful apply. `None` without a state.
+    pub balanced: Option<BTreeSet<SocketAddr>>,
     /// The last observed settings of each node's API server, by node name.
     pub last: BTreeMap<String, Settings>,
     /// The source of the Kubernetes binaries.

@@ -7,7 +7,6 @@ use clients::kubernetes::{Api, Credentials};
 use host::{Host, HostError};
 use planner::kubernetes::{ConfigMap, Metadata, Pod};
 use planner::node_pool::node::{Node, STARTED_WITH};
-use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
 use sha256::{Sha256, hex};
 use time::OffsetDateTime;
@@ -17,6 +16,7 @@ use super::access::{ADMINISTRATORS, Access, issue};
 use super::health::holders;
 use super::layout::dir;
 use super::observation::LEAVES;
+use crate::actions::health::first_expiry;
 use crate::engine::{Fleet, chain};
 
 /// The lifetime of the provider's client certificate. Longer than any observation.
@@ -129,13 +129,7 @@ async fn observe(
 /// Returns the earliest expiry of a node's certificates, or `None` if one is missing or unreadable. A refresh reports that as drift.
 async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     let directory = dir(&access.name);
-    let mut first = None;
-    for (leaf, _) in LEAVES {
-        let read = host.read(&format!("{directory}/pki/{leaf}.crt"), 1 << 16).await.ok()?;
-        let ends = Certificate::parse(&read.content).ok()?.not_after;
-        first = Some(first.map_or(ends, |it: OffsetDateTime| it.min(ends)));
-    }
-    first
+    first_expiry(host, &LEAVES.map(|(leaf, _)| format!("{directory}/pki/{leaf}.crt"))).await
 }
 
 /// Lists the nodes and running pods that were created before both CAs were published, except nodes that a pool has restarted with both

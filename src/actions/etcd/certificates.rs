@@ -2,16 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use host::{File, HostError, Locked};
+use host::messages::{FactsRequest, file};
+use host::{File, Host, HostError, Locked};
 use planner::Next;
 use planner::host::Certificates;
 use planner::pki::rotation::MAIN;
 use planner::pki::transition::CaStatuses;
-use planner::pki::{self, Desired, Found, Leaf, Pair, Profile, Reason, Seen, Spec, Step};
+use planner::pki::{
+    self, Certificate, Desired, Found, Leaf, Pair, Profile, Reason, Seen, Spec, Step,
+};
 
 use super::layout::{HostLayout, USER};
 use super::observation::now;
-use super::run_config::{RunConfig, profiles};
+use super::reply::pairs;
+use super::run_config::{PEER, RunConfig, SERVER, profiles};
 use super::{EtcdCluster, HostObservation, RecordedClients};
 use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
 use crate::actions::is_former;
@@ -59,8 +63,11 @@ impl EtcdCluster<'_> {
         let desired =
             desired(&self.run_config, &self.layouts, &self.observations).map_err(refused)?;
         self.run_config.cas().sync(self.fleet, &rotations(&self.observations)).await?;
-        for _ in 0..MAX_STEPS {
+        // Without a rotation file, `sync` has changed nothing since the observation that chose this step.
+        if self.observations.values().any(|it| it.ca_rotation.is_recorded()) {
             self.observe_hosts().await;
+        }
+        for _ in 0..MAX_STEPS {
             let mut observed = observed(&self.layouts, &self.observations);
             observed.hosts.retain(|key, seen| seen.is_some() || !self.can_ignore(key));
             match pki::next(&desired, &observed) {
@@ -79,12 +86,31 @@ impl EtcdCluster<'_> {
                     {
                         return self.copy_certificates().await;
                     }
+                    self.observe_hosts().await;
                 }
                 Next::Refuse(refusal) => return Err(refused(refusal.to_string())),
-                Next::Act(step) => self.make(&desired, &step).await?,
+                Next::Act(step) => {
+                    self.make(&desired, &step).await?;
+                    self.observe_certificates().await;
+                }
             }
         }
         Err(refused(format!("they are still incomplete after {MAX_STEPS} steps")))
+    }
+
+    /// Reads only the keys and certificates again, on the hosts that have answered. If one of them fails, observes all hosts in full.
+    async fn observe_certificates(&mut self) {
+        let keys: BTreeSet<String> = self.observations.keys().cloned().collect();
+        let layouts = &self.layouts;
+        let read = self
+            .fleet
+            .some(&keys, async |key, host| Box::pin(read_pki(&host, &layouts[&key])).await);
+        let Ok(read) = most_severe(read.await) else { return self.observe_hosts().await };
+        for (key, pki) in read {
+            if let Some(observation) = self.observations.get_mut(&key) {
+                observation.pki = pki;
+            }
+        }
     }
 
     /// Returns true if an unreachable host cannot hold a newer CA than the others: the host is being removed, and either it is in
@@ -220,6 +246,31 @@ impl EtcdCluster<'_> {
         });
         most_severe(put.await).map(drop)
     }
+}
+
+/// Returns the paths of a host's private keys, in the order CA, server, peer.
+pub(super) fn key_paths(layout: &HostLayout) -> [String; 3] {
+    [format!("{}/ca.key", layout.ca()), layout.key(SERVER), layout.key(PEER)]
+}
+
+pub(super) async fn read_certificate(
+    host: &Host,
+    path: String,
+) -> Result<Found<Certificate>, HostError> {
+    let read = host.read(&path, 1 << 16).await?;
+    let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
+    Ok(Found::parse(is_there.then_some(&read.content[..])))
+}
+
+async fn read_pki(host: &Host, layout: &HostLayout) -> Result<Seen, HostError> {
+    let keys = key_paths(layout).map(Into::into).to_vec();
+    let (facts, ca, server, peer) = tokio::try_join!(
+        host.facts(FactsRequest { keys, ..FactsRequest::default() }),
+        read_certificate(host, format!("{}/ca.crt", layout.ca())),
+        read_certificate(host, layout.certificate(SERVER)),
+        read_certificate(host, layout.certificate(PEER)),
+    )?;
+    Ok(pairs(&facts.keys, [ca, server, peer]))
 }
 
 async fn make_directory_at(host: &Locked, layout: &HostLayout) -> Result<(), HostError> {

@@ -1,5 +1,5 @@
 //! Queries to the etcd members, each through the agent on its own host.
-#![expect(clippy::disallowed_methods, reason = "measures how long members have been connected")]
+#![expect(clippy::disallowed_methods, reason = "measures how long members have not served")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,13 +11,16 @@ use host::{Host, HostError, HostName};
 use planner::etcd::{Alarm, Cluster, ClusterId, Hashes, Member, MemberId, PeerUrl, Status, Unit};
 use tokio::time::{Instant, timeout};
 
+use super::connections::{Connections, Serving};
 use super::{EtcdCluster, is_alive};
 use crate::actions::signing::ClientKey;
 use crate::engine::chain;
 
-/// etcd refuses membership changes until its voters have been connected for 5 s (`HealthInterval`). The timer starts when the
-/// connections are first observed, and includes a margin.
-const SETTLE_TIME: Duration = Duration::from_millis(5500);
+/// The errors with which etcd rejects a membership change that can succeed a few seconds later (api/v3rpc/rpctypes/error.go).
+const TOO_EARLY: [&str; 2] = [
+    "etcdserver: unhealthy cluster",
+    "etcdserver: can only promote a learner member which is in sync with leader",
+];
 /// A member whose unit is active but that has not served for this long counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// Timeout for each request of an observation. A member without a quorum exceeds it, and counts as not serving.
@@ -36,8 +39,9 @@ pub(super) struct Round {
     /// reset the time: a member in a crash loop is as unavailable as one that hangs.
     since: BTreeMap<String, Instant>,
     stuck: BTreeSet<String>,
-    /// A fingerprint of the member list and the serving processes, and the time at which it last changed.
-    settled: Option<(String, Instant)>,
+    connections: Connections,
+    /// The members that this run has removed. They are not queried, because a query could hang until their processes have exited.
+    pub(super) removed: BTreeSet<MemberId>,
     /// Members, with their process IDs, for which the next observation does not wait for a leader election.
     leaderless: BTreeMap<String, u32>,
     /// The members that this run has started.
@@ -63,7 +67,7 @@ impl EtcdCluster<'_> {
         let alive: BTreeMap<String, u32> = self
             .observations
             .iter()
-            .filter(|(_, it)| is_alive(it))
+            .filter(|(_, it)| is_alive(it) && !self.round.removed.iter().any(|id| it.holds(*id)))
             .map(|(key, it)| (key.clone(), it.process))
             .collect();
         let leaderless = std::mem::take(&mut self.round.leaderless);
@@ -97,7 +101,29 @@ impl EtcdCluster<'_> {
             }
         }
         self.round.conclude(&alive);
+        let serving = self.round.answers.iter().filter(|(_, it)| it.serves).map(|(key, it)| {
+            Serving { member: it.id, process: it.process, age: self.observations[key].age }
+        });
+        let serving: Vec<_> = serving.collect();
+        self.round.connections.update(&serving);
         Ok(())
+    }
+
+    /// Converts the error of a membership change. If etcd has rejected the change as too early, the run waits and then tries again.
+    pub(super) fn change_error(
+        &mut self,
+        host: HostName,
+        call: &'static str,
+        error: CallError,
+    ) -> HostError {
+        if let CallError::Status { status, .. } = &error
+            && TOO_EARLY.contains(&status.message())
+        {
+            self.round.connections.reset();
+            let source = status.message().to_owned().into();
+            return HostError::Interrupted { host, call: call.to_owned(), source };
+        }
+        request_error(host, call)(error)
     }
 
     /// Creates client credentials: a key that never leaves this process, and a certificate signed by the cluster's CA. Returns `None` if
@@ -120,14 +146,12 @@ impl EtcdCluster<'_> {
             .map_err(|it| failed(it.to_string()))
     }
 
-    /// Returns a connection to a serving voter and the name of its host. Prefers a voter other than `other_than`.
+    /// Returns a connection to a serving voter and the name of its host. Prefers a voter other than `other_than`, and then one
+    /// whose connections are old enough for a membership change.
     pub(super) fn voter(&self, other_than: MemberId) -> Result<(Api, HostName), HostError> {
-        let voters = || {
-            let serving = self.round.answers.iter().filter(|(_, it)| it.serves);
-            serving.filter(|(_, it)| it.members.is_some())
-        };
-        let found = voters().find(|(_, it)| it.id != other_than.0).or_else(|| voters().next());
-        self.api_on(found)
+        let voters = self.round.answers.iter().filter(|(_, it)| it.serves && it.members.is_some());
+        let rank = |id: u64| (id == other_than.0, !self.round.connections.is_settled(id));
+        self.api_on(voters.min_by_key(|(_, it)| rank(it.id)))
     }
 
     /// Returns a connection to the leader and the name of its host.
@@ -247,14 +271,6 @@ impl Round {
         self.since = waiting.collect();
         let stuck = self.since.iter().filter(|(_, it)| STUCK_AFTER <= it.elapsed());
         self.stuck = stuck.map(|(key, _)| key.clone()).collect();
-        let serving = self.answers.iter().filter(|(_, it)| it.serves);
-        let serving: Vec<_> = serving.map(|(key, it)| (key, it.process)).collect();
-        let members = self.list.iter().flat_map(|it| &it.members);
-        let members: Vec<_> = members.map(|it| (it.id, it.is_learner, &it.peer_urls)).collect();
-        let fingerprint = format!("{serving:?} {members:?}");
-        if self.settled.as_ref().is_none_or(|it| it.0 != fingerprint) {
-            self.settled = Some((fingerprint, now));
-        }
     }
 
     /// Makes the next observation skip the wait for a leader on members that have none. Call it after a step that cannot restore the
@@ -290,7 +306,7 @@ impl Round {
             let answer = self.answers.values().find(|it| it.id == member.id.0 && it.serves);
             member.status = answer.map(|it| it.status);
         }
-        cluster.is_settled = self.settled.as_ref().is_some_and(|it| SETTLE_TIME <= it.1.elapsed());
+        cluster.is_settled = self.connections.allow_change(&cluster);
         cluster.hashes = self.hashes;
         Some(cluster)
     }

@@ -4,8 +4,10 @@
 //! etcd members through connections that the agents forward. `host_state` holds the journal that each host keeps for the planner.
 
 mod access;
+mod api_servers;
 mod certificates;
 mod check;
+mod connections;
 mod consumers;
 mod drift;
 mod failure;
@@ -16,6 +18,7 @@ mod health;
 mod host_state;
 mod install;
 mod layout;
+mod learner;
 mod members;
 mod observation;
 mod perform;
@@ -85,6 +88,8 @@ pub struct EtcdCluster<'a> {
     /// The process of each member when this run last asked it to defragment.
     defragmenting: BTreeMap<MemberId, u32>,
     connector: Connector<'a>,
+    /// The nodes that this run could not reach to observe their API servers, by the resource ID of their control plane.
+    unreachable_nodes: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl<'a> EtcdCluster<'a> {
@@ -107,11 +112,12 @@ impl<'a> EtcdCluster<'a> {
             done: Done::default(),
             defragmenting: BTreeMap::new(),
             connector: Connector(&|_| None),
+            unreachable_nodes: BTreeMap::new(),
         }
     }
 
     /// Sets the function that connects to the control planes that use the cluster. A CA rotation checks their nodes before it stops
-    /// trusting the previous CA.
+    /// trusting the previous CA, and their API servers are checked before a serving member is removed or restarted.
     #[must_use]
     pub fn with_clients(self, reach: ConnectFn<'a>) -> Self {
         Self { connector: Connector(reach), ..self }
@@ -125,6 +131,26 @@ impl<'a> EtcdCluster<'a> {
     /// Returns the resource ID. A run that resumes an interrupted creation keeps the ID of that creation.
     pub fn id(&self) -> &str {
         &self.run_config.own.id
+    }
+
+    /// Observes the hosts and the members, but not the API servers.
+    async fn observe_cluster(&mut self) -> Result<Observed, HostError> {
+        self.observe_hosts().await;
+        if !self.is_destroy {
+            self.ask_members().await?;
+            if self.observations.iter().any(|(key, it)| it.shows_damage() && !self.round.has(key)) {
+                self.round.compare_hashes().await;
+            }
+            // A member that started after its host was observed had no data yet. Observe again, so that its data does not count as lost.
+            if self
+                .observations
+                .iter()
+                .any(|(key, it)| it.facts.data.is_none() && self.round.has(key))
+            {
+                self.observe_hosts().await;
+            }
+        }
+        Ok(self.assemble())
     }
 
     async fn observe_hosts(&mut self) {
@@ -194,6 +220,7 @@ impl<'a> EtcdCluster<'a> {
                 .iter()
                 .map(|(key, disk)| (self.layouts[key].name.clone(), disk.clone()))
                 .collect(),
+            control_planes: Vec::new(),
             done: self.done.clone(),
         }
     }
@@ -210,22 +237,9 @@ impl World for EtcdCluster<'_> {
     type Refusal = Refusal;
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
-        self.observe_hosts().await;
-        if !self.is_destroy {
-            self.ask_members().await?;
-            if self.observations.iter().any(|(key, it)| it.shows_damage() && !self.round.has(key)) {
-                self.round.compare_hashes().await;
-            }
-            // A member that started after its host was observed had no data yet. Observe again, so that its data does not count as lost.
-            if self
-                .observations
-                .iter()
-                .any(|(key, it)| it.facts.data.is_none() && self.round.has(key))
-            {
-                self.observe_hosts().await;
-            }
-        }
-        Ok(self.assemble())
+        let mut observed = self.observe_cluster().await?;
+        Box::pin(self.observe_api_servers(&mut observed)).await;
+        Ok(observed)
     }
 
     fn next(&self, observed: &Observed) -> Next<Step, Refusal> {

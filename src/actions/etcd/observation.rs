@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use host::messages::{self, FactsReply, FactsRequest, OwnedTree, file};
 use host::{Host, HostError};
@@ -12,11 +12,11 @@ use planner::etcd::restore::{Progress, mark};
 use planner::etcd::{
     Certificates, Disk, Facts, MachineId, MemberId, Owner, Settings, Unit, Version,
 };
-use planner::pki::{Certificate, Found, Seen};
+use planner::pki::{Found, Seen};
 use sha256::Sha256;
 use time::OffsetDateTime;
 
-use super::certificates::judge;
+use super::certificates::{judge, key_paths, read_certificate};
 use super::consumers::Consumers;
 use super::failure::{last_exit, runs_with_data};
 use super::host_state::{HostState, Restoring};
@@ -51,6 +51,8 @@ pub struct HostObservation {
     pub(super) known: Consumers,
     /// The ID of the unit's main process, or 0 if there is none.
     pub(super) process: u32,
+    /// The time since that process started.
+    pub(super) age: Duration,
     /// The member has exited several times, the last time within a minute.
     pub(super) is_looping: bool,
     /// The unit file is missing or differs from the configuration.
@@ -102,6 +104,11 @@ impl HostObservation {
     /// Returns the SSH host key that the host authenticated with, for pinning. Returns `None` for a local host.
     pub fn host_key(&self) -> Option<&str> {
         self.host_key.as_deref()
+    }
+
+    /// Returns true if the host has recorded a control plane that uses the cluster.
+    pub fn has_consumers(&self) -> bool {
+        !self.known.0.is_empty()
     }
 
     /// Returns true if the host has the data of this member.
@@ -278,6 +285,7 @@ pub(super) async fn observe(
         is_schedule_outdated: defragmentation.is_needed(),
     };
     Ok(HostObservation {
+        age: service.age,
         is_looping: service.keeps_exiting(&service),
         is_unit_edited: unit_settings.is_none_or(|it| !it.is_spec(run_config.desired.version)),
         is_unit_legacy,
@@ -334,24 +342,16 @@ fn read_journal(
     })
 }
 
-async fn read_certificate(host: &Host, path: String) -> Result<Found<Certificate>, HostError> {
-    let read = host.read(&path, 1 << 16).await?;
-    let is_there = read.file.is_some_and(|it| it.kind() == file::Kind::Regular);
-    Ok(Found::parse(is_there.then_some(&read.content[..])))
-}
-
 fn request(layout: &HostLayout) -> FactsRequest {
     let [in_place, next_to, inside] = layout.marks();
     let files =
         [layout.member_path(), layout.certificate("ca"), in_place, next_to, inside].map(Into::into);
-    let keys =
-        [format!("{}/ca.key", layout.ca()), layout.key(SERVER), layout.key(PEER)].map(Into::into);
     let tree = |path: &str| OwnedTree { path: path.to_owned().into(), user: USER.to_owned() };
     FactsRequest {
         disks: layout.data_dirs().map(|it| it.to_owned().into()).collect(),
         units: vec![layout.unit()],
         files: files.to_vec(),
-        keys: keys.to_vec(),
+        keys: key_paths(layout).map(Into::into).to_vec(),
         projects: vec!["etcd".to_owned()],
         directories: vec![database_directory(layout).into()],
         owned_trees: layout.data_dirs().map(tree).collect(),

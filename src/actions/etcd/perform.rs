@@ -52,7 +52,8 @@ impl EtcdCluster<'_> {
             Step::Promote { member, .. } => {
                 self.record_voters(Some(*member), None).await?;
                 let (api, host) = self.voter(*member)?;
-                api.promote(member.0).await.map_err(request_error(host, "promote the etcd learner"))
+                let promoted = api.promote(member.0).await;
+                promoted.map_err(|it| self.change_error(host, "promote the etcd learner", it))
             }
             Step::DropLearner { member, .. } => self.remove(*member, true).await,
             Step::ResetLearner { host, member } => {
@@ -67,6 +68,7 @@ impl EtcdCluster<'_> {
                 self.remove(*member, false).await?;
                 self.record_voters(None, Some(*member)).await
             }
+            Step::RestartApiServer { id, node, .. } => self.restart_consumer(id, node).await,
             Step::MoveLeader { member, .. } => {
                 let (api, host) = self.leader()?;
                 api.move_leader(member.0).await.map_err(request_error(host, "move the etcd leader"))
@@ -294,11 +296,14 @@ impl EtcdCluster<'_> {
             it.voters.clone_from(&voters);
         })
         .await?;
+        let mut by_version: BTreeMap<Version, BTreeSet<String>> = BTreeMap::new();
         for key in keys {
             let on_disk = self.observations.get(key).and_then(|it| it.facts.on_disk);
             let version = on_disk.map_or(self.run_config.desired.version, |it| it.version);
-            let one = BTreeSet::from([key.clone()]);
-            self.write_units(&one, version, Some(initial.clone())).await?;
+            by_version.entry(version).or_default().insert(key.clone());
+        }
+        for (version, keys) in by_version {
+            self.write_units(&keys, version, Some(initial.clone())).await?;
         }
         Ok(())
     }
@@ -309,7 +314,8 @@ impl EtcdCluster<'_> {
         let keys = BTreeSet::from([name.to_string()]);
         self.edit_journals(&keys, |_, it| it.reported = Some(address)).await?;
         let (api, host) = self.voter(MemberId(0))?;
-        api.add_learner(peer_url.as_str()).await.map_err(request_error(host, "add an etcd learner"))
+        let added = api.add_learner(peer_url.as_str()).await;
+        added.map_err(|it| self.change_error(host, "add an etcd learner", it))
     }
 
     async fn start_learner(&mut self, name: &Name) -> Result<(), HostError> {
@@ -339,7 +345,8 @@ impl EtcdCluster<'_> {
         let members = Self::listed(&list, Some(&layout));
         let initial = Initial::new(&self.run_config.desired, &self.token(), &members, false);
         self.write_units(&keys, on_disk.version, Some(initial)).await?;
-        self.start(&keys, Action::Start, Some(on_disk.version)).await
+        self.start(&keys, Action::Start, Some(on_disk.version)).await?;
+        self.await_learner(name.as_str(), member).await
     }
 
     async fn remove(&mut self, member: MemberId, is_learner: bool) -> Result<(), HostError> {
@@ -349,7 +356,10 @@ impl EtcdCluster<'_> {
             return Ok(());
         }
         let (api, host) = self.voter(member)?;
-        api.remove(member.0).await.map_err(request_error(host, "remove an etcd member"))
+        let removed = api.remove(member.0).await;
+        removed.map_err(|it| self.change_error(host, "remove an etcd member", it))?;
+        self.round.removed.insert(member);
+        Ok(())
     }
 
     async fn record(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {

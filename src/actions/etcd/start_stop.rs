@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::EtcdCluster;
 use super::layout::USER;
-use crate::engine::{Answers, most_severe};
+use crate::engine::most_severe;
 
 /// Maximum wait for a started member to answer. A starting member asks each peer for the hash of its data, and waits 7 s for each peer
 /// that does not answer (etcd's `ReqTimeout` with an election timeout of 1 s).
@@ -30,13 +30,17 @@ impl EtcdCluster<'_> {
         let (layouts, desired) = (&self.layouts, &self.run_config.desired);
         let has_data =
             |key: &String| self.observations.get(key).is_some_and(|it| it.facts.data.is_some());
-        let batches = batches(keys, has_data);
-        let mut done = Answers::new();
+        // Enabling a unit makes systemd reload, so all hosts do it at once.
+        let enabled = self.fleet.some(keys, async |key, host| {
+            host.service(Action::Enable, &layouts[&key].unit()).await.map(drop)
+        });
+        let mut done = enabled.await;
+        let enabled = done.iter().filter(|(_, it)| it.is_ok()).map(|(key, _)| key.clone());
+        let batches = batches(&enabled.collect(), has_data);
         for (number, batch) in batches.iter().enumerate() {
             let is_last = number + 1 == batches.len();
             let started = self.fleet.some(batch, async |key, host| {
                 let layout = &layouts[&key];
-                host.service(Action::Enable, &layout.unit()).await?;
                 host.service(action, &layout.unit()).await?;
                 if !is_last {
                     until_it_answers(&host, &layout.metrics(desired)).await;

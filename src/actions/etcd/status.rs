@@ -6,7 +6,6 @@ use std::time::Duration;
 use clients::etcd::{AlarmType, Api, Credentials, Members};
 use host::{Host, HostError};
 use planner::etcd::MemberId;
-use planner::pki::Certificate;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +13,7 @@ use super::access::{Access, issue};
 use super::layout::certificates;
 use super::members::{Answer, ask};
 use super::run_config::{PEER, SERVER};
+use crate::actions::health::first_expiry;
 use crate::engine::{Fleet, chain};
 
 /// Lifetime of the client certificate. It is longer than any status query.
@@ -148,13 +148,7 @@ async fn observe(
 /// Returns the earliest expiry of the member's certificates, or `None` if one is missing or unreadable. A refresh reports that as drift.
 async fn expires(host: &Host, access: &Access) -> Option<OffsetDateTime> {
     let directory = certificates(access.name.as_str());
-    let mut first = None;
-    for leaf in [SERVER, PEER] {
-        let read = host.read(&format!("{directory}/{leaf}.crt"), 1 << 16).await.ok()?;
-        let ends = Certificate::parse(&read.content).ok()?.not_after;
-        first = Some(first.map_or(ends, |it: OffsetDateTime| it.min(ends)));
-    }
-    first
+    first_expiry(host, &[SERVER, PEER].map(|leaf| format!("{directory}/{leaf}.crt"))).await
 }
 
 /// Lists the alarms that these members report, each with the member that it is about: "b: NOSPACE".

@@ -15,7 +15,9 @@ use futures_util::future::join_all;
 use host::{Host, HostError};
 use planner::health::{Expiring, Expiry, Health};
 use planner::name::ClusterName;
+use planner::pki::Certificate;
 use serde::de::DeserializeOwned;
+use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
 pub(super) use self::network::{Links, reach};
@@ -120,6 +122,15 @@ pub(super) fn without_credentials(mut health: Health) -> Health {
         );
     }
     Health { tolerated_failures: 0, ..health }
+}
+
+/// Returns the earliest expiry of the certificates in these files of a host, or `None` if one is missing or unreadable.
+pub(super) async fn first_expiry(host: &Host, paths: &[String]) -> Option<OffsetDateTime> {
+    let mut ends = Vec::new();
+    for read in join_all(paths.iter().map(|it| host.read(it, 1 << 16))).await {
+        ends.push(Certificate::parse(&read.ok()?.content).ok()?.not_after);
+    }
+    ends.into_iter().min()
 }
 
 /// Returns the certificates of a PEM bundle that expire soon.

@@ -1,6 +1,6 @@
 //! Connections from a host to the servers that its services depend on.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use planner::health::Fault;
 
 /// Connection timeout. The kernel sends the first SYN at once and retransmits it twice within this time.
 const LIMIT: Duration = Duration::from_millis(3500);
+/// Connection timeout for a member whose host does not answer the provider either.
+const SILENT_LIMIT: Duration = Duration::from_millis(500);
 
 /// The results of connecting from one host to members of etcd, by the name of the member.
 #[derive(Debug, Default)]
@@ -24,8 +26,37 @@ impl Links {
         members: &BTreeMap<String, SocketAddr>,
         files: [String; 3],
     ) -> Self {
+        Self::dial_within(host, members, files, LIMIT).await
+    }
+
+    /// Connects like [`Links::dial`], but waits only briefly for the members at the `silent` addresses.
+    pub(in crate::actions) async fn dial_with_silent(
+        host: &Host,
+        members: &BTreeMap<String, SocketAddr>,
+        files: [String; 3],
+        silent: &BTreeSet<IpAddr>,
+    ) -> Self {
+        let (silent, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            members.clone().into_iter().partition(|(_, at)| silent.contains(&at.ip()));
+        let (mut links, silent) = tokio::join!(
+            Self::dial_within(host, &others, files.clone(), LIMIT),
+            Self::dial_within(host, &silent, files, SILENT_LIMIT)
+        );
+        links.0.extend(silent.0);
+        links
+    }
+
+    async fn dial_within(
+        host: &Host,
+        members: &BTreeMap<String, SocketAddr>,
+        files: [String; 3],
+        limit: Duration,
+    ) -> Self {
+        if members.is_empty() {
+            return Self::default();
+        }
         let targets: Vec<_> = members.values().copied().collect();
-        let dialled = host.dial_with_tls(&targets, files, LIMIT).await.unwrap_or_default();
+        let dialled = host.dial_with_tls(&targets, files, limit).await.unwrap_or_default();
         Self(members.keys().cloned().zip(dialled).collect())
     }
 

@@ -1,6 +1,6 @@
 //! The health check of a load balancer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use clients::haproxy::{Server, Status};
@@ -50,7 +50,7 @@ pub(in crate::actions) fn units(name: &ClusterName) -> Vec<String> {
 pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Instant) -> Health {
     let (nodes, mut health) =
         check_hosts(fleet, (KIND, name.as_str()), by, async |key, host, applied| {
-            check_node(&key, &host, &applied, name).await
+            check_node(&key, &host, &applied, name, &fleet.silent_addresses()).await
         })
         .await;
     health.problems.extend(nodes.values().flat_map(|it| it.problems.clone()));
@@ -76,11 +76,13 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
     health
 }
 
+/// Checks one node. `silent` has the addresses of the hosts that do not answer the provider.
 async fn check_node(
     key: &str,
     host: &Host,
     applied: &Applied,
     name: &ClusterName,
+    silent: &BTreeSet<IpAddr>,
 ) -> Result<Node, HostError> {
     let request = FactsRequest { units: units(name), ..FactsRequest::default() };
     let services = Services::read(key, host, request).await?;
@@ -99,8 +101,9 @@ async fn check_node(
     units.extend(virtual_ip.map(|_| keepalived.clone()));
 
     let ask = async || Some(answer(host, engine, &Files::new(name, "", false).ok()?).await?.0);
-    let is_settled =
-        |status: &Option<Status>| status.iter().all(|it| backend_faults(&it.servers).is_empty());
+    let is_settled = |status: &Option<Status>| {
+        !status.iter().flat_map(|it| it.servers.values()).any(|it| may_recover(it, silent))
+    };
     let probe = async || retry_until(ask, is_settled).await.ok_or(Fault::NoAnswer);
     let others = async {
         let mut problems = services.check_if_installed(&hook_unit(name)).await?.problems;
@@ -122,6 +125,11 @@ async fn check_node(
     problems.splice(0..0, proxy.problems);
     let backends = proxy.answer.map(|it| it.servers).unwrap_or_default();
     Ok(Node { problems, proxy_unit, backends, virtual_ip })
+}
+
+/// Returns true if a backend is down but may pass its next health checks. A backend on a host that does not answer will not.
+fn may_recover(backend: &Server, silent: &BTreeSet<IpAddr>) -> bool {
+    !backend.is_up && !backend.is_drained && !silent.contains(&backend.endpoint.ip())
 }
 
 /// Lists the backends whose health checks fail. A backend that an administrator has drained is drift instead.

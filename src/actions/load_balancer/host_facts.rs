@@ -12,12 +12,15 @@ use crate::actions::stamp_path;
 
 /// The directory of the proxy binaries.
 const PROGRAMS: &str = "/usr/sbin";
-const KEEPALIVED: &str = "/usr/sbin/keepalived";
+pub(super) const KEEPALIVED: &str = "/usr/sbin/keepalived";
 /// The files that Nginx's stream module package installs, on Debian and on Fedora.
 const MODULES: [&str; 2] = [
     "/usr/share/nginx/modules-available/mod-stream.conf",
     "/usr/share/nginx/modules/mod-stream.conf",
 ];
+
+/// The size above which a file is not hashed. Only the binaries are larger, and only their presence matters.
+const DIGEST_LIMIT: u64 = 1 << 20;
 
 /// The state of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +55,12 @@ pub(super) fn request(layout: &HostLayout) -> FactsRequest {
         units: units.concat(),
         files: paths.into_iter().map(Into::into).collect(),
         packages: packages.iter().map(ToString::to_string).collect(),
+        digest_limit: DIGEST_LIMIT,
         ..FactsRequest::default()
     }
 }
 
-fn program(engine: Engine) -> String {
+pub(super) fn program(engine: Engine) -> String {
     format!("{PROGRAMS}/{}", engine.program())
 }
 
@@ -73,6 +77,21 @@ pub(super) fn versions(facts: &FactsReply) -> Versions {
     };
     let [haproxy, nginx, keepalived] = ["haproxy", "nginx", "keepalived"].map(version);
     Versions { haproxy, nginx, keepalived }
+}
+
+/// Returns the packages of an engine on a host. Debian has its own name for the package of the stream module.
+pub(super) fn packages(
+    facts: &FactsReply,
+    engine: Engine,
+    has_keepalived: bool,
+) -> Vec<&'static str> {
+    let mut names = facts.os.iter().flat_map(|it| [&it.id].into_iter().chain(&it.like));
+    let programs: &[_] = match engine {
+        Engine::Haproxy => &["haproxy"],
+        Engine::Nginx if names.any(|it| it == "debian") => &["nginx", "libnginx-mod-stream"],
+        Engine::Nginx => &["nginx", "nginx-mod-stream"],
+    };
+    programs.iter().copied().chain(has_keepalived.then_some("keepalived")).collect()
 }
 
 impl HostFacts<'_> {
@@ -146,17 +165,9 @@ impl HostFacts<'_> {
                 && (desired.virtual_ip.is_none() || self.has(KEEPALIVED))
     }
 
-    /// Returns the packages to install. Debian has its own name for the package of the stream module.
+    /// Returns the packages to install.
     pub(super) fn packages(&self, desired: &Desired) -> Vec<&'static str> {
-        let os = self.facts.os.iter();
-        let mut names = os.flat_map(|it| [&it.id].into_iter().chain(&it.like));
-        let programs: &[_] = match desired.engine {
-            Engine::Haproxy => &["haproxy"],
-            Engine::Nginx if names.any(|it| it == "debian") => &["nginx", "libnginx-mod-stream"],
-            Engine::Nginx => &["nginx", "nginx-mod-stream"],
-        };
-        let keepalived = desired.virtual_ip.as_ref().map(|_| "keepalived");
-        programs.iter().copied().chain(keepalived).collect()
+        packages(self.facts, desired.engine, desired.virtual_ip.is_some())
     }
 
     /// Returns true if Nginx is already installed. A fresh installation would start it with the package's default site.

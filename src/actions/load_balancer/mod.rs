@@ -15,6 +15,7 @@ mod host_facts;
 mod layout;
 mod observation;
 mod perform;
+pub(super) mod preinstall;
 mod proxy_status;
 mod run_config;
 mod start;

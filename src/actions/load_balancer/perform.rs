@@ -8,7 +8,7 @@ use host::messages::run_request::Program;
 use host::messages::service_request::Action;
 use host::messages::{RunReply, file};
 use host::{File, HostError, Locked};
-use planner::load_balancer::{Desired, Engine, Files, Predecessor, Process, Step};
+use planner::load_balancer::{Desired, Engine, Files, Keepalived, Predecessor, Process, Step};
 use planner::name::Name;
 
 use super::Balancer;
@@ -259,15 +259,23 @@ async fn write(it: &LockedNode) -> Result<(), HostError> {
         // keepalived 2.2.8 and newer reject a file that names a missing script.
         host.install_agent(&wanted.probe).await?;
     }
-    if let Some(config) = &wanted.vrrp {
+    let is_vrrp_in_use =
+        it.observation.facts.keepalived == Keepalived::Running { is_current: true };
+    if let Some(config) = wanted.vrrp.as_ref().filter(|_| !is_vrrp_in_use) {
         check(it, config, &it.layout.program_files().vrrp(), Program::Keepalived, &["-t", "-f"])
             .await?;
     }
     host.make_directory("/etc/systemd/system", 0o755, ("", ""), true).await?;
+    let mut has_new_unit = false;
     for file in wanted.files() {
-        host.put(file.clone()).await?;
+        let is_changed = host.put(file.clone()).await?;
+        has_new_unit |=
+            is_changed && wanted.units.iter().chain(&wanted.hook).any(|it| it.path == file.path);
     }
-    host.service(Action::ReadUnits, "").await.map(drop)
+    if has_new_unit {
+        host.service(Action::ReadUnits, "").await?;
+    }
+    Ok(())
 }
 
 /// Validates a configuration with the program's own check, using a temporary file next to the live one.

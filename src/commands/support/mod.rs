@@ -60,11 +60,21 @@ async fn collect(
                 Ok(client) => report(it, &client).await,
                 Err(errors) => BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
             };
-            let directory = format!("{}-{}", it.resource, it.name().replace('/', "_"));
+            let directory = directory_of(it);
             files.into_iter().map(move |(name, text)| (format!("{directory}/{name}"), text))
         }
     });
     join_all(reports).await.into_iter().flatten().collect()
+}
+
+/// Returns the directory of a resource in the archive. Pools of different clusters may have the same name, so a pool's directory names
+/// its cluster. The name of a backup already begins with its cluster.
+fn directory_of(known: &Known) -> String {
+    let name = match known.cluster() {
+        Some(cluster) if !known.name().contains('/') => format!("{cluster}/{}", known.name()),
+        _ => known.name().to_owned(),
+    };
+    format!("{}-{}", known.resource, name.replace('/', "_"))
 }
 
 /// Reads this machine's apply logs, and redacts lines that may hold secrets.
@@ -81,6 +91,17 @@ mod tests {
     use tfplugin::diagnostics::Diagnostic;
 
     use super::*;
+
+    #[test]
+    fn separates_pools_of_two_clusters() {
+        let directory = |resource: &str, name: &str, cluster: &str| {
+            let access = json!({"name": name, "cluster": cluster});
+            directory_of(&Known { resource: resource.to_owned(), provider: json!({}), access })
+        };
+        assert_eq!(directory("ha_node_pool", "web", "prod"), "ha_node_pool-prod_web");
+        assert_eq!(directory("ha_node_pool", "web", "test"), "ha_node_pool-test_web");
+        assert_eq!(directory("ha_etcd_backup", "prod/daily", "prod"), "ha_etcd_backup-prod_daily");
+    }
 
     #[tokio::test]
     async fn explains_missing_key() {

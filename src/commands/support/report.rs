@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use host::messages::FactsRequest;
 use host::{Host, HostError};
+use planner::artifacts::Project;
 use planner::log::may_hold_secret;
+use planner::node_pool::software::KNOWN_PACKAGES;
 use tokio::time::{Instant, timeout};
 
 use crate::actions::health::Layer;
@@ -20,6 +22,8 @@ use crate::shared::inventory::{Known, explained};
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Number of log lines requested for each service. The agent sends at most 64 KiB.
 const LOG_LINES: u32 = 1000;
+/// The directory of a node's pod network configuration. The report lists only its file names, because the files may hold credentials.
+const CNI_CONFIGS: &str = "/etc/cni/net.d";
 
 /// Returns the report of a resource by file name: one status file, and one file for each host.
 pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, String> {
@@ -28,14 +32,9 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
         Err(errors) => return BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
     };
     let status = status(known, &layer, &fleet).await;
-    let project = match layer {
-        Layer::Etcd(_) => Some("etcd"),
-        Layer::ControlPlane(_) | Layer::NodePool(_) => Some("kubernetes"),
-        Layer::LoadBalancer(_) | Layer::Backup(_) => None,
-    };
-    let (units, projects) = (layer.units(), Vec::from_iter(project.map(str::to_owned)));
+    let request = facts_request(&layer);
     let asked = fleet.observe(async |_, host| {
-        let reported = timeout(TIMEOUT, host_report(&host, &units, &projects)).await;
+        let reported = timeout(TIMEOUT, host_report(&host, &request)).await;
         reported.unwrap_or_else(|_| {
             let source = "the request timed out".into();
             Err(HostError::Unreachable { host: host.name().clone(), source })
@@ -45,11 +44,42 @@ pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, S
         let text = answer.unwrap_or_else(|error| format!("{}\n", chain(&error)));
         (format!("host-{key}.txt"), text)
     });
-    // A load balancer logs the output of `on_change`, and any part of a URL there may be a credential.
-    let hides_urls = matches!(layer, Layer::LoadBalancer(_));
-    let hidden = |line: &str| may_hold_secret(line) || hides_urls && line.contains("://");
+    let hidden = |line: &str| may_hold_secret(line) || has_sensitive_url(&layer, line);
     let files = hosts.chain([("status.txt".to_owned(), status)]);
     files.map(|(name, text)| (name, without_lines(&text, hidden))).collect()
+}
+
+/// Returns true if a line from the hosts of this layer has a URL that may be a credential.
+fn has_sensitive_url(layer: &Layer, line: &str) -> bool {
+    let Some((_, rest)) = line.split_once("://") else { return false };
+    match layer {
+        // A load balancer logs the output of `on_change`, and any part of a URL there may be a credential.
+        Layer::LoadBalancer(_) => true,
+        // Registries redirect to signed URLs, which the errors of image pulls repeat.
+        Layer::NodePool(_) => rest.contains('?'),
+        Layer::Etcd(_) | Layer::ControlPlane(_) | Layer::Backup(_) => false,
+    }
+}
+
+/// Returns the request for the units and the installed software of a layer.
+fn facts_request(layer: &Layer) -> FactsRequest {
+    let mut request = FactsRequest {
+        disks: vec!["/var/lib".into()],
+        units: layer.units(),
+        ..FactsRequest::default()
+    };
+    let projects = match layer {
+        Layer::Etcd(_) => vec![Project::Etcd],
+        Layer::ControlPlane(_) => vec![Project::Kubernetes],
+        Layer::NodePool(_) => {
+            request.packages = KNOWN_PACKAGES.map(str::to_owned).into();
+            request.directories = vec![CNI_CONFIGS.into()];
+            vec![Project::Kubernetes, Project::Containerd, Project::Runc, Project::CniPlugins]
+        }
+        Layer::LoadBalancer(_) | Layer::Backup(_) => Vec::new(),
+    };
+    request.projects = projects.into_iter().map(|it| it.name().to_owned()).collect();
+    request
 }
 
 /// Returns the problems of the resource, followed by the output of the status data source for its type.
@@ -73,20 +103,10 @@ async fn status(known: &Known, layer: &Layer, fleet: &Fleet) -> String {
 }
 
 /// Returns a host's system facts, installed versions, unit states and unit logs.
-async fn host_report(
-    host: &Host,
-    units: &[String],
-    projects: &[String],
-) -> Result<String, HostError> {
-    let request = FactsRequest {
-        disks: vec!["/var/lib".into()],
-        units: units.to_vec(),
-        projects: projects.to_vec(),
-        ..FactsRequest::default()
-    };
-    let facts = host.facts(request).await?;
+async fn host_report(host: &Host, request: &FactsRequest) -> Result<String, HostError> {
+    let facts = host.facts(request.clone()).await?;
     let mut text = format!("{:#?}\n", *facts);
-    for unit in units {
+    for unit in &request.units {
         let log = host.logs(unit, LOG_LINES).await.unwrap_or_else(|error| chain(&error));
         // Writing to a string cannot fail.
         let _ = write!(text, "\n== {unit}\n{log}\n");
@@ -151,6 +171,41 @@ mod tests {
         assert!(files["host-a.txt"].contains("moving the address"), "{files:?}");
         let lines = files.values().flat_map(|it| it.lines());
         assert_eq!(lines.filter(|it| it.contains("hunter")).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reports_runtime_of_worker_without_signed_urls() {
+        let known = Known {
+            resource: "ha_node_pool".to_owned(),
+            provider: json!({}),
+            access: json!({
+                "name": "web", "cluster": "prod", "hosts": {"w1": {"host": {"address": "10.0.0.1"}}},
+            }),
+        };
+        let (host, unit) = (FakeHost::new("machine-w1"), "containerd.service");
+        host.set_distribution("debian");
+        host.edit("/etc/cni/net.d/10-flannel.conflist", b"hunter1");
+        host.edit(&FakeHost::unit_path(unit), b"");
+        host.start(unit);
+        let output = "pulling https://registry.example.test/v2/app\n\
+            GET https://blobs.example.test/layer?sig=hunter2: 403";
+        host.restart_in_loop(unit, output);
+        let fakes = HashMap::from([("10.0.0.1".to_owned(), host)]);
+        let mut client = client(json!({"ssh": {"agent": true}}), USUAL);
+        client.hosts =
+            Arc::new(Hosts::new("anna@desk".to_owned(), None).with_connectors(connectors(fakes)));
+        let files = report(&known, &client).await;
+        let text = &files["host-w1.txt"];
+        for expected in [
+            "== kubelet.service",
+            "pulling https://registry.example.test/v2/app",
+            "name: \"cni-plugins\"",
+            "name: \"containerd.io\"",
+            "10-flannel.conflist",
+        ] {
+            assert!(text.contains(expected), "{expected} is missing from {text}");
+        }
+        assert!(!text.contains("hunter"), "{text}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use planner::Kind;
 use planner::artifacts::Project;
-use planner::control_plane::{Observed, Refusal, Settings, Warning, warnings};
+use planner::control_plane::{Observed, Refusal, Settings, Warning, postponed, warnings};
 use tfplugin::api::Planning;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
@@ -14,15 +14,15 @@ use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
 use super::refresh::refresh;
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, PrivateState, authentication, check_change, options, outcome, recovery, remember,
-    shared_ca, spec, webhooks,
+    ControlPlane, PrivateState, authentication, check_change, options, outcome, postponement,
+    recovery, shared_ca, spec, webhooks,
 };
+use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::converge_with_rotation;
 use crate::actions::control_plane::{
     ControlPlane as World, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs,
 };
 use crate::actions::health::Layer;
-use crate::actions::{OwnedResource, former_key};
 use crate::engine::{ApprovedChanges, Fleet, Stopped};
 use crate::provider::{Client, Unresolved};
 use crate::shared::ca_settings::Known;
@@ -126,7 +126,8 @@ impl HostResource for ControlPlane {
         complete(planned);
         super::cluster::plan(prior, planned, is_lost);
         let mut found = check_connections(&Path::root("nodes"), Self::hosts(planned), client);
-        found.extend(prior.map(|it| check_change(it, planned)).unwrap_or_default());
+        found
+            .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
         found.extend(prior.and_then(|it| recovery::refuse_key_loss(it, planned, &change.private)));
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
@@ -142,6 +143,7 @@ impl HostResource for ControlPlane {
         found.extend(shared_ca::check(prior, planned, is_lost));
         let login = prior.map(|it| &it.authentication);
         found.extend(authentication::admin_group_warnings(login, &planned.authentication));
+        change.private.departing = postponement::departing(prior, planned);
         let desired = match spec::desired(planned) {
             None => {
                 change.private.approved = approve_for_all_hosts::<Self>(&[Kind::Remove], prior);
@@ -158,6 +160,7 @@ impl HostResource for ControlPlane {
         if prior.is_none() || is_lost {
             found.extend(recovery::check(client, planned, prior, &desired));
         }
+        found.extend(postponement::check_departures(planned, &change.private));
         let step_plan = step_plan::step_plan(prior, planned, &desired, is_lost, &change.private);
         let is_protected = planned.deletion_protection.known() != Some(&false);
         let refusal = step_plan.refusal.iter();
@@ -173,8 +176,16 @@ impl HostResource for ControlPlane {
         cas.approve(&mut change.private.approved);
         change.steps =
             step_plan::describe(prior, planned, &desired, &step_plan.observed, &step_plan.steps);
-        change.steps.extend(cas.steps());
-        change.steps.extend(step_plan::retired_cas(prior, planned));
+        let end = postponement::after(&desired, &step_plan.observed, &step_plan.steps);
+        let mut left = postponed(&desired, &end);
+        if left.is_none() && cas.steps().next().is_some() {
+            change.steps.extend(cas.steps());
+            left = postponement::of_ca_phase(&desired, end).filter(|_| prior.is_some() && !is_lost);
+        }
+        match left {
+            Some(left) => found.push(postponement::warning(&left)),
+            None => change.steps.extend(step_plan::retired_cas(prior, planned)),
+        }
         found
     }
 
@@ -249,6 +260,7 @@ impl HostResource for ControlPlane {
             .ok_or_else(unknown::<Self>)?,
             own: OwnedResource::new(KIND, &cluster, id, is_new, applied(wanted)),
             is_known: !is_new,
+            balanced: postponement::balanced(prior, private).filter(|_| !is_lost),
             last: last.collect(),
             hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Kubernetes)?),
@@ -295,7 +307,10 @@ impl HostResource for ControlPlane {
         }
         let mut world = World::new(fleet, &mut etcd, run_config, layouts, destroyed);
         let mut converged = converge_with_rotation(&mut world, run).await;
-        if converged.stopped.is_none() && !destroyed {
+        let is_done = converged.stopped.is_none() && !destroyed;
+        let end = converged.observed.as_ref().filter(|_| is_done);
+        let left = end.and_then(|it| postponed(&desired, it)).map(|it| postponement::warning(&it));
+        if is_done && left.is_none() {
             converged.stopped = world.remove_retired_cas(run).await;
         }
         let reported = converged.observed.iter().filter(|_| !destroyed);
@@ -303,7 +318,7 @@ impl HostResource for ControlPlane {
         // The plan has already shown the warnings that follow from the configuration.
         let reported = reported.filter(|it| !it.is_planned());
         let reported = combined_warning("Some control plane hosts are unreachable", reported);
-        let warnings = network.into_iter().chain(reported).collect();
+        let warnings = network.into_iter().chain(reported).chain(left).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
@@ -322,28 +337,10 @@ impl HostResource for ControlPlane {
 
     fn private_state(
         run_result: &RunResult,
-        mut private: PrivateState,
+        private: PrivateState,
         states: &[&ControlPlaneModel],
     ) -> PrivateState {
-        private.host_key_pins.take(&run_result.locations, &run_result.shown);
-        remember(&mut private, &run_result.observations, &run_result.locations);
-        let parts = states.iter().map(|it| applied(*it).remove("nodes").unwrap_or_default());
-        private.begun.after(
-            &parts.collect::<Vec<_>>(),
-            &run_result.locations,
-            &run_result.observations,
-        );
-        let all = || states.iter().flat_map(|it| nodes(it));
-        let begun = private.begun.parts::<NodeModel>();
-        let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
-        private.host_key_pins.retain(hosts);
-        // Keep the entry of a node's former host until a run has completed.
-        let is_over = run_result.stopped.is_none();
-        let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
-        private.bare.retain(|it| all().any(|(key, _)| key == it));
-        private.unreachable.retain(|it| all().any(|(key, _)| key == it));
-        private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
-        private
+        outcome::private_state(run_result, private, states)
     }
 
     fn update_hosts(

@@ -33,10 +33,13 @@ const APPENDED: &str = "appending a range of the other address family restarts c
 
 model! {
     /// A Kubernetes control plane on existing hosts: an API server, a controller manager and a scheduler on each node, with an external
-    /// etcd cluster. It is created, scaled, reconfigured and upgraded one node at a time, so an API server is available during each
-    /// step. A control plane with a single node is unavailable while that node restarts.
+    /// etcd cluster. It is reconfigured and upgraded one node at a time, so an API server is available during each step. A control
+    /// plane with a single node is unavailable while that node restarts.
     ///
-    /// The keys for the CAs, service accounts and Secrets exist only on the nodes, and are the same on all of them. They are lost with
+    /// With three or more nodes, a serving API server is stopped only while two others serve that were in `api_servers` of the last
+    /// successful apply. Restarts and removals that need a new node are postponed to the next apply, with a warning.
+    ///
+    /// The keys for the CAs, service accounts and Secrets are stored only on the nodes, and are the same on all of them. They are lost with
     /// the last node, and without them no etcd snapshot can be read. Set `recovery_recipients` to get a bundle that restores the keys.
     /// Keep a copy of the bundle, and the private key that decrypts it, separately from the nodes and the state.
     ///
@@ -57,12 +60,12 @@ model! {
         endpoint: Value<String> = required().changes_online().check(text("`host:port`, such as `api.example.test:6443` or `[2001:db8::1]:6443`", |it| it.parse::<Endpoint>().is_ok())),
         /// The etcd cluster: `access` of an `ha_etcd_cluster`. A cluster with another `id` and another CA is accepted only if it
         /// was restored from a snapshot.
-        etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts the API server if the endpoints change, and all components if the generation changes"),
+        etcd: Value<EtcdAccessModel> = required().from_resource().changes("restarts an API server if too few of the members that it uses remain, and all components if the generation changes and the restore has not restarted them"),
         /// Prefix of all keys in etcd. A create is refused if etcd has objects below the prefix and no host has their encryption keys.
         /// The exception is another tool's snapshot with unencrypted Secrets: after its restore, the first control plane adopts the objects.
         etcd_prefix: Value<String> = optional().default("/registry").refuses_change().check(text("a path of letters, digits, `-`, `_`, `.` and `/`, such as `/registry`", |it| it.parse::<Prefix>().is_ok())),
         /// Nodes, each under a stable name. Nodes can be added, removed and replaced in place.
-        nodes: Value<BTreeMap<String, NodeModel>> = required().changes("nodes join and leave in place, one at a time"),
+        nodes: Value<BTreeMap<String, NodeModel>> = required().changes("new nodes join together, and nodes leave one at a time"),
         /// Port of the API servers, bound to the address of each node.
         port: Value<u16> = optional().default(6443).refuses_change(),
         /// Address ranges for services: one range, or one IPv4 and one IPv6 range. They must not overlap `pod_cidrs` or node addresses.
@@ -148,7 +151,7 @@ model! {
         planned_steps: Value<Vec<String>> = computed().lists_steps(),
         /// CA certificate of the API, in PEM. During a rotation it contains both the new and the previous certificate.
         ca_certificate: Value<String> = computed(),
-        /// Certificate signing request for the next CA, in PEM, if `ca` is set without a key. The private key stays on the hosts.
+        /// Certificate signing request for the next CA, in PEM, if `ca` is set without a key. The hosts store the private key.
         /// Otherwise null.
         ca_signing_request: Value<String> = computed(),
         /// The `address:port` of each API server, by node name. Use it as `backends` of an `ha_load_balancer`.

@@ -1,13 +1,15 @@
-//! The nodes to store after an interrupted apply.
+//! The private state after an apply, and the nodes to store after an interrupted one.
 
 use std::collections::BTreeMap;
 
 use planner::control_plane::{Facts, Node, Observed};
 
-use super::model::{ControlPlaneModel, name};
-use super::recovery;
+use super::model::{ControlPlaneModel, NodeModel, name, nodes};
+use super::{ControlPlane, PrivateState, postponement, recovery, remember, spec};
+use crate::actions::former_key;
 use crate::shared::host_resource::instances::record_instance;
-use crate::shared::host_resource::join;
+use crate::shared::host_resource::{ResultOf, join};
+use crate::shared::recorded_config::applied;
 
 /// Adds the nodes that serve to the state. Keeps each departing node until its host is cleaned.
 pub(super) fn update_nodes(
@@ -32,4 +34,41 @@ pub(super) fn update_nodes(
         }
     }
     recovery::keep_bundle(state, planned, nodes);
+}
+
+/// Returns the private state after a run. `states` holds the new state and, if the run stopped early, the plan.
+pub(super) fn private_state(
+    run_result: &ResultOf<ControlPlane>,
+    mut private: PrivateState,
+    states: &[&ControlPlaneModel],
+) -> PrivateState {
+    private.host_key_pins.take(&run_result.locations, &run_result.shown);
+    remember(&mut private, &run_result.observations, &run_result.locations);
+    let parts = states.iter().map(|it| applied(*it).remove("nodes").unwrap_or_default());
+    private.begun.after(
+        &parts.collect::<Vec<_>>(),
+        &run_result.locations,
+        &run_result.observations,
+    );
+    let departing = std::mem::take(&mut private.departing);
+    if run_result.stopped.is_some() {
+        let balanced = run_result.observed.as_ref().and_then(|it| it.balanced.clone());
+        private.balanced = private.balanced.or(balanced);
+    } else {
+        private.balanced = None;
+        if let Some(Ok(desired)) = states.first().and_then(|it| spec::desired(it)) {
+            postponement::remember(&mut private, departing, &desired, run_result);
+        }
+    }
+    let all = || states.iter().flat_map(|it| nodes(it));
+    let begun = private.begun.parts::<NodeModel>();
+    let hosts = all().chain(&begun).filter_map(|(_, it)| it.host.known());
+    private.host_key_pins.retain(hosts);
+    // Keep the entry of a node's former host until a run has completed.
+    let is_over = run_result.stopped.is_none();
+    let had = |key: &str, it: &str| name(key).is_some_and(|key| former_key(&key) == it);
+    private.bare.retain(|it| all().any(|(key, _)| key == it));
+    private.unreachable.retain(|it| all().any(|(key, _)| key == it));
+    private.last.retain(|it, _| all().any(|(key, _)| key == it || !is_over && had(key, it)));
+    private
 }

@@ -38,7 +38,9 @@ pub(super) async fn refresh(
     unchecked.retain(|key, _| !is_former(key));
     private.unreachable.extend(unchecked.keys().cloned());
     remember(private, &observations, &locations);
-    let found = left.into_iter().chain(drift(&run_config, &layouts, &observations));
+    private.remaining.refresh(&run_config.desired, &observations);
+    let left = left.into_iter().map(|it| private.remaining.explain(it));
+    let found = left.chain(drift(&run_config, &layouts, &observations));
     state.drift = Value::Known(found.chain(binding).chain(retired).collect());
     recovery::read_bundle(state, &observations, unchecked.is_empty());
     imported::learn(state, &observations);

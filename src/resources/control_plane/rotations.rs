@@ -57,8 +57,13 @@ pub(super) fn kms(model: &ControlPlaneModel) -> Option<Kms> {
     Some(Kms { socket: written.socket.known()?.parse().ok()?, timeout })
 }
 
-/// Returns errors for changes of encryption and keys that cannot be applied safely.
-pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneModel) -> Diagnostics {
+/// Returns errors for changes of encryption and keys that cannot be applied safely. `active` has the keys that the nodes use, if they
+/// may be older than those in `prior`.
+pub(super) fn check_change(
+    prior: &ControlPlaneModel,
+    planned: &ControlPlaneModel,
+    active: Option<Generations>,
+) -> Diagnostics {
     let mut errors = Diagnostics::new();
     if let (Some(before), Some(after)) =
         (prior.encryption_at_rest.known(), planned.encryption_at_rest.known())
@@ -70,7 +75,8 @@ pub(super) fn check_change(prior: &ControlPlaneModel, planned: &ControlPlaneMode
         let title = "Encryption at rest cannot be turned on or off after creation";
         errors.push(refused(title, Some(Path::root("encryption_at_rest")), why));
     }
-    if let (Some(before), Some(after)) = (generations(prior), generations(planned))
+    if let (Some(before), Some(after)) =
+        (active.or_else(|| generations(prior)), generations(planned))
         && before.service_account_key < after.service_account_key
         && planned.trust_previous_service_account_key.known() == Some(&false)
     {

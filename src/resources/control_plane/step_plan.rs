@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use planner::Kind;
 use planner::control_plane::{
     Component, Data, Desired, Facts, KeysId, Leader, Leaders, Node, Observed, Part, Refusal,
-    Rotation, Settings, Step, StoredBundle, UnmanagedEncryption, Version, VersionError,
-    changed_settings, describe_steps, next, predict, read_at_start, renders_same,
+    Rewrite, Rotation, Settings, Step, StoredBundle, Version, VersionError, changed_settings,
+    describe_steps, is_sufficient, next, predict, read_at_start, renders_same,
 };
 use planner::host::{Certificates, MachineId, Owner, Unit};
 use planner::name::Name;
@@ -14,8 +14,10 @@ use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, NodeModel, name, nodes};
 use super::spec::desired as specified;
-use super::{ControlPlane, PrivateState};
-use crate::actions::control_plane::{RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift};
+use super::{ControlPlane, PrivateState, postponement};
+use crate::actions::control_plane::{
+    RETIRED_CA_DRIFT, RemoveRetiredCas, is_binding_drift, with_generation,
+};
 use crate::engine::{ApprovedChanges, steps_of};
 use crate::shared::host_resource::instances::old_machines;
 use crate::shared::host_resource::{PlannedSteps, possibly_replaced_hosts};
@@ -30,16 +32,19 @@ pub(super) fn step_plan(
     private: &PrivateState,
 ) -> PlannedSteps<Step, Refusal, Observed> {
     let begun = private.begun.parts();
-    let mut observed = observed(prior, planned, desired, is_lost, &private.unmanaged);
+    let mut observed = observed(prior, planned, desired, is_lost, private);
+    private.remaining.add_to(&mut observed);
     add_begun(&mut observed, &begun);
     if let Some(rotation) = private.key_rotation {
         set_key_rotation(&mut observed, rotation);
     }
+    require_older_keys(&mut observed, desired);
     let apply = |it: &mut Observed, step: &Step| predict(desired, it, step);
     let found = steps_of(observed.clone(), |it| next(desired, it), apply);
     let mut approved = ApprovedChanges::by(&found.steps);
     let others = possibly_replaced_hosts::<ControlPlane>(prior, planned);
-    for key in others.iter().chain(begun.keys()) {
+    // A removal that is predicted to be postponed may turn out to be possible.
+    for key in others.iter().chain(begun.keys()).chain(private.departing.keys()) {
         approved.add(Kind::Remove, [key.as_str()]);
     }
     // A recovery bundle, or a creation that was interrupted, may have a previous service account key.
@@ -114,6 +119,19 @@ fn set_key_rotation(observed: &mut Observed, rotation: Rotation) {
     }
 }
 
+/// Marks the API servers as outdated if a restore may bring back Secrets whose keys they no longer load.
+fn require_older_keys(observed: &mut Observed, desired: &Desired) {
+    for node in observed.nodes.values_mut() {
+        if let Node::Seen(facts) = node
+            && matches!(facts.rotation.rewrite, Rewrite::Done(it) if it != desired.etcd.generation)
+            && 1 < facts.rotation.active.encryption_key
+            && let Some(running) = &mut facts.part_mut(Component::ApiServer).running
+        {
+            running.is_current = false;
+        }
+    }
+}
+
 /// Adds the hosts on which an interrupted apply began to set up a node as former nodes, unless they are desired again.
 fn add_begun(observed: &mut Observed, begun: &BTreeMap<String, NodeModel>) {
     for (key, node) in begun {
@@ -140,7 +158,7 @@ fn observed(
     planned: &ControlPlaneModel,
     desired: &Desired,
     is_lost: bool,
-    unmanaged: &BTreeMap<String, UnmanagedEncryption>,
+    private: &PrivateState,
 ) -> Observed {
     let before = prior.and_then(specified).and_then(Result::ok);
     let old = prior_machines(prior);
@@ -157,6 +175,7 @@ fn observed(
         let mut facts = Facts::new(machine);
         if let (Some(before), Some(was)) = (&before, was) {
             set_healthy(&mut facts, (before, was), (desired, key));
+            set_last_members(&mut facts, private, was);
             if is_etcd_ca_changed(prior, planned) {
                 facts
                     .parts
@@ -183,7 +202,8 @@ fn observed(
             // A recovery bundle may contain the unmanaged keys, so the apply compares them.
             let is_recovered =
                 is_lost && !planned.recover_from.is_null() && desired.rotations.encryption_key != 1;
-            facts.unmanaged = unmanaged.get(was.as_str()).filter(|_| !is_recovered).cloned();
+            facts.unmanaged =
+                private.unmanaged.get(was.as_str()).filter(|_| !is_recovered).cloned();
         }
         Node::Seen(Box::new(facts))
     };
@@ -200,8 +220,11 @@ fn observed(
     let may_recover = (prior.is_none() || is_lost) && !planned.recover_from.is_null();
     // The plan does not know the leader, and assumes that it is the first node.
     let leader = || old.first().map_or(Leader::Vacant, |it| leader(&it.1, &wanted));
+    let mut former: BTreeMap<_, _> = former.collect();
+    stop_unreachable(&mut former, private);
     Observed {
-        former: former.collect(),
+        former,
+        balanced: postponement::balanced(prior, private).filter(|_| !is_lost),
         is_known: prior.is_some(),
         data: if prior.is_some() { Data::Present } else { Data::Absent },
         leaders: prior.map(|_| Leaders { controller_manager: leader(), scheduler: leader() }),
@@ -231,19 +254,49 @@ fn set_healthy(facts: &mut Facts, before: (&Desired, &Name), now: (&Desired, &Na
     facts.installed = BTreeSet::from([version]);
     facts.certificates = Certificates::Good;
     let settings = |is_current| Some(Settings { version, is_current });
-    let grown = now.0.nodes.get(now.1).and_then(|it| now.0.with_first_member(*it));
+    facts.socket = before.0.nodes.get(before.1).map(|it| before.0.socket(*it));
+    let members = &before.0.etcd.endpoints;
+    facts.etcd_servers = (*members != now.0.etcd.endpoints).then(|| members.clone());
+    // The planner decides whether other etcd members require a restart, and a restore starts the components by itself.
+    let equivalent = now.0.with_members(members);
+    let generation = before.0.etcd.generation.min(now.0.etcd.generation);
+    let equivalent = with_generation(&equivalent, generation).unwrap_or(equivalent);
     for component in Component::ALL {
         let on_disk = settings(renders_same(*component, before, now, |_, it| it));
-        let starts_alike =
-            |it: &Desired| renders_same(*component, before, (it, now.1), read_at_start);
-        // The running process may have been started before etcd grew.
-        let running = settings(starts_alike(now.0) || grown.as_ref().is_some_and(starts_alike));
+        let running =
+            settings(renders_same(*component, before, (&equivalent, now.1), read_at_start));
         let part = Part { unit: Unit::Running, on_disk, running };
         *facts.part_mut(*component) = part;
     }
 }
 
+/// Replaces the etcd members that follow from the state by those with which the API server of the node `key` was last seen.
+fn set_last_members(facts: &mut Facts, private: &PrivateState, key: &Name) {
+    if let Some(list) = private.last.get(key.as_str()).and_then(|it| it.etcd_servers.as_ref()) {
+        facts.etcd_servers = list.iter().map(|it| it.parse().ok()).collect();
+    }
+}
+
+/// Marks the departing nodes that did not answer in the last refresh as stopped, because no restart can rely on them.
+fn stop_unreachable(former: &mut BTreeMap<Name, Node>, private: &PrivateState) {
+    for (key, node) in former {
+        if let Node::Seen(facts) = node
+            && private.unreachable.contains(key.as_str())
+        {
+            for part in &mut facts.parts {
+                (part.unit, part.running) = (Unit::Stopped, None);
+            }
+        }
+    }
+}
+
 /// Returns true if no component of the node needs a restart to go from the settings of `before` to those of `now`.
 pub(super) fn is_alike(before: &Desired, now: &Desired, key: &Name) -> bool {
-    Component::ALL.iter().all(|it| renders_same(*it, (before, key), (now, key), read_at_start))
+    let members = &before.etcd.endpoints;
+    let at = now.nodes.get(key);
+    let equivalent = now.with_members(members);
+    at.is_some_and(|it| is_sufficient(members, &now.etcd.endpoints, it.address))
+        && Component::ALL
+            .iter()
+            .all(|it| renders_same(*it, (before, key), (&equivalent, key), read_at_start))
 }

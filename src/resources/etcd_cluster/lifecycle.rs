@@ -167,7 +167,8 @@ impl HostResource for EtcdCluster {
         }
         change.private.approved = step_plan.approved;
         cas.approve(&mut change.private.approved);
-        let steps = step_text::describe(&step_plan.steps, prior, planned, &desired);
+        let steps =
+            step_text::describe(&step_plan.steps, prior, planned, &desired, &change.private);
         change.steps = adopted.into_iter().chain(steps).chain(cas.steps()).collect();
         found
     }

@@ -35,7 +35,10 @@ model! {
     /// match, every page that a restore needs must be readable, and it must be as recent as the member's data.
     ///
     /// If a create fails partway, the resource is not saved in the state. Its progress is recorded on the hosts, and the next apply
-    /// continues from there. The private keys of the cluster's CA never leave its hosts.
+    /// continues from there.
+    ///
+    /// The private key of the cluster's CA is stored on every member's host, and never in the state. The provider holds it in memory
+    /// while it copies the key between hosts or rotates the CA.
     pub(crate) struct EtcdClusterModel {
         /// Unique id of the resource. It is assigned at creation and also stored on the hosts.
         id: Value<String> = computed(),
@@ -116,7 +119,7 @@ model! {
         endpoints: Value<Vec<Value<String>>> = computed(),
         /// Certificate of the cluster's CA, in PEM format. During a rotation it contains both the new and the previous certificate.
         ca_certificate: Value<String> = computed(),
-        /// Certificate signing request for the next CA, in PEM format, if `ca` has no private key. The key stays on the hosts. Otherwise
+        /// Certificate signing request for the next CA, in PEM format, if `ca` has no private key. The hosts store the key. Otherwise
         /// null.
         ca_signing_request: Value<String> = computed(),
         /// Differences between the hosts and the configuration that an apply would repair, one sentence each. Empty if there are none.

@@ -57,6 +57,13 @@ pub(super) fn step_plan(
             approved.add(kind, [key.as_str()]);
         }
     }
+    // A host that did not answer may be back for the apply, so the steps for a reachable host stay approved.
+    if let Some(without) = with_dead_hosts(start.clone(), &private.unreachable) {
+        let listed = predict_steps(without.clone());
+        if listed.end == End::Done {
+            (start, found.steps) = (without, listed.steps);
+        }
+    }
     // Restarts that repair drift are only listed. They affect neither the approved changes nor the refusal.
     let with_drift = prior.and_then(|it| with_drifted_units(start, it, private)).map(predict_steps);
     let steps = with_drift.filter(|it| it.end == End::Done).map_or(found.steps, |it| it.steps);
@@ -65,6 +72,37 @@ pub(super) fn step_plan(
         |it: &Refusal| private.has_moved_member && matches!(it, Refusal::AddressTaken { .. });
     let refusal = found.end.refusal().filter(|it| !is_stale(it));
     PlannedSteps { steps, approved, refusal, observed }
+}
+
+/// Marks the leaving hosts that did not answer the last refresh as unreachable, and their members as down. Returns `None` if there are
+/// none.
+fn with_dead_hosts(mut observed: Observed, unreachable: &BTreeSet<String>) -> Option<Observed> {
+    let cluster = observed.cluster.as_mut()?;
+    let mut has_dead = false;
+    for (name, former) in &mut observed.former {
+        let Some(facts) = former.host.seen() else { continue };
+        let stays =
+            observed.hosts.values().filter_map(Host::seen).any(|it| it.machine == facts.machine);
+        if stays || !unreachable.contains(name.as_str()) {
+            continue;
+        }
+        let id = facts.data.map(|it| it.member);
+        if let Some(member) = cluster.members.iter_mut().find(|it| Some(it.id) == id) {
+            member.status = None;
+        }
+        (former.host, has_dead) = (Host::Unreachable { last: None }, true);
+    }
+    elect_leader(cluster);
+    has_dead.then_some(observed)
+}
+
+/// Makes the first healthy member the leader, if there is none.
+fn elect_leader(cluster: &mut Cluster) {
+    if !cluster.members.iter().any(Member::is_leader)
+        && let Some(first) = cluster.members.iter_mut().find_map(|it| it.status.as_mut())
+    {
+        first.is_leader = true;
+    }
 }
 
 /// Marks the members that the last refresh found running with other settings than the state has. Returns `None` if there are none.
@@ -91,7 +129,8 @@ fn with_drifted_units(
     has_drifted.then_some(observed)
 }
 
-/// Adds the leftovers of an interrupted apply to `observed`.
+/// Adds the members that an interrupted apply began to set up. Those that are no longer in the spec become former hosts, which the
+/// planner cleans up. The others count as unfinished, so that it continues with them.
 fn with_leftovers(
     mut observed: Observed,
     desired: &Desired,
@@ -190,11 +229,7 @@ fn with_degraded(
             DegradedMember::Corrupt => drop(cluster.alarms.insert((id, Alarm::Corrupt))),
         }
     }
-    if !cluster.members.iter().any(Member::is_leader)
-        && let Some(first) = cluster.members.iter_mut().find_map(|it| it.status.as_mut())
-    {
-        first.is_leader = true;
-    }
+    elect_leader(cluster);
     (observed, keys)
 }
 
@@ -266,6 +301,7 @@ pub(super) fn observed(
         last_voters: cluster.iter().flat_map(|it| &it.members).map(|it| it.id).collect(),
         cluster,
         missing_disks: BTreeMap::new(),
+        control_planes: Vec::new(),
         done: Done::default(),
     }
 }

@@ -6,13 +6,17 @@
 use std::collections::BTreeSet;
 
 use planner::Step as _;
-use planner::etcd::{Desired, Name, Step, Version};
+use planner::etcd::{Desired, Name, RemovalReason, Step, Version};
 use tfplugin::model::Model as _;
 use tfplugin::schema::Change;
 
+use super::PrivateState;
 use super::model::{EtcdClusterModel, members};
 use super::spec::placement;
 use crate::shared::host::HostModel;
+
+/// The line before the first step that takes down a serving member. Only the apply observes which members the API servers use.
+const API_SERVERS: &str = "if an API server would lose its last etcd member, restart it first";
 
 /// Returns one line for each step, except for those that only update the provider's records.
 pub(super) fn describe(
@@ -20,11 +24,17 @@ pub(super) fn describe(
     prior: Option<&EtcdClusterModel>,
     planned: &EtcdClusterModel,
     desired: &Desired,
+    private: &PrivateState,
 ) -> Vec<String> {
     // The members that an earlier step has given the planned settings. Only an upgrade can restart them again.
     let mut configured: BTreeSet<&Name> = BTreeSet::new();
     let mut lines = Vec::new();
+    let mut may_restart_api_server = private.has_consumers;
     for step in steps.iter().filter(|it| !it.is_bookkeeping()) {
+        if may_restart_api_server && takes_down_serving_member(step, desired, private) {
+            may_restart_api_server = false;
+            lines.push(API_SERVERS.to_owned());
+        }
         if let Step::Prepare { hosts, .. } = step {
             configured.extend(hosts);
         }
@@ -43,6 +53,21 @@ pub(super) fn describe(
         lines.push(format!("restart etcd on {host}: {}", reasons.join("; ")));
     }
     lines
+}
+
+/// Returns true if the step takes down a member that served at the last refresh, while another member remains.
+fn takes_down_serving_member(step: &Step, desired: &Desired, private: &PrivateState) -> bool {
+    match step {
+        Step::RemoveMember {
+            label,
+            reason: RemovalReason::NotConfigured | RemovalReason::HostChanged,
+            ..
+        } => !private.unhealthy.contains(label),
+        Step::Reconfigure { host, .. } | Step::UpdatePeerUrl { host, .. } => {
+            1 < desired.members.len() && !private.unhealthy.contains(host.as_str())
+        }
+        _ => false,
+    }
 }
 
 /// Describes the upgrade, if `version` differs from the version in the state.

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use planner::health::Health;
+use planner::name::Name;
 use tfplugin::api::{
     Applied, Context, Created, Deleted, ImportKey, Imported, Object, Planning, Read, Resource,
     Wanted,
 };
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
-use tfplugin::value::Value;
+use tfplugin::model::Model as _;
+use tfplugin::value::{Datum, Value};
 
 use super::instances::new_machines;
 use super::refresh::{
@@ -16,7 +18,7 @@ use super::refresh::{
 };
 use super::{HostResource, InputsOf, Job, ResultOf, approve_for_all_hosts, is_edited, protects};
 use crate::actions::health::{Layer, Repairs};
-use crate::actions::random_id;
+use crate::actions::{former_key, random_id};
 use crate::engine::{Run, Stopped, chain, converge};
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::explain::explain;
@@ -246,6 +248,11 @@ async fn apply_plan<R: HostResource>(
     let keys = |model| R::hosts(model).map(|it| it.key);
     let mut awaited = new_members(prior.into_iter().flat_map(keys), keys(planned));
     let run = run(context, R::approved(private, prior, planned));
+    for target in
+        lost_hosts::<R>(planned).iter().filter_map(|it| inputs.targets.get(&former_key(it)))
+    {
+        client.hosts.expect_lost(target);
+    }
     let replaced = new_machines::<R>(prior, planned);
     if let Err(stopped) = await_new_machines(client, &inputs.targets, &replaced, &run).await {
         return Ok(ResultOf::<R>::nothing(id.to_owned(), stopped));
@@ -253,6 +260,13 @@ async fn apply_plan<R: HostResource>(
     awaited.extend(replaced);
     let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
     Ok(run_locked::<R>(client, inputs, None, repairs, &awaited, &run).await)
+}
+
+/// Returns the names in `lost_hosts`, an attribute that every type on hosts has.
+fn lost_hosts<R: HostResource>(model: &R::Model) -> Vec<Name> {
+    let attributes = model.encode_object();
+    let names = attributes.get("lost_hosts").and_then(Datum::items).unwrap_or_default();
+    names.iter().filter_map(|it| it.as_str()?.parse().ok()).collect()
 }
 
 /// Returns true if `planned` differs from `prior` at most in state-only attributes.

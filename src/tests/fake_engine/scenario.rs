@@ -219,7 +219,10 @@ impl<P: SimulatedPrograms> Scenario<P> {
     ) -> Vec<String> {
         self.assert_no_violations(reported, machines);
         let has_empty_plan = engine.has_empty_plan(machines, self.last.as_ref()).await;
-        assert!(has_empty_plan, "{reported}: the plan is not empty\n{}", history(machines));
+        if !has_empty_plan {
+            let findings = engine.findings(&engine.client(machines)).await;
+            panic!("{reported}: the plan is not empty: {findings:?}\n{}", history(machines));
+        }
         let plain = |it: &str| mask_random_values(&(self.fixture.plain)(it));
         let on_hosts = machines.hosts.iter();
         let mut end: Vec<String> = on_hosts

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use planner::control_plane::Postponed;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 use testkit::sequences::{
@@ -213,6 +214,7 @@ impl System for InMemory {
         let changes = interrupt.map_or(usize::MAX / 2, |it| it.progress.pow(2) / 60);
         let before = self.workspace.machines.changes().len();
         let cancelled = self.workspace.machines.cancels_after(changes);
+        self.workspace.resources.values_mut().for_each(|it| it.warnings.clear());
         let apply = Box::pin(self.workspace.apply(config, target, &cancelled));
         let errors = if interrupt.is_some_and(|it| it.kills) {
             self.runtime.block_on(cancelled.run_until_cancelled(apply)).unwrap_or_default()
@@ -226,8 +228,10 @@ impl System for InMemory {
                 self.workspace.machines.changes()[before..].join("\n  ")
             );
         }
+        let warnings = &self.workspace.resources[&Resource::ControlPlane].warnings;
         match errors[..] {
             _ if cancelled.is_cancelled() => Outcome::Interrupted,
+            [] if warnings.contains(Postponed::TITLE) => Outcome::Postponed,
             [] => Outcome::Done,
             _ => Outcome::Failed(errors),
         }

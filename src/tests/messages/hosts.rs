@@ -112,9 +112,11 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         last_voters: BTreeSet::new(),
         cluster: None,
         missing_disks: BTreeMap::new(),
+        control_planes: Vec::new(),
         done: etcd::Done::default(),
     };
     let control_plane = planner::control_plane::Observed {
+        balanced: None,
         nodes: BTreeMap::from([(
             "cp-2".parse().unwrap(),
             planner::control_plane::Node::Unreachable { last: None },
@@ -241,7 +243,8 @@ pub(super) fn warnings() -> Vec<String> {
     .flatten();
     let health = health.iter().map(etcd_cluster::refresh::warning);
     let issuer = control_plane::tests::mismatched_issuer();
-    listed(all.chain(health).chain(network::warning(&network)).chain([issuer]))
+    let all = all.chain(health).chain(network::warning(&network)).chain([issuer]);
+    listed(all.chain(control_plane::tests::postponements()))
 }
 
 pub(super) fn records() -> Vec<String> {

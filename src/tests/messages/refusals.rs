@@ -82,6 +82,12 @@ pub(super) fn of_etcd() -> Vec<String> {
         R::NothingInCommon,
         R::QuorumLost { healthy: 1, voters: 3, needed: 2 },
         R::WouldLoseQuorum { without: s("etcd-1"), healthy: 1, voters: 3 },
+        R::StrandsApiServer {
+            label: s("etcd-1"),
+            control_plane: s("prod"),
+            node: s("cp-1"),
+            has_current_unit: true,
+        },
         R::WrongMachine(a()),
         R::HalfRestored(2),
         R::Unhealthy(vec![a()]),
@@ -202,6 +208,7 @@ pub(super) fn of_control_planes() -> Vec<String> {
         R::UnreachableAtRecovery(vec![a()]),
         R::NothingInCommon,
         R::WouldStopLast(a()),
+        R::WouldLeaveOne { name: a(), down: vec![b()] },
         R::Failed(BTreeMap::from([(
             a(),
             Some(planner::control_plane::FailureCause {

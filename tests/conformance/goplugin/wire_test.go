@@ -22,7 +22,7 @@ type wire struct {
 func compile(ctx context.Context) (*wire, error) {
 	compiler := protocompile.Compiler{
 		Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{
-			ImportPaths: []string{"../../../crates/tfplugin/proto"},
+			ImportPaths: []string{"../../../proto"},
 		}),
 	}
 	files, err := compiler.Compile(ctx, "tfplugin6.proto")

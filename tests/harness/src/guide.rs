@@ -4,7 +4,7 @@ use std::env;
 use std::path::Path;
 use std::process::Command;
 
-/// Returns the code blocks in this language between a heading, such as `## Before`, and the next heading.
+/// Returns the code blocks in this language between a heading, such as `## Limits`, and the next heading.
 #[track_caller]
 pub fn blocks<'a>(page: &'a str, heading: &str, language: &str) -> Vec<&'a str> {
     let found = page.split_once(&format!("\n{heading}\n"));

@@ -4,7 +4,7 @@ use std::env;
 use std::fs;
 use std::ops::{Deref, DerefMut};
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -42,22 +42,26 @@ impl Workspace {
     /// Creates a workspace with the provider `name` and the provider block `provider`, and runs `init`.
     pub fn serving(engine: Engine, name: &str, provider: &str) -> Self {
         let at = Self { directory: Directory::new(engine) };
+        at.install(name, &example(name));
         let mirror = at.path("mirror");
-        for registry in ["registry.terraform.io", "registry.opentofu.org"] {
-            let home = mirror
-                .join(registry)
-                .join("terraform-ha")
-                .join(name)
-                .join("0.1.0")
-                .join(platform());
-            fs::create_dir_all(&home).unwrap();
-            symlink(example(name), home.join(format!("terraform-provider-{name}_v0.1.0"))).unwrap();
-        }
         let mirror = mirror.display();
         at.providers(&format!("  filesystem_mirror {{ path = \"{mirror}\" }}"));
         at.provider(provider);
         at.run(&["init"]).succeeds();
         at
+    }
+
+    /// Links `program` into the mirror as the provider `name`, in place of an earlier one.
+    pub fn install(&self, name: &str, program: &Path) {
+        for registry in ["registry.terraform.io", "registry.opentofu.org"] {
+            let home = format!("mirror/{registry}/terraform-ha/{name}/0.1.0/{}", platform());
+            let home = self.path(&home);
+            fs::create_dir_all(&home).unwrap();
+            let link = home.join(format!("terraform-provider-{name}_v0.1.0"));
+            // There may be no earlier one.
+            let _ = fs::remove_file(&link);
+            symlink(program, link).unwrap();
+        }
     }
 
     /// Configures only `probe_thing.a`, whose object file is `a.json`.

@@ -16,7 +16,7 @@ struct Reader {
     on: Cluster,
     /// The unread part of the guide.
     rest: &'static str,
-    /// The configuration of the section "Before", which accompanies the cluster.
+    /// The configuration of the section "Prepare for a disaster", which accompanies the cluster.
     before: String,
     cluster: String,
     /// Entries of the variable `host_keys` for the rebuilt machines.
@@ -145,10 +145,10 @@ fn follows_guide_to_disaster_recovery() {
     let (_, provider) = provider.split_once("provider \"ha\"").unwrap();
     on.at.provider(&format!("provider \"ha\"{provider}"));
     let mut reader = Reader::new(on);
-    reader.section("Two of three");
+    reader.section("etcd has lost quorum");
     reader.cluster = reader.block("terraform");
     reader.rest = GUIDE;
-    reader.section("Before");
+    reader.section("Prepare for a disaster");
     let before = reader.block("terraform");
     let with_trigger = |number: u32| {
         let more =
@@ -168,12 +168,12 @@ fn follows_guide_to_disaster_recovery() {
     reader.follow();
     reader.on.etcdctl(0, &["put", "later", "pear"]);
 
-    reader.section("One disk, or one host");
+    reader.section("One etcd member or its disk is lost");
     reader.on.lab.ssh(2, "systemctl stop etcd-prod; rm -r /var/lib/etcd/prod");
     reader.follow();
     reader.has("later", "pear");
 
-    reader.section("Two of three");
+    reader.section("etcd has lost quorum");
     reader.rebuild(&[1, 2]);
     reader.restore(None);
     reader.on.at.plan().run.prints("service on a has no quorum");
@@ -186,7 +186,7 @@ fn follows_guide_to_disaster_recovery() {
     assert!(printed.contains("verify the data of a member that is left"), "{printed}");
     reader.has("later", "pear");
 
-    reader.section("All hosts");
+    reader.section("All etcd members are lost");
     reader.rebuild(&ALL);
     reader.follow();
     let restore = reader.block("hcl");
@@ -195,7 +195,7 @@ fn follows_guide_to_disaster_recovery() {
     reader.has("fruit", "apple");
     reader.has("later", "");
 
-    reader.section("Something was deleted");
+    reader.section("Objects were deleted by mistake");
     reader.before = with_trigger(2);
     reader.configure(&reader.cluster);
     reader.on.at.apply_until_clean();

@@ -47,25 +47,37 @@ struct Cluster<'a> {
 
 #[test]
 fn reports_and_repairs_sample_of_failures() {
-    run(&[
-        "etcd: damaged WAL",
-        "haproxy: cut off",
-        "kube-scheduler: frozen",
-        "keepalived: disabled",
-    ]);
+    let sample =
+        ["etcd: damaged WAL", "haproxy: cut off", "kube-scheduler: frozen", "keepalived: disabled"];
+    run(all_cells(), &sample);
 }
 
 #[test]
-#[ignore = "an hour: run by `make soak`"]
-fn reports_and_repairs_every_failure() {
-    run(&env::var("CELLS").unwrap_or_default().split(',').collect::<Vec<_>>());
+#[ignore = "half an hour: run by `make soak`"]
+fn reports_and_repairs_even_cells() {
+    run_half(0);
 }
 
-fn run(selected: &[&str]) {
+#[test]
+#[ignore = "half an hour: run by `make soak`"]
+fn reports_and_repairs_odd_cells() {
+    run_half(1);
+}
+
+fn all_cells() -> impl Iterator<Item = Cell> {
+    cells::all().into_iter().chain(etcd::all())
+}
+
+/// Runs every second cell, beginning with the cell at index `first`.
+fn run_half(first: usize) {
+    let selected = env::var("CELLS").unwrap_or_default();
+    run(all_cells().skip(first).step_by(2), &selected.split(',').collect::<Vec<_>>());
+}
+
+fn run(cells: impl Iterator<Item = Cell>, selected: &[&str]) {
     let Some(on) = nodes::hosts(Engine::Terraform, HOSTS.len()) else { return };
     let Some(_store) = start_store(on.lab()) else { return };
     let cluster = Cluster::create(&on);
-    let cells = cells::all().into_iter().chain(etcd::all());
     let mut failed = Vec::new();
     for cell in cells.filter(|cell| selected.iter().any(|it| cell.name.contains(it))) {
         let began = Instant::now();

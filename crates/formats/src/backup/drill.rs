@@ -48,12 +48,12 @@ pub fn drill_candidate(
         // An upload writes the manifest last, and is recorded in etcd after that.
         let may_be_uploading = listed != Listed::Directory
             && !found.files.contains_key(&Manifest::file_name_of(&found.name));
-        let is_recorded = covered.is_some_and(|it| time_in(&found.name) == it);
+        let is_recorded = covered.is_some_and(|it| time_in(&found.name) == Some(it));
         is_recorded || !(is_shared || may_be_uploading)
     };
     let newest = all.into_iter().rfind(counts);
     if let Some(covered) = covered
-        && newest.as_ref().is_none_or(|it| time_in(&it.name) < covered)
+        && newest.as_ref().is_none_or(|it| time_in(&it.name) < Some(covered))
     {
         return Err(format!("the snapshot of {} is missing from the object store", stamp(covered)));
     }

@@ -126,15 +126,15 @@ pub fn surplus<'a>(
     let retained = |it: &Found| match &it.manifest {
         Ok(manifest) => StoredSnapshot { at: manifest.covers(), is_verified: true },
         // Without a usable manifest, the time is taken from the snapshot's name.
-        Err(_) => StoredSnapshot { at: time_in(&it.name), is_verified: false },
+        Err(_) => StoredSnapshot { at: time_in(&it.name).unwrap_or(0), is_verified: false },
     };
     let retained: Vec<_> = all.iter().map(retained).collect();
     forget(retention, schedule, &retained).into_iter().map(|it| &all[it])
 }
 
-/// Parses the timestamp at the end of a snapshot name. Returns 0, the oldest time, if there is none.
-pub(super) fn time_in(name: &str) -> UnixSeconds {
-    unstamp(name.rsplit('.').next().unwrap_or_default()).unwrap_or_default()
+/// Parses the timestamp at the end of a snapshot's name.
+pub fn time_in(name: &str) -> Option<UnixSeconds> {
+    unstamp(name.rsplit_once('.')?.1)
 }
 
 #[cfg(test)]
@@ -218,8 +218,8 @@ mod tests {
 
     #[test]
     fn reads_time_from_name() {
-        assert_eq!(time_in("prod.nightly.19700101T000102Z"), 62);
-        assert_eq!(time_in(&format!("p.n.{}", stamp(1_796_004_000))), 1_796_004_000);
-        assert_eq!(time_in("p.n.else"), 0);
+        assert_eq!(time_in("prod.nightly.19700101T000102Z"), Some(62));
+        assert_eq!(time_in(&format!("p.n.{}", stamp(1_796_004_000))), Some(1_796_004_000));
+        assert_eq!(time_in("p.n.else"), None);
     }
 }

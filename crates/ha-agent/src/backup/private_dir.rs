@@ -2,9 +2,6 @@
 
 use std::os::fd::OwnedFd;
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-
 use crate::error::AgentError;
 use crate::files::path_handle::{HostPath, Root};
 use crate::state::directory::{DIRECTORY, handle};
@@ -24,12 +21,4 @@ pub(super) fn private_directory(
     let path = private_path(name)?;
     let directory = root.directory(&path).map_err(AgentError::failed(format!("open {path}")))?;
     Ok((directory, path))
-}
-
-/// Locks a directory until it is closed. Returns false if someone else has the lock.
-pub(super) fn try_lock(directory: &OwnedFd) -> rustix::io::Result<bool> {
-    match flock(directory, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::WOULDBLOCK) => Ok(false),
-        locked => locked.map(|()| true),
-    }
 }

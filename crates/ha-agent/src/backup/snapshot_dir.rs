@@ -14,9 +14,9 @@ use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, fsync, openat, statat, unli
 use rustix::io::Errno;
 
 use crate::backup::partial_file::{Part, names, unique};
-use crate::backup::private_dir::try_lock;
 use crate::error::AgentError;
 use crate::facts::disk;
+use crate::files::flock::try_lock;
 use crate::files::owner::Owner;
 use crate::files::path_handle::{HostPath, Root};
 use crate::files::put::{Wanted, put};

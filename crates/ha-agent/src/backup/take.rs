@@ -33,7 +33,7 @@ use crate::system::clock;
 pub(super) struct Received {
     snapshot_dir: SnapshotDir,
     pub(super) raw: Part,
-    /// True if `raw` is in the snapshot directory.
+    /// True if `raw` is already in the snapshot directory, so that an uncompressed snapshot needs no copy.
     is_in_place: bool,
     /// The manifest, without the size and digest of the stored file.
     pub(super) manifest: Manifest,

@@ -36,6 +36,7 @@ pub(super) async fn observe(
         directories,
         passages,
         owned_trees,
+        digest_limit,
     } = request;
     let subjects = [
         disks.len(),
@@ -66,7 +67,8 @@ pub(super) async fn observe(
                 reply.listeners = network::listeners()?;
             }
             reply.disks = disks.iter().map(|it| disk::observe(&root, it)).collect();
-            reply.files = files.iter().map(|it| observe::describe(&root, it)).collect();
+            reply.files =
+                files.iter().map(|it| observe::describe_up_to(&root, it, digest_limit)).collect();
             reply.directories = directories.iter().map(|it| directory::list(&root, it)).collect();
             reply.projects = projects.iter().map(|it| artifacts::observe(&root, it)).collect();
             reply.obstacles =
@@ -82,6 +84,9 @@ pub(super) async fn observe(
         tokio::join!(seen, services::observe(root, &units), packages::observe(root, &packages));
     let mut reply = seen.map_err(AgentError::failed("inspect the host"))??;
     reply.units = units?;
+    for unit in &mut reply.units {
+        unit.arguments = crate::system::process::arguments(unit.process);
+    }
     if are_versions_asked {
         // This runs after the projects were observed, which has cached the versions of most running binaries.
         let units = std::mem::take(&mut reply.units);

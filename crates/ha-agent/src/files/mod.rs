@@ -3,6 +3,7 @@
 pub(super) mod accounts;
 pub(super) mod calls;
 pub(super) mod directory;
+pub(crate) mod flock;
 pub(super) mod mount;
 pub(super) mod move_aside;
 pub(crate) mod name;

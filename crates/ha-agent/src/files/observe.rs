@@ -17,9 +17,14 @@ const CHUNK: usize = 256 << 10;
 
 /// Returns the metadata of `path`, and the digest of a regular file. An error is reported as `StateUnknown`, never as `Absent`.
 pub(crate) fn describe(root: &Root, path: &[u8]) -> Seen {
+    describe_up_to(root, path, 0)
+}
+
+/// Like [`describe`], but omits the digest of a file that is larger than `digest_limit` bytes. 0 means no limit.
+pub(crate) fn describe_up_to(root: &Root, path: &[u8], digest_limit: u64) -> Seen {
     let described = HostPath::parse(path).and_then(|parsed| {
         let Some(handle) = root.find(&parsed)? else { return Ok(absent(path)) };
-        observe(&handle)
+        observe(&handle, digest_limit)
     });
     described.unwrap_or_else(|error| Seen {
         path: path.to_vec().into(),
@@ -33,7 +38,7 @@ fn absent(path: &[u8]) -> Seen {
     Seen { path: path.to_vec().into(), kind: Kind::Absent.into(), ..Seen::default() }
 }
 
-fn observe(handle: &PathHandle) -> Result<Seen, AgentError> {
+fn observe(handle: &PathHandle, digest_limit: u64) -> Result<Seen, AgentError> {
     let stat = match statat(handle.parent(), handle.name(), AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => return Ok(absent(handle.path().bytes())),
         stat => stat.map_err(handle.failed("inspect"))?,
@@ -46,8 +51,10 @@ fn observe(handle: &PathHandle) -> Result<Seen, AgentError> {
                 return Ok(absent(handle.path().bytes()));
             };
             seen = self::seen(handle, &stat);
-            seen.digest =
-                digest(file).map_err(AgentError::failed(format!("read {}", handle.path())))?;
+            if digest_limit == 0 || seen.size <= digest_limit {
+                seen.digest =
+                    digest(file).map_err(AgentError::failed(format!("read {}", handle.path())))?;
+            }
         }
         FileType::Symlink => {
             let to = readlinkat(handle.parent(), handle.name(), Vec::new());
@@ -134,5 +141,25 @@ fn seen(handle: &PathHandle, stat: &Stat) -> Seen {
         user: stat.st_uid,
         group: stat.st_gid,
         ..Seen::default()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "a test writes a file")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omits_digest_above_limit() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("a"), "abc").unwrap();
+        let root = Root::open(Some(dir.path())).unwrap();
+        for (limit, digest_bytes) in [(0, 32), (3, 32), (2, 0)] {
+            let seen = describe_up_to(&root, b"/a", limit);
+            assert_eq!(
+                (seen.kind(), seen.size, seen.digest.len()),
+                (Kind::Regular, 3, digest_bytes)
+            );
+        }
     }
 }

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_api::lock_reply::Outcome as Reported;
 use agent_api::{Claim, Holder};
-use rustix::fs::{FlockOperation, Mode, OFlags, flock, openat};
-use rustix::io::Errno;
+use rustix::fs::{Mode, OFlags, openat};
 
 use crate::error::AgentError;
+use crate::files::flock::try_lock;
 use crate::files::name;
 use crate::files::observe;
 use crate::files::owner::Owner;
@@ -81,10 +81,8 @@ impl Locks {
     ) -> Result<Outcome, AgentError> {
         name::file("lock", &claim.lock)?;
         let mut file = open(root, &claim.lock)?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(Errno::WOULDBLOCK) => return Ok(Outcome::Taken(holder(file))),
-            Err(error) => return Err(AgentError::failed(format!("lock {}", claim.lock))(error)),
+        if !try_lock(&file).map_err(AgentError::failed(format!("lock {}", claim.lock)))? {
+            return Ok(Outcome::Taken(holder(file)));
         }
         let last = last_generation(root, &claim.lock)?;
         let generation = match grant(claim.generation, last) {
@@ -155,11 +153,8 @@ impl Locks {
 /// Returns `None` if the lock is already held.
 pub(crate) fn try_hold(root: &Root, lock: &str) -> Result<Option<File>, AgentError> {
     let file = open(root, lock)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(Some(file)),
-        Err(Errno::WOULDBLOCK) => Ok(None),
-        Err(error) => Err(AgentError::failed(format!("lock {lock}"))(error)),
-    }
+    let is_ours = try_lock(&file).map_err(AgentError::failed(format!("lock {lock}")))?;
+    Ok(is_ours.then_some(file))
 }
 
 /// Takes a lock like [`try_hold`], for a longer task of a service. The lock is marked as ending, so that a run waits for it.

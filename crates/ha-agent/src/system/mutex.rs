@@ -1,5 +1,5 @@
-//! A host-wide mutex for operations that cannot run concurrently: running the package manager and reloading systemd's units. It is
-//! shared by all agents on the host, whichever resource they work for.
+//! Host-wide mutexes for operations that cannot run concurrently: one for the package manager and SELinux's tools, and one for reloading
+//! systemd's units. They are shared by all agents on the host, whichever resource they work for.
 
 use std::fs::File;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use crate::state::directory;
 
 const DIRECTORY: &str = "mutex";
 const NAME: &str = "system";
+const UNITS: &str = "units";
 /// The polling interval. Waiters are not notified when the mutex becomes free.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -25,7 +26,7 @@ pub(crate) struct Alone {
     _locked: File,
 }
 
-/// Waits for the host-wide mutex and takes it.
+/// Waits for the mutex of the package manager and SELinux's tools, and takes it.
 ///
 /// # Errors
 /// Fails if the wait exceeds `limit` or the agent is shutting down.
@@ -34,7 +35,25 @@ pub(crate) async fn alone(
     limit: Duration,
     ending: watch::Receiver<bool>,
 ) -> Result<Alone, AgentError> {
-    let handle = directory::handle(root, DIRECTORY, NAME)?;
+    take(root, NAME, limit, ending).await
+}
+
+/// Like [`alone`], but for reloading the units. A separate mutex lets one resource start services while another installs packages.
+pub(crate) async fn for_units(
+    root: &Root,
+    limit: Duration,
+    ending: watch::Receiver<bool>,
+) -> Result<Alone, AgentError> {
+    take(root, UNITS, limit, ending).await
+}
+
+async fn take(
+    root: &Root,
+    name: &str,
+    limit: Duration,
+    ending: watch::Receiver<bool>,
+) -> Result<Alone, AgentError> {
+    let handle = directory::handle(root, DIRECTORY, name)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = openat(handle.parent(), handle.name(), flags, Mode::RUSR | Mode::WUSR)
         .map_err(handle.failed("open"))?;
@@ -67,6 +86,7 @@ mod tests {
         let life = watch::Sender::new(false);
         let long = Duration::from_secs(20);
         let first = alone(&root, long, life.subscribe()).await.unwrap();
+        drop(for_units(&root, Duration::ZERO, life.subscribe()).await.unwrap());
         let error = alone(&root, Duration::ZERO, life.subscribe()).await.unwrap_err();
         assert!(error.to_string().starts_with("another agent has been changing"), "{error}");
         let second = async {

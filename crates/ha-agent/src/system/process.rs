@@ -56,6 +56,12 @@ pub(crate) fn age(id: u32) -> Option<u64> {
     Some(now.saturating_sub(Stat::of(id.cast_signed())?.started) / TICKS_PER_SECOND)
 }
 
+/// Returns the arguments of a process without its program. They are empty if there is no such process.
+pub(crate) fn arguments(id: u32) -> Vec<String> {
+    let line = fs::read(format!("/proc/{id}/cmdline")).unwrap_or_default();
+    String::from_utf8_lossy(&line).split_terminator('\0').skip(1).map(str::to_owned).collect()
+}
+
 /// The processes that are stopped by a signal.
 pub(crate) struct Stopped(Vec<Stat>);
 
@@ -106,6 +112,12 @@ mod tests {
         for text in ["", "7 (sh) S 1", "7 (sh"] {
             assert_eq!(Stat::parse(7, text), None);
         }
+    }
+
+    #[test]
+    fn reads_arguments_of_process() {
+        assert_eq!(arguments(std::process::id()), std::env::args().skip(1).collect::<Vec<_>>());
+        assert_eq!(arguments(0), [""; 0]);
     }
 
     #[test]

@@ -24,6 +24,8 @@ use crate::supervise;
 
 /// A directory that exists only if systemd is the service manager.
 const RUNS: &str = "/run/systemd/system";
+/// The directory in which `systemctl enable` links the provider's units.
+const BOOT_LINKS: &str = "/etc/systemd/system/multi-user.target.wants";
 const LIMIT: Duration = Duration::from_secs(90);
 /// The time to wait for a host that is shutting down to drop the connection.
 const GOES_DOWN: Duration = Duration::from_secs(15);
@@ -96,11 +98,14 @@ async fn act(
     if !are_systemd(root) {
         return supervise::act(root, action, unit, limit, ending).await;
     }
+    if action == Action::Enable && is_enabled(root, unit).await? {
+        return Ok(());
+    }
     if matches!(action, Action::Start | Action::Restart) {
         selinux::admit(root, unit, ending.clone()).await?;
     }
     let _alone = match action {
-        Action::ReadUnits => Some(mutex::alone(root, limit, ending.clone()).await?),
+        Action::ReadUnits => Some(mutex::for_units(root, limit, ending.clone()).await?),
         _ => None,
     };
     let work = systemctl(&arguments, limit, Some(ending));
@@ -113,6 +118,16 @@ async fn act(
         }
         judged => judged.map(drop),
     }
+}
+
+/// Returns true if `systemctl enable` would change nothing. That command also reloads all units, which takes several tenths of a second.
+async fn is_enabled(root: &Root, unit: &str) -> Result<bool, AgentError> {
+    // systemd caches the state, so it does not notice a link that was removed by hand.
+    if rustix::fs::access(format!("{BOOT_LINKS}/{unit}"), rustix::fs::Access::EXISTS).is_err() {
+        return Ok(false);
+    }
+    let state = states(root, &[unit.to_owned()]).await?.pop();
+    Ok(state.is_some_and(|it| it.load == "loaded" && it.enabled == "enabled" && !it.stale))
 }
 
 /// Waits for `stopping` to complete, and sends SIGKILL to the unit if it has not stopped within [`GRACE`].

@@ -184,6 +184,17 @@ impl Trust {
         }
     }
 
+    /// Returns true if the key is trusted whether or not the host presents it with a certificate.
+    pub(super) fn accepts(&self, key: &Key) -> bool {
+        if let Some(pin) = &self.pin {
+            return pin == key;
+        }
+        let verdict = self.known.verdict(&self.name, key);
+        let accepts_new =
+            self.policy == HostKeyPolicy::AcceptNew && self.known.cas(&self.name).is_empty();
+        verdict == Verdict::Known || verdict == Verdict::Unknown && accepts_new
+    }
+
     /// Checks a host certificate as OpenSSH does, according to its PROTOCOL.certkeys.
     fn verify_certificate(&self, certificate: &Certificate, now: u64) -> Result<(), &'static str> {
         let signer = PublicKey::from(certificate.signature_key().clone()).to_bytes();
@@ -254,6 +265,25 @@ mod tests {
         if expected == "trusted" {
             let plain = if proved == CERTIFICATE { A } else { proved };
             assert_eq!(judged.unwrap().text(), plain);
+        }
+    }
+
+    #[test]
+    fn accepts_key_of_other_connection_only_if_trusted() {
+        use HostKeyPolicy::{AcceptNew, Strict};
+
+        for (pin, known, policy, expected) in [
+            (Some(A), String::new(), Strict, true),
+            (Some(B), format!("h {A}"), AcceptNew, false),
+            (None, format!("h {A}"), Strict, true),
+            (None, String::new(), Strict, false),
+            (None, String::new(), AcceptNew, true),
+            (None, format!("h {B}"), AcceptNew, false),
+            (None, format!("@revoked h {A}"), AcceptNew, false),
+            (None, format!("@cert-authority h {CA}"), AcceptNew, false),
+        ] {
+            let is_accepted = trust("h", pin, &known, policy).accepts(&Key::parse(A).unwrap());
+            assert_eq!(is_accepted, expected, "{pin:?} {known} {policy:?}");
         }
     }
 

@@ -24,6 +24,7 @@ mod known_hosts;
 #[cfg(any(test, feature = "testing"))]
 pub mod messages;
 mod private_key;
+mod protocol;
 mod proxy_command;
 mod proxy_process;
 mod rsa;
@@ -165,7 +166,21 @@ pub struct Opened {
 /// # Errors
 /// Fails if any of these stages fails. The error names the affected hop and contains no secret.
 pub async fn open(target: &Target, agents: &Binaries) -> Result<Opened, ConnectError> {
-    let transport = session::Route::to(target)?;
+    open_within(target, agents, None).await
+}
+
+/// Returns true if a new connection to `target` would accept `key`, "ssh-ed25519 AAAA…", without a certificate.
+pub(crate) fn trusts(target: &Target, key: &str) -> bool {
+    session::Route::to(target).is_ok_and(|it| it.trusts(key))
+}
+
+/// Connects like [`open`], but gives up if the final host does not accept the TCP connection within `dial_limit`.
+pub(crate) async fn open_within(
+    target: &Target,
+    agents: &Binaries,
+    dial_limit: Option<Duration>,
+) -> Result<Opened, ConnectError> {
+    let transport = session::Route::to(target)?.with_dial_limit(dial_limit);
     let (session, bastion_host_keys) = transport.go().await?;
     let host_key = session.host_key.clone();
     let password = target.connection.sudo_password.as_ref();

@@ -1,17 +1,17 @@
 //! SSH sessions along a route of bastions. Each hop is reached through the previous one, verified, and logged in to.
 #![expect(clippy::disallowed_methods, reason = "reads known_hosts, and the clock for certificates")]
 
-use std::borrow::Cow;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use formats::text::decode_lossy;
-use russh::client::{Config, DisconnectReason, Handle, Handler, Msg, connect_stream};
+use russh::client::{DisconnectReason, Handle, Handler, Msg, connect_stream};
 use russh::keys::PublicKeyOrCertificate;
-use russh::{AlgorithmKind, ChannelOpenFailure, ChannelStream, Preferred, cipher, compression};
+use russh::{AlgorithmKind, ChannelOpenFailure, ChannelStream};
 use tokio::time::timeout;
 
 use super::address::{self, AddressError};
@@ -19,19 +19,12 @@ use super::authenticate::{self, Credentials};
 use super::error::{At, SshError, printable};
 use super::host_key::{HostKeyError, Trust};
 use super::known_hosts::{Key, Name, PORT};
+use super::protocol::config;
 use super::proxy_process::{self, ProxyReport, ProxyStream};
-use super::wire::{ConnectionGuard, GuardedStream, Prompt};
+use super::wire::{ConnectionGuard, GuardedStream, Prompt, within};
 use super::{Connection, SYSTEM_KNOWN_HOSTS, Target};
 use crate::Stream;
 
-/// Interval between keepalives to a silent peer. The peer is given up after the third interval, 12 s.
-const KEEPALIVE: Duration = Duration::from_secs(4);
-const MAX_MISSED_KEEPALIVES: usize = 2;
-/// Inactivity timeout, needed because no keepalive is sent while a write is blocked. Keepalive replies count as activity, so only a dead
-/// peer reaches this timeout.
-const INACTIVITY: Duration = Duration::from_secs(14);
-/// Maximum number of unread messages for each channel. A message has at most 32 KiB.
-const MAX_BUFFERED_MESSAGES: usize = 64;
 /// Maximum number of characters that are kept of a login banner.
 const MAX_BANNER_CHARS: usize = 1024;
 
@@ -51,6 +44,8 @@ struct Hop<'a> {
     pin: Option<Key>,
     /// The key that is pinned for the previous address of this hop.
     previous: Option<Key>,
+    /// The limit for the TCP connection alone, if it is not the whole connection timeout.
+    dial_limit: Option<Duration>,
     connection: &'a Connection,
 }
 
@@ -104,6 +99,17 @@ impl<'a> Route<'a> {
         Ok(Self { bastions, last: Hop { previous, ..last } })
     }
 
+    /// Limits the wait for the TCP connection to the final hop.
+    pub(super) fn with_dial_limit(mut self, limit: Option<Duration>) -> Self {
+        self.last.dial_limit = limit;
+        self
+    }
+
+    /// Returns true if the final hop may present `key`.
+    pub(super) fn trusts(&self, key: &str) -> bool {
+        Key::parse(key).is_some_and(|key| self.last.trust().is_ok_and(|it| it.accepts(&key)))
+    }
+
     /// Connects through all hops. Returns the session with the target and the verified host keys of the bastions.
     pub(super) async fn go(&self) -> Result<(Session, Vec<String>), At> {
         let (mut keys, mut before) = (Vec::new(), None);
@@ -141,9 +147,16 @@ impl<'a> Hop<'a> {
             Ok((address::address(address)?, address::user(user)?, pin))
         };
         match checked() {
-            Ok((host, user, pin)) => {
-                Ok(Self { label, host, port, user, pin, previous: None, connection })
-            }
+            Ok((host, user, pin)) => Ok(Self {
+                label,
+                host,
+                port,
+                user,
+                pin,
+                previous: None,
+                dial_limit: None,
+                connection,
+            }),
             Err(error) => Err(At { hop: label, error: Box::new(SshError::Address(error)) }),
         }
     }
@@ -166,12 +179,16 @@ impl<'a> Hop<'a> {
                     (Box::new(stream) as Box<dyn Stream>, connection_guard)
                 }
                 (None, None) => {
-                    let tcp = Prompt::dial(self.host, self.port).await.map_err(SshError::Dial)?;
+                    let tcp = Prompt::dial(self.host, self.port, self.dial_limit).await;
+                    let tcp = tcp.map_err(SshError::Dial)?;
                     let (stream, connection_guard) = GuardedStream::new(tcp, ());
                     (Box::new(stream) as Box<dyn Stream>, connection_guard)
                 }
                 (Some(before), _) => {
-                    let channel = before.channel_to(self).await?;
+                    // The bastion may be slow to resolve a name, which says nothing about the host.
+                    let limit = self.dial_limit.filter(|_| self.host.parse::<IpAddr>().is_ok());
+                    let channel =
+                        within(limit, before.channel_to(self)).await.map_err(SshError::Dial)??;
                     let (stream, connection_guard) = GuardedStream::new(channel, before);
                     (Box::new(stream) as Box<dyn Stream>, connection_guard)
                 }
@@ -257,30 +274,6 @@ fn shut_out(connection_guard: &ConnectionGuard) -> Option<SshError> {
     let sentences: [&[u8]; 2] = [b"Not allowed at this time", b"Exceeded MaxStartups"];
     let is_one = sentences.iter().any(|it| greeting.starts_with(it));
     is_one.then(|| SshError::ShutOut { text: printable(greeting).trim().to_owned() })
-}
-
-fn config(trust: &Trust) -> Config {
-    let preferred = Preferred {
-        // Prefer AES-GCM, which server CPUs accelerate in hardware: measured at 290 MiB/s, against 225 MiB/s for ChaCha20.
-        cipher: Cow::Borrowed(&[
-            cipher::AES_256_GCM,
-            cipher::AES_128_GCM,
-            cipher::CHACHA20_POLY1305,
-            cipher::AES_256_CTR,
-            cipher::AES_192_CTR,
-            cipher::AES_128_CTR,
-        ]),
-        compression: Cow::Borrowed(&[compression::NONE]),
-        ..Preferred::DEFAULT
-    };
-    Config {
-        preferred: trust.ask(preferred),
-        keepalive_interval: Some(KEEPALIVE),
-        keepalive_max: MAX_MISSED_KEEPALIVES,
-        inactivity_timeout: Some(INACTIVITY),
-        channel_buffer_size: MAX_BUFFERED_MESSAGES,
-        ..Config::default()
-    }
 }
 
 /// The SSH client handler. It verifies the server's host key, and records the banner and the reason for a disconnect.

@@ -5,10 +5,12 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 /// Number of reads that are acknowledged immediately. Delayed ACKs only slow down the start of a session; later ACKs travel with
 /// outgoing data.
@@ -24,11 +26,20 @@ pub(super) struct Prompt {
 }
 
 impl Prompt {
-    /// Connects to the first address of the host that answers.
-    pub(super) async fn dial(host: &str, port: u16) -> io::Result<Self> {
-        let tcp = TcpStream::connect((host, port)).await?;
-        tcp.set_nodelay(true)?;
-        Ok(Self { tcp, reads: 0 })
+    /// Connects to the first address of the host that answers. `limit` applies to each address, and not to the name lookup.
+    pub(super) async fn dial(host: &str, port: u16, limit: Option<Duration>) -> io::Result<Self> {
+        let addresses: Vec<_> = lookup_host((host, port)).await?.collect();
+        let mut last = io::Error::other("its name has no address");
+        for address in addresses {
+            match within(limit, TcpStream::connect(address)).await {
+                Ok(Ok(tcp)) => {
+                    tcp.set_nodelay(true)?;
+                    return Ok(Self { tcp, reads: 0 });
+                }
+                Ok(Err(error)) | Err(error) => last = error,
+            }
+        }
+        Err(last)
     }
 
     fn acknowledge(&mut self) {
@@ -39,6 +50,20 @@ impl Prompt {
             let _ = rustix::net::sockopt::set_tcp_quickack(&self.tcp, true);
         }
     }
+}
+
+/// Waits for a TCP connection, for at most `limit` if that is set.
+pub(super) async fn within<T>(
+    limit: Option<Duration>,
+    connecting: impl Future<Output = T>,
+) -> io::Result<T> {
+    let Some(limit) = limit else { return Ok(connecting.await) };
+    timeout(limit, connecting).await.map_err(|_| {
+        io::Error::new(
+            io::ErrorKind::TimedOut,
+            format!("the TCP connection timed out after {limit:?}"),
+        )
+    })
 }
 
 impl AsyncRead for Prompt {
@@ -169,6 +194,14 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn limits_wait_for_connection() {
+        let slow = || tokio::time::sleep(Duration::from_secs(5));
+        within(None, slow()).await.unwrap();
+        let error = within(Some(Duration::from_millis(3_500)), slow()).await.unwrap_err();
+        assert_eq!(error.to_string(), "the TCP connection timed out after 3.5s");
+    }
 
     #[tokio::test]
     async fn closes_stream_with_connection() {

@@ -3,8 +3,9 @@
 use super::arguments::Component;
 use super::next::PhaseResult;
 use super::observed::Facts;
+use super::redundancy::{bars_restart, is_leaving_node_too_old, moves};
 use super::refusal::Refusal;
-use super::rescue::CONTROLLERS;
+use super::rescue::{CONTROLLERS, is_rollback_barred};
 use super::steps::Step;
 use super::view::View;
 use crate::Next;
@@ -14,10 +15,8 @@ use crate::name::Name;
 /// Returns the next step of a rolling update. All hosts get their certificates and binaries before the first restart.
 pub(super) fn next(view: &View) -> PhaseResult {
     let version = view.desired.version;
-    let candidates: Vec<_> = view
-        .seen()
-        .filter(|(_, facts)| facts.parts.iter().any(|it| it.runs_other(version)))
-        .collect();
+    let candidates: Vec<_> =
+        view.seen().filter(|(name, it)| it.is_outdated(view.desired, name)).collect();
     if let Some(refusal) = refuse(view, &candidates) {
         return Some(Next::Refuse(refusal));
     }
@@ -35,10 +34,12 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !proven.is_empty() {
         return Some(Next::Act(Step::Confirm { hosts: proven, version }));
     }
-    if let Some((name, facts)) = candidates.iter().min_by_key(|it| order(view, it)) {
-        return Some(roll(view, name, facts));
+    if let Some(next) = roll(view, candidates) {
+        return Some(next);
     }
-    let edited = view.names_of(|facts| facts.parts.iter().any(|it| !it.is_on_disk(version)));
+    // A node whose update is barred keeps its files: new settings are written only together with the files for a rollback.
+    let is_edited = |facts: &Facts| facts.parts.iter().any(|it| !it.is_on_disk(version));
+    let edited = view.names_of(|it| is_edited(it) && is_proven(it) && it.previous.is_none());
     (!edited.is_empty()).then_some(Next::Act(Step::Rewrite { hosts: edited }))
 }
 
@@ -64,21 +65,35 @@ fn refuse(view: &View, candidates: &[(&Name, &Facts)]) -> Option<Refusal> {
     (!far.is_empty()).then_some(Refusal::Unreachable(far))
 }
 
-/// Returns the sort key of a node: partly updated nodes come first, and leaders last.
-fn order(view: &View, (name, facts): &(&Name, &Facts)) -> (bool, [bool; 2]) {
-    let version = view.desired.version;
-    let is_begun = !facts.part(Component::ApiServer).runs_other(version);
-    (!(is_begun && facts.previous.is_some()), CONTROLLERS.map(|it| view.is_leader(name, it)))
+/// Returns the sort key of a node: partly updated nodes come first, and leaders last. A node that moves to another address comes even
+/// later, because the load balancers lose it.
+fn order(view: &View, (name, facts): &(&Name, &Facts)) -> (bool, bool, [bool; 2]) {
+    let is_begun = !facts.is_server_outdated(view.desired, name) && facts.previous.is_some();
+    (!is_begun, moves(view, name, facts), CONTROLLERS.map(|it| view.is_leader(name, it)))
 }
 
-fn roll(view: &View, name: &Name, facts: &Facts) -> Next<Step, Refusal> {
+/// Restarts the first of the outdated nodes whose restart is not barred.
+fn roll(view: &View, mut candidates: Vec<(&Name, &Facts)>) -> PhaseResult {
+    // Settings that wait for their rollback must not spread to other nodes.
+    let has_failed = view.seen().any(|(name, it)| is_rollback_barred(view, name, it));
+    if has_failed || is_leaving_node_too_old(view) {
+        return None;
+    }
     let version = view.desired.version;
-    let is_server = facts.part(Component::ApiServer).runs_other(version);
-    let components = if is_server {
-        vec![Component::ApiServer]
-    } else {
-        facts.which(|it| it.runs_other(version))
-    };
-    let barred = view.bars_stop_of(name);
-    barred.unwrap_or(Next::Act(Step::Reconfigure { host: name.clone(), components, version }))
+    candidates.sort_by_key(|it| order(view, it));
+    candidates.into_iter().find_map(|(name, facts)| {
+        let components = components(view, name, facts)?;
+        let step = Step::Reconfigure { host: name.clone(), components, version };
+        view.bars_stop_of(name).or(Some(Next::Act(step)))
+    })
+}
+
+/// Returns the components of a node that may restart now. The controllers wait for new settings of their API server, but not for its
+/// list of etcd members.
+fn components(view: &View, name: &Name, facts: &Facts) -> Option<Vec<Component>> {
+    if facts.is_server_outdated(view.desired, name) && !bars_restart(view, name, facts) {
+        return Some(vec![Component::ApiServer]);
+    }
+    let outdated = facts.which(|it| it.runs_other(view.desired.version));
+    (!outdated.is_empty() && !outdated.contains(&Component::ApiServer)).then_some(outdated)
 }

@@ -59,7 +59,8 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     servers(view, &hosts, version)
         .or_else(|| administrators(view))
         .or_else(|| controllers(view, version))
-        .or_else(|| shrink::next(view))
+        // No client uses the control plane yet, so the load balancers do not matter.
+        .or_else(|| shrink::next(view, |_| false))
         .or_else(|| bundle::next(view).map(Next::Act))
         .unwrap_or_else(|| {
             let hosts = view.names_of(|it| !matches!(it.owner, Owner::Ours { .. }));

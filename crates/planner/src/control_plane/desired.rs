@@ -231,16 +231,6 @@ impl Desired {
         SocketAddr::new(placement.address, self.port)
     }
 
-    /// Returns this spec with only the etcd member on this node's host, as it was before etcd grew. An API server that was started with
-    /// that spec need not restart when members join, because it still tries the local member first. Returns `None` if etcd has only one
-    /// member, or none on this host.
-    pub fn with_first_member(&self, placement: Placement) -> Option<Self> {
-        let endpoints = &self.etcd.endpoints;
-        let own = endpoints.iter().find(|it| it.address() == Some(placement.address))?;
-        let etcd = Etcd { endpoints: vec![own.clone()], ..self.etcd.clone() };
-        (1 < endpoints.len()).then(|| Self(Spec { etcd, ..self.0.clone() }))
-    }
-
     /// Returns an edited copy without validating it. Use the copy only to compare rendered units and files.
     pub(super) fn edited(&self, edit: impl FnOnce(&mut Spec)) -> Self {
         let mut spec = self.0.clone();
@@ -386,21 +376,6 @@ mod tests {
         check(webhook, &[twice]);
         let age = |it: &mut Spec| it.audit.as_mut().unwrap().max_age = 0;
         check(age, &["audit: `max_age`, `max_backups` and `max_size` must each be at least 1"]);
-    }
-
-    #[test]
-    fn knows_first_member_of_etcd() {
-        let member = |it: &str| format!("https://{it}:2379").parse::<EtcdEndpoint>().unwrap();
-        let first = |endpoints: &[&str]| {
-            let mut spec = spec("a b", "1.34");
-            spec.etcd.endpoints = endpoints.iter().map(|it| member(it)).collect();
-            let desired = Desired::new(spec).unwrap();
-            let before = desired.with_first_member(desired.nodes[&"b".parse().unwrap()])?;
-            Some(before.etcd.endpoints.clone())
-        };
-        assert_eq!(first(&["192.0.2.1", "192.0.2.2"]), Some(vec![member("192.0.2.2")]));
-        assert_eq!(first(&["192.0.2.2"]), None);
-        assert_eq!(first(&["192.0.2.1", "192.0.2.3"]), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! [`next`] returns the next step towards the spec, and [`leave`] the next step of a destroy. Each phase of `next` is a module. They are
 //! tried in this order: `create` (creation has never finished), `recover` (no host has the keys any more), `rescue`, `grow`, `shrink`,
 //! `change`, and `renew` with `bundle` and `rotation`. [`predict`] simulates a step for the Terraform plan, and [`describe_steps`] words
-//! the plan's steps.
+//! the plan's steps. When `next` is done, [`postponed`] returns the work that is left for the next apply.
 //!
 //! # Contract for the observer
 //! - A host that did not answer completely is unreachable. A file that cannot be read must not be reported as absent.
@@ -16,6 +16,8 @@
 //! - [`Data`] comes from etcd itself, by a linearizable read of one key below the prefix. It matters only before the first start.
 //! - `failed` contains only the nodes that this run has rolled back.
 //! - The facts include the host's journal: whether an API server start was requested, and which version ran before.
+//! - The running settings of an API server count as current whatever its list of etcd members is. The settings on disk include the list.
+//! - `balanced` does not change during a run.
 //! - `recovery` identifies the keys of a recovery bundle that was decrypted and belongs to this control plane.
 //!
 //! # Contract for the executor
@@ -69,6 +71,7 @@ mod flags;
 mod grow;
 mod keyring;
 mod layout;
+mod members;
 mod next;
 #[cfg(test)]
 mod notation;
@@ -78,6 +81,7 @@ mod options;
 mod predict;
 mod ranges;
 mod recover;
+mod redundancy;
 mod refusal;
 mod refusal_title;
 mod renew;
@@ -120,6 +124,7 @@ pub use self::files::{ConfigFile, EncryptionKey, files};
 pub use self::flags::{SIGNER_FILES, flags};
 pub use self::keyring::{AccountKey, Keyring, Kms};
 pub use self::layout::{API_SERVER_LEAVES, Layout};
+pub use self::members::{etcd_servers, is_sufficient};
 pub use self::next::next;
 pub use self::observed::{
     Data, Facts, FailureCause, KeysId, Leader, Leaders, Node, Observed, Part, Settings,
@@ -127,6 +132,7 @@ pub use self::observed::{
 };
 pub use self::options::{LockedGate, OptionKind, UnknownOption, check_gate_value, check_option};
 pub use self::predict::predict;
+pub use self::redundancy::{Postponed, may_take_down, postponed};
 pub use self::refusal::{Refusal, Subject};
 pub use self::restart_reasons::{changed_settings, describe_steps, renders_same};
 pub use self::rotation::{Generations, KmsUse, Phase, Rewrite, Rotation};
@@ -138,6 +144,6 @@ pub use self::steps::Step;
 pub use self::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,
 };
-pub use self::unit::service;
+pub use self::unit::{GENERATION, service};
 pub use self::version::{MINORS, Minor, Version, VersionError};
 pub use self::warnings::{Warning, warnings};

@@ -7,7 +7,7 @@ use super::observed::{Facts, KeysId, Node, Observed};
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::view::{View, others};
-use super::{change, create, grow, recover, renew, rescue, shrink};
+use super::{change, create, grow, recover, redundancy, renew, rescue, shrink};
 use crate::Next;
 use crate::host::{MachineId, Owner};
 use crate::name::Name;
@@ -20,6 +20,8 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// # Guarantees
 /// - Nothing is started, removed or generated merely because a host is unreachable.
 /// - If an API server was serving, one serves before, during and after each step. The exception is the restart of a single node.
+/// - With three or more nodes, a serving API server is taken down only while two others serve that the load balancers know. If the load
+///   balancers must learn of a new node first, the planner is done early: see [`postponed`](super::postponed).
 /// - The planner takes down at most one API server at a time, and stops no component while a leader lease is vacant.
 /// - The versions of any two nodes differ by at most one minor version. A controller manager or scheduler is never newer than the API
 ///   server on its node.
@@ -40,14 +42,14 @@ pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     if recover::is_needed(observed) {
         return recover::next(&view);
     }
-    // If only one node remains, update it first: the departing nodes serve while it restarts.
-    let is_single = desired.nodes.len() == 1;
+    // If too few nodes remain, update them first: the departing nodes serve while they restart.
+    let updates_first = || desired.nodes.len() == 1 || redundancy::needs_leaving_nodes(&view);
     refuse(&view)
         .or_else(|| rescue::next(&view))
         .or_else(|| rescue::administrators(&view))
         .or_else(|| grow::next(&view))
-        .or_else(|| if is_single { change::next(&view) } else { None })
-        .or_else(|| shrink::next(&view))
+        .or_else(|| if updates_first() { change::next(&view) } else { None })
+        .or_else(|| shrink::next(&view, |it| redundancy::bars_stop(&view, it)))
         .or_else(|| change::next(&view))
         .or_else(|| renew::next(&view))
         .unwrap_or(Next::Done)

@@ -2,123 +2,21 @@
 //!
 //! Each host is a letter. A host that is not in the spec is a former node from the state.
 
+mod specs;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use formats::recovery::Recipient;
-
+use self::specs::placement;
+pub(super) use self::specs::{authorizer, jwt, members, recipient, spec, want};
 use super::*;
 use crate::Next;
 use crate::cases::{Case, Words, apply, letter};
-use crate::host::{Certificates, MachineId, Metrics, Owner, Placement, Unit};
+use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::name::OnDestroy;
 
-/// Returns a spec with these nodes, and defaults for everything else.
-pub(super) fn spec(names: &str, version: &str) -> Spec {
-    let nodes = names.split_whitespace();
-    let parse_all = |texts: &[&str]| texts.iter().map(|it| it.parse().unwrap()).collect();
-    Spec {
-        name: "prod".parse().unwrap(),
-        version: match version {
-            "1.34" => Version::new(34, 4),
-            "1.35" => Version::new(35, 4),
-            "1.36" => Version::new(36, 3),
-            _ => version.parse().unwrap(),
-        },
-        endpoint: "api.example.test:6443".parse().unwrap(),
-        etcd: Etcd {
-            endpoints: ["https://198.51.100.1:2379", "https://192.0.2.2:2379"]
-                .map(|it| it.parse().unwrap())
-                .into(),
-            generation: 0,
-        },
-        etcd_prefix: "/registry".parse().unwrap(),
-        nodes: nodes.map(|it| (it.parse().unwrap(), placement(it))).collect(),
-        port: 6443,
-        service_cidrs: vec!["10.96.0.0/12".parse().unwrap()],
-        pod_cidrs: vec!["10.244.0.0/16".parse().unwrap()],
-        cluster_domain: "cluster.local".parse().unwrap(),
-        issuer: None,
-        additional_issuers: [].into(),
-        api_server: Extras::default(),
-        controller_manager: Extras::default(),
-        scheduler: Extras::default(),
-        feature_gates: BTreeMap::new(),
-        admission: Admission::default(),
-        audit: Some(Audit {
-            policy: None,
-            max_age: 30,
-            max_backups: 10,
-            max_size: 100,
-            webhook: None,
-        }),
-        encryption: Encryption::Secretbox,
-        anonymous_paths: parse_all(&["/livez", "/readyz", "/healthz"]),
-        jwt: Vec::new(),
-        authorizers: Vec::new(),
-        tls_min_version: TlsVersion::V12,
-        tls_cipher_suites: None,
-        metrics: Metrics::Loopback,
-        kms: None,
-        rotations: super::Generations::default(),
-        manages_ca: false,
-        trusts_previous_account_key: true,
-        serving_certificates: Vec::new(),
-        shutdown_delay: Duration::from_secs(5),
-        recipients: BTreeSet::new(),
-        lost_hosts: BTreeSet::new(),
-        is_protected: false,
-        on_destroy: OnDestroy::Keep,
-    }
-}
-
-/// Returns an authorization webhook with this name.
-pub(super) fn authorizer(name: &str) -> Authorizer {
-    Authorizer {
-        name: name.parse().unwrap(),
-        kubeconfig: SecretFile { version: 1, content: None },
-        timeout: Duration::from_secs(3),
-        authorized_ttl: Duration::from_mins(5),
-        unauthorized_ttl: Duration::from_secs(30),
-        denies_on_failure: false,
-        match_conditions: Vec::new(),
-    }
-}
-
-/// Returns an OIDC issuer with this URL.
-pub(super) fn jwt(issuer: &str) -> Jwt {
-    let claim = |claim: &str, prefix: &str| Mapping::Claim {
-        claim: claim.to_owned(),
-        prefix: Some(prefix.to_owned()),
-    };
-    Jwt {
-        issuer: issuer.parse().unwrap(),
-        discovery_url: None,
-        audiences: vec!["kubernetes".to_owned()],
-        certificate_authority: None,
-        username: claim("email", ""),
-        groups: Some(claim("groups", "oidc:")),
-        uid: None,
-        extra: Vec::new(),
-        claim_rules: Vec::new(),
-        user_rules: Vec::new(),
-        refuses_admin_group: false,
-    }
-}
-
-/// Returns an age recipient for the recovery bundle.
-pub(super) fn recipient() -> Recipient {
-    "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj".parse().unwrap()
-}
-
-pub(super) fn want(names: &str, version: &str) -> Desired {
-    Desired::new(spec(names, version)).unwrap()
-}
-
-fn placement(name: &str) -> Placement {
-    let number = name.as_bytes()[0] - b'a' + 1;
-    Placement { address: IpAddr::from([192, 0, 2, number]), is_local: false }
+fn socket(name: &str) -> SocketAddr {
+    SocketAddr::new(placement(name).address, 6443)
 }
 
 pub(super) fn fresh(machine: &str) -> Facts {
@@ -150,6 +48,7 @@ impl Machine {
             installed: BTreeSet::from([self.version]),
             parts: [part; 3],
             certificates: Certificates::Good,
+            socket: Some(socket(&self.name)),
             ..fresh(&self.name)
         };
     }
@@ -159,6 +58,13 @@ impl Machine {
         let part = self.facts.part_mut(component);
         part.unit = unit;
         part.running = part.running.filter(|_| !unit.is_down());
+    }
+
+    /// Gives the API server, and its unit, these etcd members.
+    fn set_members(&mut self, names: &str) {
+        self.facts.etcd_servers = Some(members(names));
+        let on_disk = &mut self.facts.parts[0].on_disk;
+        *on_disk = on_disk.map(|it| Settings { is_current: false, ..it });
     }
 
     /// Edits both the running settings and the settings on disk of these components.
@@ -217,6 +123,12 @@ const MACHINE: &Words<Machine> = &[
     ("other settings of its scheduler", |host| {
         host.settings(&Component::ALL[2..], |it| it.is_current = false);
     }),
+    ("started with members a b c", |it| it.set_members("a b c")),
+    ("started with members x y z", |it| it.set_members("x y z")),
+    ("started with former members", |it| it.set_members("z")),
+    ("listening at the address of x", |it| it.facts.socket = Some(socket("x"))),
+    ("listening at the address of y", |it| it.facts.socket = Some(socket("y"))),
+    ("listening at the address of z", |it| it.facts.socket = Some(socket("z"))),
     ("started with other settings", |host| {
         let running = host.facts.parts.iter_mut().filter_map(|it| it.running.as_mut());
         running.for_each(|it| it.is_current = false);
@@ -316,6 +228,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
     let leaders = Leaders { controller_manager: leader.clone(), scheduler: leader };
     let mut observed = Observed {
         is_known: is_formed,
+        balanced: None,
         data: if is_formed { Data::Present } else { Data::Absent },
         leaders: serves.then_some(leaders),
         has_admins: serves.then_some(is_formed),
@@ -324,7 +237,12 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         nodes,
         former,
     };
-    of_all.into_iter().try_for_each(|it| apply(it, FLEET, &mut observed, |_, _| false))?;
+    for text in of_all {
+        match text.strip_prefix("load balancers know ") {
+            Some(names) => observed.balanced = Some(names.split(' ').map(socket).collect()),
+            None => apply(text, FLEET, &mut observed, |_, _| false)?,
+        }
+    }
     Ok(observed)
 }
 
@@ -348,6 +266,8 @@ impl Case for KubernetesCase {
                 Some(("Kubernetes", it)) => {
                     spec.version = it.parse().map_err(|_| item.to_owned())?;
                 }
+                Some(("members", it)) => spec.etcd.endpoints = members(it),
+                Some(("encryption", "key 2")) => spec.rotations.encryption_key = 2,
                 Some(("lost", it)) => {
                     spec.lost_hosts.insert(it.parse().unwrap());
                 }
@@ -359,7 +279,7 @@ impl Case for KubernetesCase {
                 None if item == "purged" => spec.on_destroy = OnDestroy::Purge,
                 _ => {
                     return Err(format!(
-                        "{item:?} is none of Kubernetes, lost, recipients, protected, destroyed, purged"
+                        "{item:?} is none of Kubernetes, members, encryption key 2, lost, recipients, protected, destroyed, purged"
                     ));
                 }
             }
@@ -376,6 +296,10 @@ impl Case for KubernetesCase {
 
     fn predict(&mut self, step: &Step) {
         predict(&self.desired, &mut self.observed, step);
+    }
+
+    fn postponed(&self) -> Option<String> {
+        postponed(&self.desired, &self.observed).map(|it| it.to_string())
     }
 
     fn warnings(&self) -> Vec<String> {

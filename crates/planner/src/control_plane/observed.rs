@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Component;
 use super::rotation::Rotation;
+use super::text::EtcdEndpoint;
 use super::version::Version;
 use crate::host::{Certificates, MachineId, Owner, Unit};
 use crate::name::Name;
@@ -21,6 +23,9 @@ pub struct Observed {
     pub former: BTreeMap<Name, Node>,
     /// True if the control plane is in the Terraform state, which means that its creation has finished.
     pub is_known: bool,
+    /// The API servers that the load balancers know: `api_servers` of the last successful apply. With `None`, as after an import,
+    /// they know every node whose record is complete.
+    pub balanced: Option<BTreeSet<SocketAddr>>,
     /// The presence of objects below the etcd prefix.
     pub data: Data,
     /// The holders of the leader leases, or `None` if no API server answered.
@@ -70,6 +75,10 @@ pub struct Facts {
     pub installed: BTreeSet<Version>,
     /// The components, in the order of [`Component::ALL`].
     pub parts: [Part; 3],
+    /// The etcd members that the running API server was started with. `None` if it has the desired members, or does not run.
+    pub etcd_servers: Option<Vec<EtcdEndpoint>>,
+    /// The socket on which the running API server listens. For a desired node, `None` stands for its desired socket.
+    pub socket: Option<SocketAddr>,
     /// The version to roll back to. It is kept until the newly deployed version and settings have become ready.
     pub previous: Option<Version>,
     /// The state of the node's leaf certificates and of its copies of the CAs.
@@ -213,6 +222,8 @@ impl Facts {
             is_begun: false,
             installed: BTreeSet::new(),
             parts: [Part::ABSENT; 3],
+            etcd_servers: None,
+            socket: None,
             previous: None,
             certificates: Certificates::Missing,
             bundle: StoredBundle::Absent,

@@ -46,7 +46,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             observed.data = Data::Present;
             observed.has_admins.get_or_insert(false);
         }
-        Step::Join { host } => on(observed, std::slice::from_ref(host), begin),
+        Step::Join { hosts } => on(observed, hosts, begin),
         Step::BindAdmins { .. } => observed.has_admins = Some(true),
         Step::Start { hosts, components } => {
             on(observed, hosts, |it| run(it, components));
@@ -124,6 +124,7 @@ fn clean(facts: &mut Facts) {
     facts.is_begun = false;
     facts.previous = None;
     facts.parts = [Part::ABSENT; 3];
+    (facts.etcd_servers, facts.socket) = (None, None);
     facts.certificates = Certificates::Missing;
     facts.bundle = StoredBundle::Absent;
 }
@@ -139,6 +140,9 @@ fn put(facts: &mut Facts, components: &[Component], version: Version) {
 }
 
 fn run(facts: &mut Facts, components: &[Component]) {
+    if components.contains(&Component::ApiServer) {
+        (facts.etcd_servers, facts.socket) = (None, None);
+    }
     for component in components {
         let part = facts.part_mut(*component);
         (part.unit, part.running) = (Unit::Running, part.on_disk);

@@ -198,6 +198,12 @@ pub enum Refusal {
     /// Stopping this node would leave no API server running.
     #[error("stopping {0} would leave no API server running: make the other nodes reachable first")]
     WouldStopLast(Name),
+    /// Stopping the API server on `name` would leave only one, because the nodes `down` do not serve.
+    #[error(
+        "stopping the API server on {name} would leave only one that serves: bring back {}, or replace or remove the unreachable nodes in `nodes`",
+        List(down)
+    )]
+    WouldLeaveOne { name: Name, down: Vec<Name> },
     /// These nodes did not become ready with the new settings, and were rolled back.
     #[error(
         "the new settings were rolled back on {} because a component did not become ready{}: check `journalctl -u 'kube-*'` there, fix the cause and apply again",
@@ -279,7 +285,9 @@ impl Refusal {
                 Some((name, _)) if nodes.len() == 1 => Subject::Node(name.clone()),
                 _ => Subject::Nodes,
             },
-            Self::StateUnknown(names) | Self::Unreachable(names) => match names.as_slice() {
+            Self::StateUnknown(names)
+            | Self::Unreachable(names)
+            | Self::WouldLeaveOne { down: names, .. } => match names.as_slice() {
                 [name] => Subject::Node(name.clone()),
                 _ => Subject::Nodes,
             },
@@ -349,6 +357,8 @@ mod tests {
         check(Refusal::Failed([(name(), None), ("b".parse().unwrap(), None)].into()), "nodes");
         check(Refusal::ForeignData("/registry".to_owned()), "etcd_prefix");
         check(Refusal::WouldStopLast(name()), "the control plane");
+        let down = vec!["c".parse().unwrap()];
+        check(Refusal::WouldLeaveOne { name: name(), down }, "nodes[\"c\"]");
         check(Refusal::UnreachableAtDestroy(vec![name()]), "lost_hosts");
         check(Refusal::Protected, "deletion_protection");
     }

@@ -51,6 +51,7 @@ impl Refusal {
             Self::UnreachableAtRecovery(_) => "An unreachable host blocks the recovery",
             Self::NothingInCommon => "All control plane nodes would be replaced at once",
             Self::WouldStopLast(_) => "The last API server would be stopped",
+            Self::WouldLeaveOne { .. } => "Too few API servers would remain",
             Self::Failed(_) => "The new control plane settings were rolled back",
             Self::UnreachableAtDestroy(_) => "An unreachable host blocks the destroy",
             Self::OlderKey { .. } => "A key generation cannot be lowered",

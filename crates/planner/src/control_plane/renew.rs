@@ -1,10 +1,10 @@
 //! The last phase: certificate renewal, the recovery bundle, key rotation and the ownership records.
 
-use super::bundle;
 use super::next::PhaseResult;
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::view::View;
+use super::{bundle, redundancy};
 use crate::Next;
 use crate::host::{Certificates, Owner};
 
@@ -17,6 +17,10 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if let Some(step) = bundle::next(view) {
         return Some(Next::Act(step));
     }
+    // The earlier phases have skipped barred restarts and removals. The next rotation phase and the records must wait for them.
+    if let Some(work) = redundancy::remaining(view) {
+        return redundancy::refuse(view, &work).or_else(|| unreachable(view)).map(Next::Refuse);
+    }
     if let Some(next) = super::rotation::advance(view) {
         return Some(next);
     }
@@ -25,11 +29,16 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !stale.is_empty() {
         return Some(Next::Act(Step::Record { hosts: stale }));
     }
+    unreachable(view).map(Next::Refuse)
+}
+
+/// Refuses to finish while an unreachable node needs a change.
+fn unreachable(view: &View) -> Option<Refusal> {
     let version = view.desired.version;
     let is_behind = |node: &&super::view::NodeView| {
         node.facts.is_none() && node.last.is_none_or(|it| !it.is_spec(version))
     };
     let unreachable: Vec<_> =
         view.node_views.iter().filter(is_behind).map(|it| it.name.clone()).collect();
-    (!unreachable.is_empty()).then_some(Next::Refuse(Refusal::Unreachable(unreachable)))
+    (!unreachable.is_empty()).then_some(Refusal::Unreachable(unreachable))
 }

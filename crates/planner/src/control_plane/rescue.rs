@@ -3,6 +3,7 @@
 use super::arguments::Component;
 use super::next::PhaseResult;
 use super::observed::Facts;
+use super::redundancy::bars_restart;
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::version::Version;
@@ -23,8 +24,18 @@ pub(super) fn next(view: &View) -> PhaseResult {
     if !refused.is_empty() {
         return Some(Next::Act(Step::IssueCertificates { hosts: refused }));
     }
-    heal(view, &[Component::ApiServer], takes_part)
-        .or_else(|| heal(view, &CONTROLLERS, |it| takes_part(it) && it.serves()))
+    // A barred rollback must not keep a new node from joining, because that node may lift the bar.
+    let can_heal = |name: &Name, it: &Facts| {
+        takes_part(it) && it.serves() && !is_rollback_barred(view, name, it)
+    };
+    heal(view, &[Component::ApiServer], |_, it| takes_part(it))
+        .or_else(|| heal(view, &CONTROLLERS, can_heal))
+}
+
+/// Returns true if a controller hangs with new settings, and the API server, which a rollback also restarts, must not be taken down.
+pub(super) fn is_rollback_barred(view: &View, name: &Name, facts: &Facts) -> bool {
+    let hangs = CONTROLLERS.iter().any(|it| facts.part(*it).unit == Unit::Stuck);
+    hangs && facts.previous.is_some() && bars_restart(view, name, facts)
 }
 
 /// Restores the administrators' binding if it was deleted. Without it the provider cannot read the leader leases, so every restart would
@@ -42,10 +53,10 @@ fn takes_part(facts: &Facts) -> bool {
 }
 
 /// Returns the next step that makes the components `of` ready on the nodes that `is_selected` selects.
-fn heal(view: &View, of: &[Component], is_selected: impl Fn(&Facts) -> bool) -> PhaseResult {
+fn heal(view: &View, of: &[Component], is_selected: impl Fn(&Name, &Facts) -> bool) -> PhaseResult {
     let is_degraded = |it: &Facts| of.iter().any(|which| it.part(*which).unit != Unit::Running);
     let degraded: Vec<_> =
-        view.seen().filter(|(_, it)| is_selected(it) && is_degraded(it)).collect();
+        view.seen().filter(|(name, it)| is_selected(name, it) && is_degraded(it)).collect();
     for (name, facts) in &degraded {
         if let Some(decision) = of.iter().find_map(|it| repair(view, name, facts, *it)) {
             return Some(decision);

@@ -17,6 +17,7 @@ use super::unit::service;
 use crate::Step as _;
 use crate::name::{List, Name};
 
+const ETCD_MEMBERS: &str = "etcd endpoints changed";
 const ENCRYPTION_KEYS: &str = "encryption keys changed";
 const ACCOUNT_KEYS: &str = "service account keys changed";
 
@@ -26,7 +27,6 @@ type CopySetting = fn(&mut Spec, &Spec);
 /// The settings that can require a restart, each with its reason. `nodes` must come first, because a node may have been renamed.
 const SETTINGS: &[(&str, CopySetting)] = &[
     ("the node's address changed", |to, from| to.nodes.clone_from(&from.nodes)),
-    ("etcd endpoints changed", |to, from| to.etcd.endpoints.clone_from(&from.etcd.endpoints)),
     ("etcd data was replaced", |to, from| to.etcd.generation = from.etcd.generation),
     ("`service_cidrs` changed", |to, from| to.service_cidrs.clone_from(&from.service_cidrs)),
     ("`pod_cidrs` changed", |to, from| to.pod_cidrs.clone_from(&from.pod_cidrs)),
@@ -103,13 +103,14 @@ pub fn renders_same(
 /// Returns a reason for each changed setting that requires a restart of the component on this node.
 ///
 /// Applies the changes one at a time and compares the rendered results, so settings that the component ignores or reloads are omitted.
+/// So are etcd's members, for which [`describe_steps`] looks at the running API server.
 pub fn changed_settings(
     component: Component,
     before: (&Desired, &Name),
     now: (&Desired, &Name),
 ) -> Vec<&'static str> {
     let target: &Spec = now.0;
-    let (mut current, mut key) = (before.0.clone(), before.1);
+    let (mut current, mut key) = (before.0.with_members(&target.etcd.endpoints), before.1);
     let mut reasons = Vec::new();
     for (reason, copy) in SETTINGS {
         let edited = current.edited(|spec| copy(spec, target));
@@ -144,6 +145,11 @@ pub fn describe_steps(
                 let running = facts(&simulated, host).and_then(|it| it.part(component).running);
                 if running.is_some_and(|it| it.version < *version) {
                     add_once(&mut reasons, format!("upgrade to {version}"));
+                }
+                if component == Component::ApiServer
+                    && facts(&simulated, host).is_some_and(|it| it.lacks_members(desired, host))
+                {
+                    add_once(&mut reasons, ETCD_MEMBERS.to_owned());
                 }
                 let (mut found, before) = match started.get(&(host, component)) {
                     Some(keyring) => (Vec::new(), *keyring),
@@ -191,8 +197,7 @@ fn rotation(observed: &Observed, host: &Name) -> Rotation {
 fn started_by(step: &Step) -> (&[Name], &[Component]) {
     const API_SERVER: &[Component] = &[Component::ApiServer];
     match step {
-        Step::Begin { hosts } => (hosts.as_slice(), API_SERVER),
-        Step::Join { host } => (from_ref(host), API_SERVER),
+        Step::Begin { hosts } | Step::Join { hosts } => (hosts.as_slice(), API_SERVER),
         Step::Start { hosts, components } => (hosts.as_slice(), components.as_slice()),
         Step::Reconfigure { host, components, .. } => (from_ref(host), components.as_slice()),
         _ => Default::default(),
@@ -271,7 +276,7 @@ mod tests {
             // API servers reload issuers.
             spec.jwt = vec![jwt("https://login.example.test")];
         });
-        check(&now, Component::ApiServer, &["etcd endpoints changed", "`audit` changed"]);
+        check(&now, Component::ApiServer, &["`audit` changed"]);
         check(&now, Component::Scheduler, &["`metrics` changed"]);
         check(
             &edited_spec(|spec| spec.audit = None),
@@ -325,6 +330,13 @@ mod tests {
             "restart kube-controller-manager on a: service account keys changed",
         ];
         assert_eq!(restarts(&desired, "a healthy leader", &[]), expected);
+    }
+
+    #[test]
+    fn names_insufficient_etcd_members() {
+        let have = "a healthy leader started with former members";
+        let expected = "restart kube-apiserver on a: etcd endpoints changed";
+        assert_eq!(restarts(&want("a", "1.34"), have, &[]), [expected]);
     }
 
     #[test]

@@ -2,16 +2,16 @@
 
 use super::arguments::Component;
 use super::next::PhaseResult;
+use super::observed::Facts;
 use super::refusal::Refusal;
 use super::steps::Step;
-use super::view::{View, others};
+use super::view::View;
 use crate::Next;
 use crate::host::Owner;
 
-/// Removes one former node at a time, the leaders last.
-pub(super) fn next(view: &View) -> PhaseResult {
-    let seen = others(view.observed).filter_map(|(name, it)| Some((name, it.seen()?)));
-    let ours = seen.filter(|(_, it)| it.owner.is_us());
+/// Removes one former node at a time, the leaders last. Skips the nodes for which `is_barred` is true.
+pub(super) fn next(view: &View, is_barred: impl Fn(&Facts) -> bool) -> PhaseResult {
+    let ours = view.leaving().filter(|(_, it)| !is_barred(it));
     let is_leader = |name| {
         [Component::ControllerManager, Component::Scheduler].map(|it| view.is_leader(name, it))
     };

@@ -28,8 +28,8 @@ pub enum Step {
     Prepare { hosts: Vec<Name>, version: Version },
     /// Starts the first API servers concurrently.
     Begin { hosts: Vec<Name> },
-    /// Starts the API server of a node that joins an existing control plane.
-    Join { host: Name },
+    /// Starts the API servers of the nodes that join an existing control plane, concurrently.
+    Join { hosts: Vec<Name> },
     /// Binds the administrators' group to `cluster-admin`.
     BindAdmins { on: Name },
     /// Starts stopped components.
@@ -100,6 +100,7 @@ impl crate::Step for Step {
             | Self::InstallRelease { hosts, .. }
             | Self::Prepare { hosts, .. }
             | Self::Begin { hosts }
+            | Self::Join { hosts }
             | Self::Start { hosts, .. }
             | Self::Confirm { hosts, .. }
             | Self::Rewrite { hosts }
@@ -109,8 +110,7 @@ impl crate::Step for Step {
             | Self::RotateKeys { hosts, .. }
             | Self::Record { hosts }
             | Self::Destroy { hosts, .. } => hosts.iter().map(Name::as_str).collect(),
-            Self::Join { host }
-            | Self::BindAdmins { on: host }
+            Self::BindAdmins { on: host }
             | Self::Restart { host, .. }
             | Self::Reconfigure { host, .. }
             | Self::Rollback { host, .. }
@@ -152,7 +152,10 @@ impl fmt::Display for Step {
                 write!(f, "write the units and files for Kubernetes {version} on {}", List(hosts))
             }
             Self::Begin { hosts } => write!(f, "start the first API servers on {}", List(hosts)),
-            Self::Join { host } => write!(f, "start the API server of the new node {host}"),
+            Self::Join { hosts } => {
+                let plural = if hosts.len() == 1 { "" } else { "s" };
+                write!(f, "start the API server{plural} of the new node{plural} {}", List(hosts))
+            }
             Self::BindAdmins { on } => {
                 write!(f, "bind {ADMINISTRATORS} to cluster-admin through the API server on {on}")
             }

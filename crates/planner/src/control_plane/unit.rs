@@ -12,7 +12,7 @@ use super::version::Version;
 use crate::host::Placement;
 
 /// The variable that holds the etcd generation. A restore changes it and so restarts the process, whose caches are then invalid.
-const GENERATION: &str = "HA_ETCD_GENERATION";
+pub const GENERATION: &str = "HA_ETCD_GENERATION";
 
 /// The time that an API server needs to stop after its shutdown delay: `--request-timeout` for requests in flight, plus a margin.
 const REST_OF_STOP: Duration = Duration::from_secs(85);

@@ -44,6 +44,12 @@ impl<'a> View<'a> {
         self.node_views.iter().filter_map(|it| Some((it.name, it.facts?)))
     }
 
+    /// Returns the former nodes that are reachable and still belong to the control plane.
+    pub(super) fn leaving(&self) -> impl Iterator<Item = (&'a Name, &'a Facts)> + use<'a> {
+        let seen = others(self.observed).filter_map(|(name, it)| Some((name, it.seen()?)));
+        seen.filter(|(_, it)| it.owner.is_us())
+    }
+
     /// Returns the names of the reachable desired nodes that satisfy the predicate.
     pub(super) fn names_of(&self, is_it: impl Fn(&Facts) -> bool) -> Vec<Name> {
         self.seen().filter(|(_, it)| is_it(it)).map(|(name, _)| name.clone()).collect()

@@ -35,11 +35,9 @@ pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     let left = others(observed).filter(|(_, it)| is_unreachable(it));
     found.extend(left.map(|(name, _)| Warning::LeftBehind(name.clone())));
     let view = View::new(desired, observed);
-    let changes =
-        |facts: &super::Facts| facts.parts.iter().any(|it| it.runs_other(desired.version));
     let mut leaving = others(observed).filter_map(|(_, it)| it.seen());
     if let [node_view] = view.node_views.as_slice()
-        && node_view.facts.is_some_and(changes)
+        && node_view.facts.is_some_and(|it| it.is_outdated(desired, node_view.name))
         && !leaving.any(super::Facts::serves)
     {
         found.push(Warning::Pauses(node_view.name.clone()));

@@ -3,7 +3,7 @@
 //! [`next`] converges a cluster on its spec, and [`leave`] destroys it. Each phase is a module. They are consulted in this order:
 //! `bootstrap` (only if no quorum was ever seen), `finish`, `rescue`, `space`, `grow`, `shrink`, `change`, `renew`. `view` matches etcd
 //! members to the keys of the `members` map. [`predict`] applies the expected effect of a step, so that a plan can list the steps that
-//! follow.
+//! follow. `api_servers` may put the restart of an API server before the step that a phase has chosen.
 //!
 //! # Requirements for observations
 //! - The member list comes from a linearizable read, or is absent. A member is healthy if it answers a linearizable read itself (for a
@@ -14,6 +14,7 @@
 //! - The journal's contents are reported too: the token, whether a quorum was seen, the voters, and the peer address that was announced
 //!   to the other members. The journal is written before a change to any of these is requested, so that a lost response cannot hide a
 //!   promotion.
+//! - `control_planes` is required only if [`needs_api_servers`] is true for the step that would follow without it.
 //!
 //! # Requirements for performing steps
 //! A name refers to the desired host of that key. In [`Step::Decommission`] it refers to the former host, and in [`Step::Destroy`] to
@@ -35,9 +36,10 @@
 //! | `Restart` | Stops a hung process, with SIGKILL if necessary, and starts it again. |
 //! | `Reconfigure` | Writes the settings and the binary, restarts only that unit, and waits until the member has joined. Stopping takes up to 15 s, because etcd waits for watchers. |
 //! | `AddLearner` | Checks that the new host and the members' hosts reach each other on the peer port. Writes the address to the new host's journal, then calls `MemberAdd` for a learner with this peer URL. |
-//! | `StartLearner` | Requires an empty data directory. Moves any leftover WAL aside and uses the current member list. |
+//! | `StartLearner` | Requires an empty data directory. Moves any leftover WAL aside and uses the current member list. May restart the learner once it has caught up. |
 //! | `Promote` | Calls `MemberPromote`. etcd rejects a learner that has not caught up. |
 //! | `DropLearner` | Calls `MemberRemove` for this id, if the member is still a learner. |
+//! | `RestartApiServer` | Restarts the API server gracefully with the unit on its host, under the lock of its control plane, and waits until it serves. |
 //! | `MoveLeader` | Calls `MoveLeader` on the leader. etcd responds when the transfer is complete. |
 //! | `RemoveMember` | Calls `MemberRemove` for this id. The process then exits by itself with status 0. |
 //! | `ResetLearner` | Calls `MemberRemove` for this id, if the member is still a learner, then continues like `MoveAside`. |
@@ -55,6 +57,7 @@
 //! | `Record` | Marks the record complete and stores the spec in it. Preserves the consumers. |
 //! | `Destroy` | Acts like `Decommission` on all hosts at once. Deletes the data if a purge was requested. |
 
+mod api_servers;
 mod arguments;
 mod bootstrap;
 mod change;
@@ -70,6 +73,7 @@ pub(crate) mod notation;
 mod observed;
 mod predict;
 mod refusal;
+mod refusal_subject;
 mod refusal_title;
 mod render;
 mod renew;
@@ -89,6 +93,7 @@ mod version;
 mod view;
 mod warnings;
 
+pub use self::api_servers::{ApiServer, ControlPlane, needs_api_servers};
 pub use self::arguments::{ArgumentError, Arguments, Environment};
 pub use self::damage::{DATA_SPACE, Exit, Obstacle, is_damaged, refuse_rebuild};
 pub use self::desired::{

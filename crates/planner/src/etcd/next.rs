@@ -7,7 +7,7 @@ use super::observed::{ClusterId, Facts, Host, MachineId, Observed, Owner, quorum
 use super::refusal::Refusal;
 use super::steps::Step;
 use super::view::{View, others};
-use super::{bootstrap, change, finish, grow, renew, rescue, shrink, space};
+use super::{api_servers, bootstrap, change, finish, grow, renew, rescue, shrink, space};
 use crate::Next;
 
 /// The decision of a phase, or `None` if the phase has nothing left to do.
@@ -22,10 +22,12 @@ pub(super) type PhaseResult = Option<Next<Step, Refusal>>;
 /// - Membership changes happen one at a time. There is at most one learner, and the planner takes down at most one member at a time.
 /// - A member is removed only if its key was removed from `members`, its machine or its data is proven to be gone, or its data is known
 ///   to be corrupt or damaged.
+/// - A serving member is not removed while it is the last one that a serving API server uses, unless the cluster has an alarm.
 /// - Anything that already matches the spec is left untouched. When everything matches, the result is [`Next::Done`].
 pub fn next(desired: &Desired, observed: &Observed) -> Next<Step, Refusal> {
     match decide(desired, observed) {
         Next::Refuse(refusal) => Next::Refuse(name_disk(observed, refusal)),
+        Next::Act(step) => api_servers::protect(observed, &step).unwrap_or(Next::Act(step)),
         next => next,
     }
 }

@@ -328,17 +328,20 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         return Err("each wanted member needs a state, such as `c empty`".to_owned());
     }
     let is_formed = !members.is_empty();
-    let voters = members.iter().filter(|it| !it.is_learner);
-    let last_voters = voters.map(|it| it.id).collect();
-    let cluster = is_formed.then_some(Cluster {
-        id: ID,
-        members,
-        alarms,
-        is_settled: true,
-        hashes: Hashes::Equal,
-    });
-    let known = is_formed.then_some(ID);
-    let mut observed = Observed { hosts, former, known, last_voters, cluster, missing_disks, done };
+    let last_voters = members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
+    let (is_settled, hashes) = (true, Hashes::Equal);
+    let cluster = is_formed.then_some(Cluster { id: ID, members, alarms, is_settled, hashes });
+    let (known, control_planes) = (is_formed.then_some(ID), Vec::new());
+    let mut observed = Observed {
+        hosts,
+        former,
+        known,
+        last_voters,
+        cluster,
+        missing_disks,
+        control_planes,
+        done,
+    };
     of_all.into_iter().try_for_each(|it| apply(it, FLEET, &mut observed, |_, _| false))?;
     Ok(observed)
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 pub use formats::disk::Disk;
 
+use super::api_servers::ControlPlane;
 use super::damage::Exit;
 use super::desired::{Name, PeerUrl};
 use super::steps::Step;
@@ -29,6 +30,8 @@ pub struct Observed {
     pub cluster: Option<Cluster>,
     /// Hosts that lack the disk that held their member's data. They count as unreachable.
     pub missing_disks: BTreeMap<Name, Disk>,
+    /// The control planes that use the cluster. They are observed only before a step that takes down a serving member.
+    pub control_planes: Vec<ControlPlane>,
     /// The steps already performed in this run.
     pub done: Done,
 }
@@ -179,8 +182,8 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// The active alarms, each with the affected member.
     pub alarms: BTreeSet<(MemberId, Alarm)>,
-    /// True if the healthy voters have been connected to each other for 5 s since the last membership change and the last start of a
-    /// voter. Until then, etcd rejects membership changes (`HealthInterval` in `server.go`).
+    /// True if enough healthy voters have been connected to each other for 5 s. Until then, etcd rejects membership changes
+    /// (`HealthInterval` in `server.go`).
     pub is_settled: bool,
     /// The result of comparing the data of the voters that serve. They are compared only while a member is damaged.
     pub hashes: Hashes,

@@ -77,6 +77,7 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             }
         }
         Step::Snapshot { .. } | Step::ForceRaftSnapshot { .. } | Step::Compact { .. } => {}
+        Step::RestartApiServer { id, node, .. } => restart_api_server(observed, id, node),
         Step::RemoveCopies { hosts } => on(observed, hosts, &forget_copies),
         Step::Schedule { hosts, .. } => on(observed, hosts, &|it| it.is_schedule_outdated = false),
         Step::Rewrite { hosts } => put(desired, observed, hosts, desired.version),
@@ -161,6 +162,13 @@ fn update_member_list(observed: &mut Observed, step: &Step) {
             }
         }
         _ => {}
+    }
+}
+
+fn restart_api_server(observed: &mut Observed, id: &str, node: &str) {
+    let planes = observed.control_planes.iter_mut().filter(|it| it.id == id);
+    for server in planes.filter_map(|it| it.api_servers.get_mut(node)) {
+        server.running.clone_from(&server.in_unit);
     }
 }
 

@@ -1,9 +1,10 @@
-//! The reasons why the planner refuses to continue, and the attribute that each concerns.
+//! The reasons why the planner refuses to continue.
 
 use std::net::IpAddr;
 
 use formats::defragmentation::Shortage;
 
+use super::api_servers::obstacle;
 use super::arguments::ArgumentError;
 use super::damage::Obstacle;
 use super::desired::{DirPath, MAX_MEMBERS, MAX_QUOTA, MIN_QUOTA, Name, Port};
@@ -255,6 +256,20 @@ pub enum Refusal {
         /// The total number of voters after the step.
         voters: usize,
     },
+    /// A removal would leave an API server without any member, and the API server cannot be restarted first.
+    #[error(
+        "{label} is the last etcd member that the API server of {control_plane} on {node} uses, and that API server cannot be restarted now, because {why}: keep the member {label} in `members`, apply until the control plane is healthy and its plan is empty, and remove the member in another apply. Alternatively, run `systemctl stop kube-apiserver-{control_plane}` on {node}, and apply again", why = obstacle(*.has_current_unit)
+    )]
+    StrandsApiServer {
+        /// The member.
+        label: String,
+        /// The name of the control plane.
+        control_plane: String,
+        /// The node of the API server.
+        node: String,
+        /// True if a restart would give the API server a member that stays.
+        has_current_unit: bool,
+    },
     /// A member is serving, but from a different machine than its key refers to.
     #[error(
         "the member {0} is healthy, but its `host` leads to a machine without its data: check which machine answers at that address. If an interrupted apply moved the member to another machine, apply that configuration again first"
@@ -340,88 +355,4 @@ fn quota_remedy(quota: u64) -> String {
         return String::new();
     }
     format!(", or raise `quota_backend_bytes` to at least {quota}")
-}
-
-impl Refusal {
-    /// Returns the attribute that the refusal concerns.
-    pub fn subject(&self) -> Subject {
-        match self {
-            Self::NoMembers
-            | Self::TooManyMembers(_)
-            | Self::EvenStart(_)
-            | Self::NothingInCommon
-            | Self::AllUnreachable(_)
-            | Self::AddressesGone(_)
-            | Self::UnmanagedVoter(_) => Subject::Members,
-            Self::OneOfTwoMoves(name)
-            | Self::OtherAddressFirst { name, .. }
-            | Self::Address { name, .. }
-            | Self::AddressGone { name, .. }
-            | Self::SameAddress { name, .. }
-            | Self::AddressTaken { name, .. } => Subject::Address(name.clone()),
-            Self::Ports(port) => Subject::Port(*port),
-            Self::WalDir => Subject::WalDir,
-            Self::Quota(_) | Self::Memory { .. } | Self::Full { .. } => Subject::Quota,
-            Self::Compaction(_) => Subject::Compaction,
-            Self::Timing(TimingError::Heartbeat | TimingError::TooSlow(_)) => Subject::Heartbeat,
-            Self::Timing(_) => Subject::Election,
-            Self::Version(_) => Subject::Version,
-            Self::Argument { subject, .. } => subject.clone(),
-            Self::SameMachine { name, .. }
-            | Self::Foreign { name, .. }
-            | Self::Newer { name, .. }
-            | Self::ForeignData { name }
-            | Self::DiskMissing { name, .. }
-            | Self::NoRoom { name, .. }
-            | Self::Damaged { name, .. }
-            | Self::KeepsExiting { name, .. }
-            | Self::WrongMachine(name) => Subject::Member(name.clone()),
-            Self::StateUnknown(names)
-            | Self::Unreachable(names)
-            | Self::FormerUnreachable(names)
-            | Self::Unhealthy(names) => match names.as_slice() {
-                [name] => Subject::Member(name.clone()),
-                _ => Subject::Members,
-            },
-            Self::OtherCluster { .. }
-            | Self::NothingLeft
-            | Self::HalfRestored(_)
-            | Self::QuorumLost { .. }
-            | Self::WouldLoseQuorum { .. } => Subject::Cluster,
-            Self::UnreachableAtDestroy(_) => Subject::LostHosts,
-            Self::Protected => Subject::DeletionProtection,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::etcd::version::Version;
-
-    #[test]
-    fn names_attribute_to_change() {
-        let check = |refusal: Refusal, path: &str| assert_eq!(refusal.subject().to_string(), path);
-        let name = || -> Name { "a".parse().unwrap() };
-        let (to, at) = (Version::new(4, 1), [192, 0, 2, 1].into());
-        check(Refusal::EvenStart(2), "members");
-        check(Refusal::NothingInCommon, "members");
-        check(Refusal::StateUnknown(vec![name()]), "members[\"a\"]");
-        check(Refusal::Unhealthy(vec![name(), name()]), "members");
-        check(Refusal::ForeignData { name: name() }, "members[\"a\"]");
-        check(Refusal::OneOfTwoMoves(name()), "members[\"a\"].address");
-        check(Refusal::OtherAddressFirst { name: name(), reported: at }, "members[\"a\"].address");
-        check(Refusal::Version(VersionError::Unknown(to)), "version");
-        check(Refusal::Timing(TimingError::Heartbeat), "heartbeat_interval");
-        check(Refusal::Timing(TimingError::Election), "election_timeout");
-        check(Refusal::Ports(Port::Metrics), "metrics_port");
-        let error = ArgumentError::Unsafe("unsafe-no-fsync".to_owned());
-        check(Refusal::Argument { subject: Subject::ExtraArgs(3), error }, "extra_args[3]");
-        let error = ArgumentError::Variable("ETCD_NAME".to_owned());
-        let subject = Subject::Environment("ETCD_NAME".to_owned());
-        check(Refusal::Argument { subject, error }, "environment[\"ETCD_NAME\"]");
-        check(Refusal::UnreachableAtDestroy(vec![name()]), "lost_hosts");
-        check(Refusal::Protected, "deletion_protection");
-        check(Refusal::Full { name: "a".to_owned(), size: 2, quota: 1 }, "quota_backend_bytes");
-    }
 }

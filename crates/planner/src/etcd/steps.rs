@@ -43,6 +43,8 @@ pub enum Step {
     DropLearner { label: String, member: MemberId, host: Option<Name>, has_started: bool },
     /// Remove a learner that fails to serve from the data it has received, and move that data aside so that it can join again.
     ResetLearner { host: Name, member: MemberId },
+    /// Restart an API server, so that it no longer depends on the member `label` alone. `id` is the resource ID of its control plane.
+    RestartApiServer { id: String, control_plane: String, node: String, label: String },
     /// Transfer leadership to another member.
     MoveLeader { from: String, to: Name, member: MemberId },
     /// Remove a voting member permanently.
@@ -144,6 +146,7 @@ impl crate::Step for Step {
             Self::Start { .. }
             | Self::Restart { .. }
             | Self::Reconfigure { .. }
+            | Self::RestartApiServer { .. }
             | Self::Defragment { .. }
             | Self::UpdatePeerUrl { .. } => Kind::Restart,
             Self::RemoveMember { .. } | Self::DropLearner { has_started: true, .. } => Kind::Remove,
@@ -184,6 +187,7 @@ impl crate::Step for Step {
             Self::DropLearner { host, .. }
             | Self::Defragment { host, .. }
             | Self::RemoveMember { host, .. } => host.iter().map(Name::as_str).collect(),
+            Self::RestartApiServer { node, .. } => vec![node.as_str()],
             Self::Disarm { .. } | Self::Compact { .. } | Self::AcceptWrites => Vec::new(),
         }
     }
@@ -236,6 +240,10 @@ impl fmt::Display for Step {
                 f,
                 "remove the learner {host} and rename its data to `*.aside-*`: it is still unhealthy after a restart"
             ),
+            Self::RestartApiServer { control_plane, node, label, .. } => write!(
+                f,
+                "restart the API server of {control_plane} on {node}: {label} is the last etcd member that it uses"
+            ),
             Self::MoveLeader { from, to, .. } => {
                 write!(f, "transfer leadership from {from} to {to}")
             }
@@ -284,12 +292,10 @@ impl fmt::Display for Step {
             Self::Record { hosts } => {
                 write!(f, "record the applied configuration on {}", List(hosts))
             }
-            Self::Destroy { hosts, is_purged: false } => {
-                let hosts = List(hosts);
-                write!(f, "stop etcd on {hosts} permanently and rename its data to `*.aside-*`")
-            }
-            Self::Destroy { hosts, is_purged: true } => {
-                write!(f, "stop etcd on {} permanently and delete its data", List(hosts))
+            Self::Destroy { hosts, is_purged } => {
+                let fate =
+                    if *is_purged { "delete its data" } else { "rename its data to `*.aside-*`" };
+                write!(f, "stop etcd on {} permanently and {fate}", List(hosts))
             }
         }
     }

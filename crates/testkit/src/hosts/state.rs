@@ -92,6 +92,16 @@ pub(super) struct Unit {
 }
 
 impl Unit {
+    /// Returns the arguments of the process. Only those of API servers are needed, and parsing a unit is slow in tests.
+    fn arguments(&self, name: &str) -> Vec<String> {
+        if !self.is_active || !name.starts_with("kube-apiserver-") {
+            return Vec::new();
+        }
+        let text = String::from_utf8_lossy(&self.read);
+        let service = formats::service::parse(name.trim_end_matches(".service"), &text, "");
+        service.map(|it| it.arguments.clone()).unwrap_or_default()
+    }
+
     /// Returns the process id, or 0 if the service does not run.
     pub(super) fn process(&self) -> u32 {
         if self.is_active { 1000 + self.starts } else { 0 }
@@ -285,6 +295,7 @@ impl State {
             version: String::new(),
             age: if unit.is_active { 3600 } else { 0 },
             frozen: unit.is_active && unit.is_frozen,
+            arguments: unit.arguments(name),
         };
         if unit.loop_output.is_none() {
             return state;

@@ -3,6 +3,9 @@
 use super::operator::Operator;
 use super::{Config, Error, Key, Machine, Resource, System};
 
+/// The words of the refusal to remove a member that an API server needs. It comes when that removal is next, possibly after other changes.
+pub(super) const MEMBER_IS_NEEDED: &str = "is the last etcd member that the API server";
+
 /// Returns the first number after `words` in a text.
 fn number_after(text: &str, words: &str) -> Option<u32> {
     let (_, rest) = text.split_once(words)?;
@@ -52,6 +55,23 @@ impl<S: System> Operator<S> {
             }
             first.hosts_mut(*resource).insert(*key, *present);
             pending.push(first);
+        } else if text.contains(MEMBER_IS_NEEDED) {
+            let mut earlier = self.history.iter().rev().flat_map(|it| &it.members);
+            let needed = earlier.find(|(key, machine)| {
+                text.contains(&format!("keep the member {key} "))
+                    && !config.members.values().any(|kept| kept == *machine)
+                    && self.has_keys(**machine, Resource::Etcd)
+            });
+            let (key, machine) = needed.ok_or("the member is not among the removed ones")?;
+            let mut first = config.clone();
+            first.members.insert(*key, *machine);
+            pending.push(first);
+        } else if text.contains("would leave only one that serves") {
+            let nodes = config.nodes.len();
+            config.nodes.retain(|_, machine| !self.destroyed.contains(machine));
+            if config.nodes.len() == nodes {
+                return Err("no node in the configuration is dead".to_owned());
+            }
         } else if let Some(generation) = number_after(text, "the restore of generation ") {
             config.restore = self.restores.get(&generation).cloned();
         } else if let Some(generation) = number_after(text, "raise `restore.generation` to ") {

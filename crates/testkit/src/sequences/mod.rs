@@ -2,6 +2,7 @@
 //!
 //! After each step the API answers, every Secret that should exist is readable, every retired credential is refused, and the
 //! plan is empty. A step may be refused first, but only before any change, and the advice in the message must work.
+//! An apply may postpone work, which the next apply must finish.
 //!
 //! The same sequences run on every [`System`]: on hosts in memory, and with real Terraform, etcd and Kubernetes.
 #![allow(clippy::print_stderr, reason = "a test reports its progress")]

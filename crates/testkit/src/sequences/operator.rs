@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use super::advice::MEMBER_IS_NEEDED;
 use super::config::Restore;
 use super::credentials::Held;
 use super::step::{AfterInterrupt, Layout, Manner, Operation, Step};
@@ -189,6 +190,7 @@ impl<S: System> Operator<S> {
     ) -> Result<bool, String> {
         // Advice may ask for other configurations to be applied first. The last one is next.
         let (mut pending, first_refusal) = (vec![self.config.clone()], self.refusals);
+        let mut has_postponed = false;
         while let Some(config) = pending.last().cloned() {
             let is_last = pending.len() == 1;
             let (target, interrupt) = if is_last { (target, interrupt) } else { (None, None) };
@@ -200,6 +202,7 @@ impl<S: System> Operator<S> {
                 |resource: Resource| keys_before[resource as usize] != self.keys_on_hosts(resource);
             if let Outcome::Failed(errors) = &outcome
                 && let Some(Error { text, .. }) = errors.iter().find(|it| has_changed(it.resource))
+                && !text.contains(MEMBER_IS_NEEDED)
             {
                 return Err(format!("an apply failed after it had changed keys: {text}"));
             }
@@ -209,7 +212,13 @@ impl<S: System> Operator<S> {
                 self.remember(config.clone(), target);
             }
             match outcome {
-                Outcome::Done => self.config = pending.pop().unwrap(),
+                Outcome::Done => (self.config, has_postponed) = (pending.pop().unwrap(), false),
+                Outcome::Postponed => {
+                    self.log.push("    postponed".to_owned());
+                    if std::mem::replace(&mut has_postponed, true) {
+                        return Err("the second apply has postponed work again".to_owned());
+                    }
+                }
                 Outcome::Interrupted => {
                     self.log.push("    interrupted".to_owned());
                     self.config = config;

@@ -19,6 +19,8 @@ pub struct Error {
 pub enum Outcome {
     /// It succeeded.
     Done,
+    /// It succeeded, with the warning that the control plane needs a second apply.
+    Postponed,
     /// The requested interrupt happened before it had finished.
     Interrupted,
     /// The plan or the apply reported errors.

@@ -4,6 +4,7 @@
 //! The simulation is strict: a process exits if one of its files is missing, nothing restarts automatically, and [violated
 //! invariants](Machines::violations) are recorded.
 
+mod etcd_resource;
 mod leases;
 mod objects;
 mod process;

@@ -92,7 +92,9 @@ impl Process {
         all.update(
             ring.and_then(|it| Some(it.cas.get("ca")?.identity)).or(first).unwrap_or_default(),
         );
-        all.update(file("service-account-key-file"));
+        // A rotation of the service account key leaves the first key in its file.
+        let first = self.flag("client-ca-file").map(|it| it.replace("ca.crt", "sa.pub"));
+        all.update(first.and_then(|it| host.file(&it)).unwrap_or_default());
         format!("{:x?}", all.finalize())
     }
 

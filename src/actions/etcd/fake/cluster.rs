@@ -90,7 +90,9 @@ impl Cluster {
         present: &Present,
         now: Instant,
     ) -> Result<(), Status> {
-        if self.voters().any(|it| !is_connected(own, it, present, now)) {
+        let counts = |it: &u64| *it == own || is_connected(own, *it, present, now);
+        let voters = self.voters().count();
+        if 1 < voters && self.voters().filter(counts).count() < quorum(voters + 1) {
             return Err(unhealthy());
         }
         if self.members.values().any(|it| it.peer_url == url) {

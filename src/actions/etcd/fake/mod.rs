@@ -21,7 +21,7 @@ use planner::etcd::MAX_QUOTA;
 use testkit::hosts::Failure;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use self::programs::Declined;
 pub(crate) use self::programs::Programs;
@@ -71,6 +71,20 @@ impl Programs {
     fn is_first_of_many(&mut self) -> bool {
         self.asked += 1;
         self.asked % NO_OPS_PER_CHANGE == 1
+    }
+
+    /// Returns true if the member on `at` rejects this membership change because its connections are too new. That depends on the time
+    /// between two applies, so the request does not count as a change.
+    fn is_too_early(&self, hosts: &Hosts, at: &str, question: &Question) -> bool {
+        let Some(process) = self.on(at) else { return false };
+        let Some(mut cluster) = self.clusters.get(&process.cluster).cloned() else { return false };
+        let (own, present, now) = (process.member, self.present(hosts, &cluster), Instant::now());
+        let done = match question {
+            Question::AddLearner(url) => cluster.add(url.clone(), own, &present, now),
+            Question::Remove(id) => cluster.remove(*id, own, &present, now).map(drop),
+            _ => Ok(()),
+        };
+        done.is_err_and(|it| it.code() == Code::Unavailable)
     }
 }
 
@@ -156,7 +170,7 @@ impl<P: SimulatedPrograms + AsMut<Programs>> Player for MemberProcess<P> {
             | Question::Count
             | Question::Hash => false,
             Question::Pass => machines.programs().as_mut().is_first_of_many(),
-            _ => true,
+            _ => !machines.programs().as_mut().is_too_early(&machines.hosts, &self.at, &question),
         };
         let failure = if is_change {
             machines.change(format!("etcd on {}: {question:?}", self.at))

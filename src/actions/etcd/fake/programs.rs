@@ -173,7 +173,7 @@ impl Programs {
     }
 
     /// Returns the members that are running and that their peers can reach.
-    fn present(&self, hosts: &Hosts, cluster: &Cluster) -> Present {
+    pub(super) fn present(&self, hosts: &Hosts, cluster: &Cluster) -> Present {
         let is_there = |(at, it): &(&String, &Process)| {
             let is_alone = cluster.members.len() == 1;
             cluster.members.contains_key(&it.member)

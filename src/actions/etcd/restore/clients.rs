@@ -8,7 +8,7 @@ use host::messages::service_request::Action;
 use planner::etcd::restore::Clients;
 
 use super::Restore;
-use crate::actions::control_plane::api_server_unit;
+use crate::actions::control_plane::{api_server_unit, is_at_rest, start_after_restore};
 use crate::actions::etcd::consumers::{Consumer, Consumers};
 use crate::engine::{Fleet, chain, most_severe};
 
@@ -23,6 +23,13 @@ pub(super) struct Client {
     unit: String,
     /// The name of the control plane.
     name: String,
+}
+
+/// The change that a restore makes to the API servers.
+#[derive(Clone, Copy)]
+enum Change {
+    Stop(Action),
+    Start { generation: u64 },
 }
 
 impl Restore<'_, '_> {
@@ -69,29 +76,39 @@ impl Restore<'_, '_> {
     /// would wait for etcd until systemd kills it after 105 s.
     pub(super) async fn stop_clients(&mut self) -> Result<(), HostError> {
         let has_quorum = self.cluster.round.cluster().is_some();
-        self.act_on_clients(if has_quorum { Action::Stop } else { Action::End }).await
+        self.act_on_clients(Change::Stop(if has_quorum { Action::Stop } else { Action::End })).await
     }
 
+    /// Starts the API servers, and records on their nodes that they need no restart for the restored generation.
     pub(super) async fn start_clients(&mut self) -> Result<(), HostError> {
-        self.act_on_clients(Action::Start).await?;
+        // The configured generation may have been raised since this restore began.
+        let begun = self.cluster.observations.values().filter_map(|it| it.progress().begun);
+        let generation =
+            begun.map(|it| it.generation).fold(self.requested.wanted.generation, u64::min);
+        self.act_on_clients(Change::Start { generation }).await?;
         // The control plane resource checks whether the API servers become ready.
         self.are_started = true;
         Ok(())
     }
 
-    /// Applies `action` to all API servers. Unreachable hosts are skipped, because the observation has already reported them.
-    async fn act_on_clients(&mut self, action: Action) -> Result<(), HostError> {
+    /// Applies `change` to all API servers. Unreachable hosts are skipped, because the observation has already reported them.
+    async fn act_on_clients(&mut self, change: Change) -> Result<(), HostError> {
         for client in self.clients.values_mut() {
             let all: BTreeSet<String> = client.fleet.keys().map(str::to_owned).collect();
-            let unit = client.unit.clone();
+            let (unit, name) = (client.unit.clone(), client.name.clone());
             let mut done = client
                 .fleet
-                .some(&all, async |_, host| {
-                    let seen = host.service(Action::Observe, &unit).await?;
-                    if seen.is_some_and(|it| it.load == "loaded") {
-                        host.service(action, &unit).await?;
+                .some(&all, async |_, host| match change {
+                    Change::Start { generation } => {
+                        start_after_restore(&host, &name, generation).await
                     }
-                    Ok(())
+                    Change::Stop(action) => {
+                        let seen = host.service(Action::Observe, &unit).await?;
+                        if seen.is_some_and(|it| it.load == "loaded") {
+                            host.service(action, &unit).await?;
+                        }
+                        Ok(())
+                    }
                 })
                 .await;
             // Release the locks: the control plane resource needs these hosts later in the same apply.
@@ -122,8 +139,7 @@ impl Client {
                 Ok(facts) => {
                     let unit = facts.units.first();
                     let is_loaded = unit.is_some_and(|it| it.load == "loaded");
-                    let is_at_rest =
-                        unit.is_none_or(|it| matches!(it.active.as_str(), "inactive" | "failed"));
+                    let is_at_rest = unit.is_none_or(is_at_rest);
                     is_up |= !is_at_rest;
                     is_down |= is_loaded && is_at_rest;
                 }

@@ -115,7 +115,7 @@ impl World for Restore<'_, '_> {
     type Refusal = Refusal;
 
     async fn observe(&mut self) -> Result<Observed, HostError> {
-        let etcd = self.cluster.observe().await?;
+        let etcd = self.cluster.observe_cluster().await?;
         let clients = self.observe_clients().await;
         let cluster = &self.cluster;
         let wanted = cluster.observations.iter().filter(|(key, _)| !is_former(key));

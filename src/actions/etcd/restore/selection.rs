@@ -1,7 +1,7 @@
 //! Selection of a snapshot from the listing of a backup directory or an object store.
 
 use formats::backup::{
-    Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_of, object, unstamp,
+    Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_of, object, time_in,
 };
 use planner::etcd::restore::are_related;
 
@@ -160,11 +160,6 @@ pub(super) fn named(found: Stored, name: &str) -> Result<Option<(String, Manifes
         Some((snapshot, why)) => Err(format!("{snapshot} is not a verified snapshot: {why}")),
         None => Ok(None),
     }
-}
-
-/// Parses the timestamp at the end of a snapshot's name.
-fn time_in(name: &str) -> Option<UnixSeconds> {
-    unstamp(name.rsplit_once('.')?.1)
 }
 
 /// Formats an age in seconds with its two largest units. A negative age, from a clock that runs ahead, counts as zero.

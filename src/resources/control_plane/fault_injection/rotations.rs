@@ -41,6 +41,8 @@ async fn waits_for_node_and_continues() {
 
     machines.host(HOSTS[1]).set_unreachable(false);
     engine.apply(&machines, Some(&rotated("a1 b2 c3", 3))).await.unwrap();
+    assert!(engine.warnings.contains("A second apply is needed"), "{}", engine.warnings);
+    engine.apply(&machines, Some(&rotated("a1 b2 c3", 3))).await.unwrap();
     assert_eq!([0, 1, 2].map(|it| keys(&machines, it)), ["k3"; 3]);
     assert_eq!(machines.host(HOSTS[0]).file(KEYRING), machines.host(HOSTS[2]).file(KEYRING));
     assert_eq!(machines.violations(), [""; 0]);
@@ -109,6 +111,8 @@ async fn keeps_previous_ca_for_unreachable_node() {
     let why = engine.apply(&machines, Some(&with_cas("a1 b2", false))).await.unwrap_err();
     assert!(why.contains("b is unreachable") && trusted(&machines, 0).len() == 2, "{why}");
     machines.host(HOSTS[1]).set_unreachable(false);
+    engine.apply(&machines, Some(&with_cas("a1 b2 c3", false))).await.unwrap();
+    assert!(engine.warnings.contains("A second apply is needed"), "{}", engine.warnings);
     engine.apply(&machines, Some(&with_cas("a1 b2 c3", false))).await.unwrap();
     assert_eq!((trusted(&machines, 2), trusted(&machines, 0).len()), (trusted(&machines, 1), 1));
     assert_eq!(machines.violations(), [""; 0]);

@@ -87,6 +87,14 @@ pub(crate) fn mismatched_issuer() -> Diagnostic {
     authentication::mismatch(&found)
 }
 
+/// Returns the warning of an apply that postpones work, and the error for a node that moves again before the next apply.
+pub(crate) fn postponements() -> [Diagnostic; 2] {
+    let [restarts, removals, unknown] =
+        ["cp-1", "cp-2", "cp-4"].map(|it| vec![it.parse().unwrap()]);
+    let work = planner::control_plane::Postponed { restarts, removals, unknown };
+    [postponement::warning(&work), postponement::moves_again("cp-2")]
+}
+
 /// Returns the configuration of a three-node control plane, with the overrides in `edit`.
 fn control_plane(edit: &Json) -> Json {
     let it = json!({
@@ -131,7 +139,7 @@ async fn reported(prior: Option<&Json>, edit: &Json) -> Reported {
 
 async fn reported_with(prior: Option<&Json>, edit: &Json, private: PrivateState) -> Reported {
     let (config, prior) = (control_plane(edit), prior.map(applied));
-    let (diags, change) = planned(&OnHosts(ControlPlane), &config, prior, private).await;
+    let (diags, change) = Box::pin(planned(&OnHosts(ControlPlane), &config, prior, private)).await;
     let Some(change) = change else { return Reported { diags, ..Reported::default() } };
     let approved = change.private.approved;
     Reported { diags, steps: change.steps, approved, planned: change.planned }

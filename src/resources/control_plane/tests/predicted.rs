@@ -83,11 +83,13 @@ async fn restarts_only_readers_of_change() {
     check(json!({"anonymous_paths": ["/readyz"]}), &[&server("`anonymous_paths` changed")]).await;
     let gates = "`feature_gates` changed";
     check(json!({"feature_gates": {"AllBeta": true}}), &[&server(gates), &both(gates)]).await;
+    let files = "update the control plane's files on a";
     let fewer = etcd(json!({"endpoints": ["https://198.51.100.1:2379"]}));
-    check(json!({"etcd": fewer}), &[&server("etcd endpoints changed")]).await;
-    // After a restore, all components restart to drop their caches.
-    let (restored, replaced) = (etcd(json!({"generation": 1})), "etcd data was replaced");
-    check(json!({"etcd": restored}), &[&server(replaced), &both(replaced)]).await;
+    check(json!({"etcd": fewer}), &[files]).await;
+    let others = etcd(json!({"endpoints": ["https://198.51.100.3:2379"]}));
+    check(json!({"etcd": others}), &[&server("etcd endpoints changed")]).await;
+    // The restore itself restarts the components.
+    check(json!({"etcd": etcd(json!({"generation": 1}))}), &[files]).await;
     let issue_certificates = "issue or renew the keys and certificates on a";
     check(json!({"endpoint": "other.example.test:6443"}), &[issue_certificates]).await;
     check(json!({"certificates": {"extra_sans": ["vip.example.test"]}}), &[issue_certificates])
@@ -102,7 +104,7 @@ async fn restarts_only_readers_of_change() {
     check(json!({"admission": {"pod_security": {"warn": "baseline"}}}), &[&admission]).await;
     check(json!({"admission": {}, "authorization": {"webhooks": []}}), &[]).await;
     // API servers reload the authentication configuration without a restart.
-    check(login(json!({})), &["update the control plane's files on a"]).await;
+    check(login(json!({})), &[files]).await;
     for edit in [
         json!({"deletion_protection": false}),
         json!({"on_destroy": "purge"}),
@@ -122,7 +124,7 @@ async fn keeps_only_server_running_when_etcd_grows() {
     };
     // Load balancers learn of the new nodes after this apply.
     let steps = steps(Some(members("a")), members("a b c")).await;
-    assert!(steps.contains(&"start the API server of the new node b".to_owned()), "{steps:?}");
+    assert!(steps.contains(&"start the API servers of the new nodes b, c".to_owned()), "{steps:?}");
     assert!(!steps.iter().any(|it| it.starts_with("restart")), "{steps:?}");
     let files = "update the control plane's files on a";
     assert!(steps.contains(&files.to_owned()), "{steps:?}");

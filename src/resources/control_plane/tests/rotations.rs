@@ -21,7 +21,7 @@ async fn lists_phases_in_order() {
     );
     assert!(reported(Some(&json!({})), &secrets).await.planned.recovery_bundle.is_unknown());
     let restored = edited(secrets.clone(), &json!({"etcd": etcd(json!({"generation": 1}))}));
-    assert_eq!(phases(secrets, restored).await, "restart encrypt restart");
+    assert_eq!(phases(secrets, restored).await, "restart update encrypt restart");
 
     let accounts = json!({"rotations": {"service_account_key": 2}});
     assert_eq!(phases(json!({}), accounts.clone()).await, "add restart seal switch restart seal");

@@ -5,6 +5,7 @@ mod binaries;
 mod ca_rotation;
 mod health;
 mod instances;
+mod pace;
 mod restores;
 mod scenarios;
 mod snapshot_sources;

@@ -148,7 +148,7 @@ fn lists_restart_of_drifted_member() {
     let private = PrivateState { last, ..PrivateState::default() };
     let lines = |prior: &EtcdClusterModel| {
         let steps = step_plan::step_plan(Some(prior), &planned, &desired, &private).steps;
-        step_text::describe(&steps, Some(prior), &planned, &desired)
+        step_text::describe(&steps, Some(prior), &planned, &desired, &private)
     };
     assert_eq!(lines(&prior), ["restart etcd on b: its unit differs from the configuration"]);
     assert_eq!(lines(&planned), Vec::<String>::new());
@@ -166,6 +166,36 @@ async fn names_reason_of_each_removal() {
     let steps = with_degraded(json!({"members": moved}), &[]).await.steps;
     assert_eq!(starting_with(&steps, "remove "), ["remove c from the cluster: its `host` changed"]);
     assert!(starting_with(&steps, "record ").is_empty(), "{steps:?}");
+}
+
+#[tokio::test]
+async fn announces_possible_restart_of_api_servers() {
+    let lines = async |edit: Json, has_consumers: bool| {
+        let private = PrivateState { has_consumers, ..PrivateState::default() };
+        let steps = reported(Some(&json!({})), &edit, private).await.steps;
+        starting_with(&steps, "if an API server would lose").len()
+    };
+    assert_eq!(lines(json!({"members": members("a b d")}), true).await, 1);
+    assert_eq!(lines(json!({"election_timeout": "2s"}), true).await, 1);
+    assert_eq!(lines(json!({"election_timeout": "2s"}), false).await, 0);
+    assert_eq!(lines(json!({"members": members("a b c d e")}), true).await, 0);
+}
+
+#[tokio::test]
+async fn lists_removal_of_dead_member_first() {
+    let dead = std::collections::BTreeSet::from(["a".to_owned()]);
+    let private = PrivateState {
+        unreachable: dead.clone(),
+        unhealthy: dead,
+        has_consumers: true,
+        ..PrivateState::default()
+    };
+    let edit = json!({"members": members("b c d")});
+    let steps = reported(Some(&json!({})), &edit, private).await.steps;
+    assert_eq!(steps[0], "remove a from the cluster: it is no longer in `members`");
+    for absent in ["save ", "transfer ", "stop etcd ", "if an API server"] {
+        assert!(starting_with(&steps, absent).is_empty(), "{steps:?}");
+    }
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub(super) type Processes = [Option<u32>; 2];
 #[derive(Clone, Default)]
 pub(super) struct Cluster {
     pub(super) objects: Objects,
+    /// True while kubelets and controllers do nothing. The benchmark `growth` sets it, to keep their work out of its figures.
+    pub(super) is_paused: bool,
     /// The host of each node's pod, and the processes that ran there when the pod started.
     placed: BTreeMap<String, (String, Processes)>,
     violations: Vec<String>,
@@ -102,6 +104,9 @@ impl Cluster {
 
 impl SimulatedPrograms for Cluster {
     fn advance(&mut self, hosts: &Hosts, _: Instant) {
+        if self.is_paused {
+            return;
+        }
         self.placed.retain(|name, _| self.objects.all.contains_key(&format!("{PODS}/{name}")));
         for (name, (address, before)) in self.placed.clone() {
             if processes(&hosts[&address]) != before {

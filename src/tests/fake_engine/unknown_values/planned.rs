@@ -20,6 +20,7 @@ use crate::resources::kubeconfig_file::KubeconfigFile;
 use crate::resources::load_balancer::LoadBalancer;
 use crate::resources::maintenance::HostMaintenance;
 use crate::resources::node_pool::NodePool;
+use crate::resources::preinstall::Preinstall;
 use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::Terraform;
 use crate::tests::plans::edited;
@@ -321,6 +322,18 @@ async fn plans_maintenance() {
     let update = json!({"triggers": {"kernel": "2"}, "command": null, "reboot": true});
     let edits = [("create", json!({})), ("update", update)];
     assert_none(&failures(erase_resource(HostMaintenance), config, &edits).await);
+}
+
+#[tokio::test]
+async fn plans_preinstall() {
+    let host = |at: u16| json!({"address": format!("192.0.2.{at}"), "instance_id": "i-1"});
+    let config = json!({
+        "name": "prod", "hosts": each("a b", host), "kubernetes_version": "1.34.4",
+        "load_balancer": {"engine": "nginx", "keepalived": true}, "lost_hosts": ["b"],
+    });
+    let update = json!({"hosts": each("a c", host), "load_balancer": null});
+    let edits = [("create", json!({})), ("update", update)];
+    assert_none(&failures(erase_resource(Preinstall), config, &edits).await);
 }
 
 #[tokio::test]

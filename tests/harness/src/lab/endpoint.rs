@@ -22,6 +22,8 @@ pub const SERVERS: [(&str, usize); 3] = [("a", 0), ("b", 1), ("c", 2)];
 const BALANCERS: [(&str, usize); 2] = [("lb1", 3), ("lb2", 4)];
 /// The hosts of the two load balancers.
 pub const BOTH: [usize; 2] = [3, 4];
+/// The port on which the load balancers serve their metrics.
+pub const METRICS_PORT: u16 = 9100;
 
 /// Timeout for an API server to start next to two running ones, on two cores.
 const UP_TIMEOUT: Duration = Duration::from_mins(2);
@@ -65,7 +67,7 @@ impl EndpointEnv {
              resource \"ha_control_plane\" \"this\" {{\n  name = \"prod\"\n  version = \"{VERSION}\"\n  \
              endpoint = \"{virtual_ip}:6443\"\n  etcd = ha_etcd_cluster.this.access\n  \
              deletion_protection = false\n  {more}\n  nodes = {{\n{servers}  }}\n}}\n\
-             resource \"ha_load_balancer\" \"this\" {{\n  name = \"api\"\n  port = 6443\n  metrics_port = 9100\n  \
+             resource \"ha_load_balancer\" \"this\" {{\n  name = \"api\"\n  port = 6443\n  metrics_port = {METRICS_PORT}\n  \
              nodes = {{\n{balancers}  }}\n  backends = ha_control_plane.this.api_servers\n  \
              health_check = {{ ca_certificate = ha_control_plane.this.ca_certificate }}\n  \
              virtual_ip = {{ address = \"{virtual_ip}/24\", router_id = 71 }}\n}}\n\
@@ -110,16 +112,10 @@ impl EndpointEnv {
     pub fn up(&self, host: usize) -> usize {
         let output = Command::new("curl")
             .args(["-s", "-m", "5"])
-            .arg(format!("http://{}:9100/metrics", self.lab().address(host)))
+            .arg(format!("http://{}:{METRICS_PORT}/metrics", self.lab().address(host)))
             .output()
             .unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let is_up = |it: &&str| {
-            it.starts_with("haproxy_server_status{")
-                && it.contains("state=\"UP\"")
-                && it.ends_with(" 1")
-        };
-        text.lines().filter(is_up).count()
+        count_up(&String::from_utf8(output.stdout).unwrap())
     }
 
     /// Waits until both load balancers consider all API servers up.
@@ -145,4 +141,14 @@ impl EndpointEnv {
         let server = processes.into_iter().find(|it| name(it) == "kube-apiserver\n").unwrap();
         kill_process(server, signal).unwrap();
     }
+}
+
+/// Returns the number of servers that HAProxy's metrics report as up.
+pub fn count_up(metrics: &str) -> usize {
+    let is_up = |it: &&str| {
+        it.starts_with("haproxy_server_status{")
+            && it.contains("state=\"UP\"")
+            && it.ends_with(" 1")
+    };
+    metrics.lines().filter(is_up).count()
 }

@@ -9,6 +9,8 @@ pub mod faults;
 pub mod host;
 pub mod network;
 pub mod program;
+pub mod redundancy;
+pub mod stacked;
 pub mod virtual_machine;
 
 use std::env;
@@ -56,7 +58,7 @@ impl Lab {
         Self::with_packages_of(SUITE, count)
     }
 
-    /// Like [`Self::with_packages`], with another suite of Debian.
+    /// Like [`Self::with_packages`], with another suite of Debian or Ubuntu.
     pub fn with_packages_of(suite: &'static str, count: usize) -> Option<Self> {
         or_skip(Self::new(suite, count, &["packages", "base"]))
     }

@@ -10,9 +10,10 @@ use tokio::time::sleep;
 
 use crate::artifacts::{available, full};
 use crate::backup::partial_file::SPARE;
-use crate::backup::private_dir::{private_directory, private_path, try_lock};
+use crate::backup::private_dir::{private_directory, private_path};
 use crate::daemon::log;
 use crate::error::AgentError;
+use crate::files::flock::try_lock;
 use crate::files::path_handle::{HostPath, Root};
 use crate::files::remove::remove_tree;
 

@@ -96,6 +96,17 @@ fn catches_early_next_server() {
 }
 
 #[test]
+fn catches_trust_in_unknown_server() {
+    let bug: super::Planner = |desired, observed| {
+        seen_as(desired, observed, |seen| {
+            let sockets = desired.nodes.values().map(|it| desired.socket(*it));
+            seen.balanced.get_or_insert_default().extend(sockets);
+        })
+    };
+    check(bug, "fewer than two servers behind the load balancers");
+}
+
+#[test]
 fn catches_rolling_without_leader() {
     let bug: super::Planner = |desired, observed| {
         seen_as(desired, observed, |it| {

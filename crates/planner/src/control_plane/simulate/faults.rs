@@ -110,8 +110,26 @@ impl World {
                 }
             }
         }
+        while !self.is_stacked && rng.one_in(3) {
+            self.replace_member();
+        }
+        self.update_spec();
+    }
+
+    /// Replaces the oldest member of an external etcd cluster, unless no address is left.
+    pub(super) fn replace_member(&mut self) {
+        if self.members.leading_zeros() != 0 {
+            self.members <<= 1;
+        }
+    }
+
+    /// Derives the spec from the edited fields.
+    pub(super) fn update_spec(&mut self) {
+        if self.is_stacked {
+            self.members = self.locations.values().map(|at| 1 << at).sum();
+        }
         self.past.extend(self.locations.iter().map(|(key, at)| (*key, *at)));
-        self.desired = wanted(&self.locations, self.version);
+        self.desired = wanted(&self.locations, self.version, self.members);
         for machine in &mut self.machines {
             if let Owner::Ours { is_current } = &mut machine.facts.owner {
                 *is_current = false;
@@ -119,9 +137,10 @@ impl World {
         }
     }
 
-    /// Updates the simulated Terraform state after a successful run.
+    /// Updates the simulated Terraform state and the load balancers after a successful run.
     pub(super) fn finish(&mut self) {
         self.is_known = true;
+        self.balanced = Some(self.locations.values().copied().collect());
         let past = std::mem::take(&mut self.past);
         let is_kept = |it: &(u8, usize)| !self.is_former(*it) || self.is_ours(it.1);
         self.past = past.into_iter().filter(is_kept).collect();
@@ -148,7 +167,7 @@ impl World {
             for component in Component::ALL {
                 let conf: Option<Conf> = Some(self.conf(*component, self.version));
                 let process: &Process = &machine.processes[*component as usize];
-                let is_spec = process.running == conf && process.on_disk == conf;
+                let is_spec = !self.lags(at, *component) && process.on_disk == conf;
                 ensure(is_spec, "settings are others")?;
                 ensure(self.serves(at, *component), "a component does not serve")?;
             }
@@ -182,6 +201,10 @@ impl World {
             | Refusal::Unreachable(names)
             | Refusal::UnreachableAtRecovery(names) => lacks(names),
             Refusal::WouldStopLast(_) => self.locations.values().any(|at| !self.is_visible(*at)),
+            Refusal::WouldLeaveOne { down, .. } => {
+                down.iter().all(|it| !self.is_visible(self.at(it)))
+                    && self.locations.len() < down.len() + 3
+            }
             Refusal::Failed(names) => {
                 names.keys().any(|it| self.machines[self.at(it)].bad.is_some())
             }

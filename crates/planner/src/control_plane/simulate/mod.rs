@@ -8,6 +8,7 @@
 mod bugs;
 mod faults;
 mod perform;
+mod replacements;
 mod world;
 
 use std::collections::BTreeSet;
@@ -38,6 +39,8 @@ type Planner = fn(&Desired, &Observed) -> Next<Step, Refusal>;
 #[derive(Debug)]
 enum End {
     Done,
+    /// The run succeeded, and left work for the next one.
+    Postponed,
     Refused(Refusal),
     NotApproved,
     NoEffect(String),
@@ -78,8 +81,11 @@ fn share(at: u64) {
 
 /// Pairs of an empty fleet and the same fleet after a creation without faults.
 static FORMED: LazyLock<Vec<(World, World)>> = LazyLock::new(|| {
-    let worlds = [1, 2, 3, 3, 5].map(|size| {
-        let bare = World::new(size, 7, Version::new(34, 4));
+    let layouts = [(1, false), (2, false), (3, false), (3, true), (5, true)];
+    let worlds = layouts.map(|(size, is_stacked)| {
+        let mut bare = World::new(size, 7, Version::new(34, 4));
+        bare.is_stacked = is_stacked;
+        bare.update_spec();
         let mut formed = bare.clone();
         let end = run(&mut formed, &mut Rng(1), &mut 0, next);
         assert!(matches!(end, Ok(End::Done)), "{end:?}");
@@ -125,7 +131,7 @@ fn calm(
     rng: &mut Rng,
     planner: Planner,
 ) -> Result<Result<&'static str, Refusal>, String> {
-    let mut ends = Vec::new();
+    let (mut ends, mut has_postponed) = (Vec::new(), false);
     for _ in 0..CALM_RUNS {
         match run(world, rng, &mut 0, planner)? {
             End::Done => {
@@ -138,6 +144,8 @@ fn calm(
                     Err(format!("not done: {again:?}"))
                 };
             }
+            End::Postponed if has_postponed => return Err("postpones twice".to_owned()),
+            End::Postponed => has_postponed = true,
             End::Refused(refusal) if world.explains(&refusal) => {
                 return Ok(if world.is_final(&refusal) { Ok("refused") } else { Err(refusal) });
             }
@@ -175,7 +183,8 @@ fn run(
         let step = match planner(&world.desired, &observed) {
             Next::Done => {
                 world.finish();
-                return Ok(End::Done);
+                let is_postponed = postponed(&world.desired, &observed).is_some();
+                return Ok(if is_postponed { End::Postponed } else { End::Done });
             }
             Next::Refuse(refusal) => return Ok(End::Refused(refusal)),
             Next::Wait(reason) if waits == WAITS => return Ok(End::TimedOut(reason)),
@@ -247,8 +256,10 @@ fn predicts_same_steps_as_apply() {
             predict(&world.desired, &mut assumed, &step);
             predicted.push(step.to_string());
         }
+        predicted.extend(postponed(&world.desired, &assumed).map(|it| it.to_string()));
         for _ in 0..OBSERVATIONS {
             let observed = world.observe();
+            done.extend(postponed(&world.desired, &observed).map(|it| it.to_string()));
             match next(&world.desired, &observed) {
                 Next::Act(step) => {
                     world.perform(&step, Outcome::Whole).unwrap();

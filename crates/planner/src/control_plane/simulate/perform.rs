@@ -1,7 +1,7 @@
 //! The effects of steps on the simulated fleet, and the invariants that steps must not violate.
 
 use super::super::*;
-use super::world::{World, key_of};
+use super::world::{Conf, World, key_of};
 use crate::host::{Certificates, Owner};
 use crate::name::Name;
 
@@ -77,8 +77,8 @@ impl World {
                     self.start(at, Component::ApiServer);
                 }
             }
-            Step::Join { host } => {
-                for at in hosts(self, std::slice::from_ref(host)) {
+            Step::Join { hosts: names } => {
+                for at in hosts(self, names) {
                     self.machines[at].facts.is_begun = true;
                     if is_whole {
                         self.start(at, Component::ApiServer);
@@ -244,9 +244,17 @@ impl World {
                 self.may_stop(at, &[Component::ApiServer])?;
                 self.fits(at, Component::ALL, *version)
             }
-            Step::Join { host } => {
-                let at = self.at(host);
-                let mut others = self.locations.values().filter(|it| **it != at);
+            Step::Rewrite { hosts } => {
+                let is_updated = |at: usize, component: Component| {
+                    let running = self.machines[at].processes[component as usize].running;
+                    let wanted = self.conf(component, self.version);
+                    running.is_none_or(|it| Conf { members: wanted.members, ..it } == wanted)
+                };
+                let is_safe = |it| Component::ALL.iter().all(|c| is_updated(self.at(it), *c));
+                ensure(hosts.iter().all(is_safe), "writes settings that cannot be rolled back")
+            }
+            Step::Join { .. } => {
+                let mut others = self.locations.values();
                 let is_away = |it: &usize| {
                     self.is_visible(*it)
                         && self.machines[*it].facts.is_begun
@@ -268,11 +276,7 @@ impl World {
 
     /// Returns true if only one node remains and its API server still has to restart with the desired settings.
     fn restarts_alone(&self) -> bool {
-        let wanted = self.conf(Component::ApiServer, self.version);
-        let lags = |at: &usize| {
-            let running = self.machines[*at].processes[0].running;
-            self.is_visible(*at) && running.is_some_and(|it| it != wanted)
-        };
+        let lags = |at: &usize| self.is_visible(*at) && self.lags(*at, Component::ApiServer);
         self.locations.len() == 1 && self.is_whole() && self.locations.values().any(lags)
     }
 
@@ -286,6 +290,7 @@ impl World {
     }
 
     /// Checks that these components may stop: another API server must be ready, no other may be down, and the leases must be held.
+    /// With three or more nodes, two others must serve behind the load balancers.
     fn may_stop(&self, at: usize, components: &[Component]) -> Result<(), String> {
         // No client uses the control plane before its creation has finished.
         let is_alone = self.locations.len() == 1 && self.is_wanted(at);
@@ -305,6 +310,10 @@ impl World {
             };
             if others.any(is_away) {
                 return Err("stops a second API server".to_owned());
+            }
+            let remaining = self.behind_balancers().filter(|it| *it != at).count();
+            if 3 <= self.locations.len() && remaining < 2 {
+                return Err("leaves fewer than two servers behind the load balancers".to_owned());
             }
         }
         for (which, component) in

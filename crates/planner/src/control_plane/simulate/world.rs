@@ -1,6 +1,7 @@
 //! A simulated fleet in which nothing heals automatically.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 use super::super::notation::{fresh, recipient, spec};
@@ -13,7 +14,15 @@ use crate::name::Name;
 pub(super) struct Conf {
     pub(super) version: Version,
     pub(super) flavour: u8,
+    /// The etcd members of an API server. The other components have none.
+    pub(super) members: Members,
 }
+
+/// A set of etcd members, as one bit for each address. The lowest bits are the addresses of the machines.
+pub(super) type Members = u32;
+
+/// The members of an etcd cluster on hosts of its own.
+const EXTERNAL: Members = 0b111 << 16;
 
 /// A component on a machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,7 +60,12 @@ pub(super) struct World {
     /// The desired settings of each component.
     pub(super) flavours: [u8; 3],
     pub(super) desired: Desired,
+    pub(super) members: Members,
+    /// True if etcd's members follow the nodes.
+    pub(super) is_stacked: bool,
     pub(super) is_known: bool,
+    /// The machines that the load balancers have learnt from the last successful apply.
+    pub(super) balanced: Option<BTreeSet<usize>>,
     /// The keys of the control plane whose objects are in etcd.
     pub(super) data: Option<KeysId>,
     /// The keys of a bundle that the user has kept.
@@ -79,10 +93,25 @@ pub(super) fn key_of(name: &Name) -> u8 {
     name.as_str().as_bytes()[0] - b'a'
 }
 
-pub(super) fn wanted(locations: &Locations, version: Version) -> Desired {
+fn socket(at: usize) -> SocketAddr {
+    SocketAddr::from(([192, 0, 2, u8::try_from(at).unwrap() + 1], 6443))
+}
+
+fn endpoints(members: Members) -> Vec<EtcdEndpoint> {
+    static ALL: LazyLock<Vec<EtcdEndpoint>> = LazyLock::new(|| {
+        (0..32).map(|at| format!("https://{}:2379", socket(at).ip()).parse().unwrap()).collect()
+    });
+    (0..32).filter(|at| members & (1 << at) != 0).map(|at| ALL[at].clone()).collect()
+}
+
+pub(super) fn wanted(locations: &Locations, version: Version, members: Members) -> Desired {
     let names: Vec<_> = locations.keys().map(|it| key_name(*it).to_string()).collect();
     let mut spec = spec(&names.join(" "), "1.34");
     spec.version = version;
+    spec.etcd.endpoints = endpoints(members);
+    for (placement, at) in spec.nodes.values_mut().zip(locations.values()) {
+        placement.address = socket(*at).ip();
+    }
     spec.recipients.insert(recipient());
     Desired::new(spec).unwrap()
 }
@@ -98,7 +127,7 @@ impl World {
             has_power: true,
         };
         let locations: Locations = (0..size).map(|key| (key, usize::from(key))).collect();
-        let desired = wanted(&locations, version);
+        let desired = wanted(&locations, version, EXTERNAL);
         Self {
             machines: (0..machines).map(blank).collect(),
             past: locations.iter().map(|(key, at)| (*key, *at)).collect(),
@@ -106,7 +135,10 @@ impl World {
             version,
             flavours: [0; 3],
             desired,
+            members: EXTERNAL,
+            is_stacked: false,
             is_known: false,
+            balanced: None,
             data: None,
             recovery: None,
             has_admins: false,
@@ -124,7 +156,30 @@ impl World {
     }
 
     pub(super) fn conf(&self, component: Component, version: Version) -> Conf {
-        Conf { version, flavour: self.flavours[component as usize] }
+        let members = if component == Component::ApiServer { self.members } else { 0 };
+        Conf { version, flavour: self.flavours[component as usize], members }
+    }
+
+    /// Returns true if the component runs and has to restart.
+    pub(super) fn lags(&self, at: usize, component: Component) -> bool {
+        let wanted = self.conf(component, self.version);
+        self.machines[at].processes[component as usize].running.is_some_and(|it| {
+            let usable = it.members & wanted.members;
+            let has_enough =
+                usable & (1 << at) != 0 || wanted.members.count_ones() <= 2 * usable.count_ones();
+            Conf { members: wanted.members, ..it } != wanted || !has_enough
+        })
+    }
+
+    /// Returns the machines whose API servers serve behind the load balancers.
+    pub(super) fn behind_balancers(&self) -> impl Iterator<Item = usize> {
+        let is_known = |at: &usize| match &self.balanced {
+            Some(known) => known.contains(at),
+            None => matches!(self.machines[*at].facts.owner, Owner::Ours { .. }),
+        };
+        (0..self.machines.len())
+            .filter(is_known)
+            .filter(|at| self.serves(*at, Component::ApiServer))
     }
 
     pub(super) fn is_visible(&self, at: usize) -> bool {
@@ -249,10 +304,16 @@ impl World {
             let process = &machine.processes[*component as usize];
             *facts.part_mut(*component) = Part {
                 unit: self.unit(at, *component),
-                on_disk: process.on_disk.map(|it| settings(*component, it)),
+                on_disk: process.on_disk.map(|it| Settings {
+                    version: it.version,
+                    is_current: it == self.conf(*component, it.version),
+                }),
                 running: process.running.map(|it| settings(*component, it)),
             };
         }
+        let server = machine.processes[0].running;
+        facts.etcd_servers = server.map(|it| endpoints(it.members));
+        facts.socket = server.map(|_| socket(at));
         facts.previous = machine.before.and_then(|it| it[0]).map(|it| it.version);
         Node::Seen(Box::new(facts))
     }
@@ -288,6 +349,7 @@ impl World {
             nodes,
             former,
             is_known: self.is_known,
+            balanced: self.balanced.as_ref().map(|it| it.iter().copied().map(socket).collect()),
             data: if self.data.is_some() { Data::Present } else { Data::Absent },
             leaders: can_ask.then_some(Leaders { controller_manager, scheduler }),
             has_admins: can_ask.then_some(self.has_admins),

@@ -152,6 +152,7 @@ impl World {
             last_voters: BTreeSet::new(),
             cluster,
             missing_disks: BTreeMap::new(),
+            control_planes: Vec::new(),
             done: Done::default(),
         };
         let heard = seen.clone().filter(|(_, it)| it.runs).map(|it| it.0.clone()).collect();

@@ -84,6 +84,7 @@ impl World {
             | Step::ForceRaftSnapshot { .. }
             | Step::CorrectOwner { .. }
             | Step::RemoveCopies { .. }
+            | Step::RestartApiServer { .. }
             | Step::Schedule { .. } => {}
             Step::Rewrite { hosts: names } => {
                 for (at, name) in hosts(self, names).into_iter().zip(names) {
@@ -202,7 +203,6 @@ impl World {
             Step::AddLearner { peer_url, .. } => {
                 let (name, url) = (String::new(), peer_url.clone());
                 ring.peers.push(Peer { id, name, url, is_learner: true, behind: 3 });
-                ring.unsettled = 1;
             }
             Step::Promote { member, .. } => {
                 ring.peers
@@ -211,13 +211,15 @@ impl World {
                     .for_each(|it| it.is_learner = false);
                 // A learner that has caught up has usable data. A voter with bad data is a different scenario.
                 ring.spoilt.remove(member);
-                ring.unsettled = 2;
+                // Only in a small cluster does etcd need the new voter's connection for the next change.
+                if ring.peers.len() <= 3 {
+                    ring.unsettled = 2;
+                }
             }
             Step::DropLearner { member, .. }
             | Step::ResetLearner { member, .. }
             | Step::RemoveMember { member, .. } => {
                 ring.peers.retain(|it| it.id != *member);
-                ring.unsettled = 2;
             }
             Step::MoveLeader { member, .. } => ring.leader = Some(*member),
             Step::UpdatePeerUrl { host, member, peer_url } => {

@@ -270,7 +270,9 @@ impl World {
             machine.facts.reported =
                 machine.running.map(|it| IpAddr::from([192, 0, 2, it.address]));
         }
-        if let Some((ring, _)) = listed {
+        if let Some((ring, id)) = listed
+            && self.rings[ring].peers.iter().any(|it| it.id == id && !it.is_learner)
+        {
             self.rings[ring].unsettled = 2;
         }
     }

@@ -1,0 +1,22 @@
+name: Advisories
+
+on:
+  schedule:
+    - cron: "17 5 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: scripts/setup-rust
+      - run: |
+          deny=$(scripts/setup-cargo-tool cargo-deny)
+          "$deny" --locked --workspace check advisories

@@ -1,0 +1,34 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  # The release workflow runs these jobs first.
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/lab-runner
+      - run: sudo --set-home env CI=true "PATH=$PATH" .ci/run
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: brew install protobuf cargo-zigbuild opentofu
+      - name: make install, with the bash 3.2 and the tools of macOS
+        run: PATH=/bin:/usr/bin:$PATH make install
+      - run: scripts/smoke-test tofu

@@ -1,0 +1,130 @@
+//! Benchmark of plans and applies as clusters grow, next to the hosts and at a distance. Writes its table into docs/benchmarks.md, and
+//! the log of each apply into `target/bench/growth`.
+//!
+//! `cargo bench --bench growth` starts the hosts (`harness::lab`), for which it needs root. HA_AGENT_DIRECTORY names the directory with
+//! the agents that `scripts/agents` builds.
+#![cfg(target_os = "linux")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    dead_code,
+    reason = "a program of its own, which uses a part of what benchmarks share"
+)]
+
+// `api`, `cluster` and `machines` are the simulated Kubernetes cluster of the provider's unit tests.
+#[path = "../src/resources/node_pool/fault_injection/api.rs"]
+mod api;
+#[path = "../src/resources/node_pool/fault_injection/cluster.rs"]
+mod cluster;
+mod comparison;
+mod floor;
+#[path = "../src/actions/machines.rs"]
+mod machines;
+mod relay;
+mod report;
+mod workers;
+
+/// The items that `cluster` imports from the provider.
+mod actions {
+    pub(crate) use terraform_provider_ha::actions::stamp_path;
+
+    pub(crate) use crate::machines;
+}
+
+use std::env;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use harness::engine::Engine;
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::VERSION;
+use harness::lab::stacked::Stacked;
+
+use self::comparison::load;
+use self::floor::{logs, machine};
+use self::report::{Result, median, outcome, report};
+
+/// The round-trip time between the provider and distant hosts.
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+/// Number of plans that are measured.
+const PLANS: usize = 3;
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> = env::args().skip(1).collect();
+    outcome(match arguments.as_slice() {
+        [mode, address] if mode == relay::MODE => relay::serve(address, ROUND_TRIP),
+        [mode, count] if mode == workers::MODE => workers::serve(count),
+        _ => measure(),
+    })
+}
+
+fn measure() -> Result<()> {
+    let mut table = format!(
+        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {} before it began; one apply, and the median of {PLANS} plans.\n\n\
+         | | apply | plan | apply, {far} ms | plan, {far} ms |\n| --- | ---: | ---: | ---: | ---: |\n",
+        machine()?,
+        load()?,
+        far = ROUND_TRIP.as_millis()
+    );
+    let mut add = |what: &str, cells: [Option<f64>; 4]| {
+        let cells = cells.map(|it| it.map(|it| format!("{it:.2} s")).unwrap_or_default());
+        let row = format!("| {what} | {} |", cells.join(" | "));
+        eprintln!("{row}");
+        writeln!(table, "{row}")
+    };
+    for count in [10, 100] {
+        let [near, far] = workers::measure(count)?;
+        add(&format!("{count} simulated workers"), [None, Some(near), None, Some(far)])?;
+    }
+    for count in [3, 5, 7] {
+        let ([apply, plan], [far_apply, far_plan]) = (etcd(count, false)?, etcd(count, true)?);
+        add(&format!("etcd with {count} members"), [apply, plan, far_apply, far_plan].map(Some))?;
+    }
+    let [plan, far_apply, far_plan] = module()?.map(Some);
+    add("the module on 3 stacked hosts", [None, plan, far_apply, far_plan])?;
+    eprintln!("{table}");
+    report("growth", &table)
+}
+
+/// Starts bare hosts. If `is_far`, the provider reaches them through the relay.
+fn bare_hosts(count: usize, is_far: bool) -> Result<Stacked> {
+    let on = Stacked::new(Engine::Terraform, count).ok_or("there are no hosts to measure with")?;
+    if is_far {
+        on.configure_ssh(&relay::proxy_command()?);
+    }
+    Ok(on)
+}
+
+/// Returns the seconds of the creation of an etcd cluster, and of a plan without a change.
+fn etcd(count: usize, is_far: bool) -> Result<[f64; 2]> {
+    let on = bare_hosts(count, is_far)?;
+    let members: Vec<_> = on.lab().hosts.iter().map(|it| it.name.as_str()).zip(0..).collect();
+    on.env.control_plane.on.spec(ETCD, &members, "");
+    let distance = if is_far { "far" } else { "near" };
+    Ok([apply(&on, &format!("etcd-{count}-{distance}")), plan(&on)])
+}
+
+/// Returns the seconds of a plan of the module next to its hosts, and of its creation and a plan at a distance.
+fn module() -> Result<[f64; 3]> {
+    let on = bare_hosts(3, true)?;
+    on.configure(&[0, 1, 2], &[], "");
+    let (far_apply, far_plan) = (apply(&on, "module-far"), plan(&on));
+    on.configure_ssh("");
+    Ok([plan(&on), far_apply, far_plan])
+}
+
+fn apply(on: &Stacked, log: &str) -> f64 {
+    on.run_logged(&["apply", "-auto-approve"], &logs("growth").join(log)).as_secs_f64()
+}
+
+fn plan(on: &Stacked) -> f64 {
+    median((0..PLANS).map(|_| {
+        let began = Instant::now();
+        on.at().plan_is_empty();
+        began.elapsed().as_secs_f64()
+    }))
+}

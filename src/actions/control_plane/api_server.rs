@@ -1,0 +1,206 @@
+//! The API server of one node as the etcd resource sees it, which knows only the name of the control plane.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clients::kubernetes::Credentials;
+use formats::service::{self, Definition};
+use futures_util::future::join_all;
+use host::messages::service_request::Action;
+use host::messages::{FactsRequest, Unit};
+use host::{Host, HostError, Locked};
+use planner::control_plane::{CaKind, Component, etcd_servers};
+use planner::name::ClusterName;
+
+use super::access::PROVIDER;
+use super::health::{Server, becomes_ready, is_ready};
+use super::host_state::HostState;
+use super::layout::{UNITS, api_server_unit, ca, dir};
+use super::restart::MARGIN;
+use super::{KIND, all_ok};
+use crate::actions::ca_rotation::read_text;
+use crate::actions::host_state::Journal as _;
+use crate::actions::record_name;
+use crate::actions::signing::ClientKey;
+use crate::engine::record::{Claim, Record};
+
+/// The lifetime of the client certificate for the probes. Longer than a restart takes.
+const LIFETIME: Duration = Duration::from_hours(1);
+
+/// The observed state of a node's API server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::actions) struct ApiServer {
+    /// True if the API server is ready.
+    pub(in crate::actions) serves: bool,
+    /// True if an apply has completed with this node, so that the load balancers know it.
+    pub(in crate::actions) is_known: bool,
+    /// The etcd members that the process was started with. Empty if no process runs.
+    pub(in crate::actions) running: Vec<SocketAddr>,
+    /// The etcd members in the unit, which a restart would use.
+    pub(in crate::actions) in_unit: Vec<SocketAddr>,
+}
+
+/// Observes the API server of the control plane `name`. Returns `None` if the host has none that uses the etcd cluster with the id
+/// `cluster`.
+pub(in crate::actions) async fn observe_api_server(
+    host: &Host,
+    name: &str,
+    cluster: &str,
+) -> Result<Option<ApiServer>, HostError> {
+    let record = record_name(&claim(name));
+    let names = [record.as_str()];
+    let (records, found) = tokio::try_join!(host.records(&names), Deployed::read(host, name))?;
+    let record = records.first().and_then(|it| Record::parse(it.format, &it.content).ok());
+    let uses_cluster = |it: &Record| it.applied.get("etcd").is_some_and(|it| it["id"] == cluster);
+    let (Some(record), Some(found)) = (record.filter(uses_cluster), found) else { return Ok(None) };
+    let serves = match Server::started_with(found.running()) {
+        Some(server) => is_ready(host, server, &credentials(host, &found.name).await?).await,
+        None => false,
+    };
+    let (running, in_unit) = (members(found.running()), members(found.in_unit()));
+    Ok(Some(ApiServer { serves, is_known: record.complete, running, in_unit }))
+}
+
+/// Restarts the API server of the control plane `name` gracefully with the unit on disk, and waits until it is ready.
+pub(in crate::actions) async fn restart_api_server(
+    host: &Locked,
+    name: &str,
+) -> Result<(), HostError> {
+    let unit = api_server_unit(name);
+    let failed = |reason: &str| HostError::Failed {
+        host: host.name().clone(),
+        call: format!("restart {unit}"),
+        reason: format!("{reason}. Apply the control plane first, with `-target`"),
+    };
+    let found = Deployed::read(host, name).await?;
+    let Some((found, server)) = found.and_then(|it| {
+        let server = Server::started_with(it.in_unit())?;
+        Some((it, server))
+    }) else {
+        return Err(failed("the unit is missing or was edited"));
+    };
+    let credentials = credentials(host, &found.name).await?;
+    // The journal does not say which settings an unfinished apply has left on disk, so the next apply has to restart the process.
+    edit_journal(host, name, |it| {
+        if it.previous.is_some() {
+            it.start(Component::ApiServer, None);
+        }
+    })
+    .await?;
+    if found.unit.stale {
+        host.service(Action::ReadUnits, "").await?;
+    }
+    let stop = found.definition.as_ref().map_or(0, |it| it.stop_timeout.as_secs());
+    let limit = (stop + MARGIN).try_into().unwrap_or(u32::MAX);
+    host.service_within(Action::Restart, &unit, limit).await?;
+    if becomes_ready(host, server, &credentials).await {
+        return Ok(());
+    }
+    Err(failed("the API server has not become ready"))
+}
+
+/// Starts a node of the control plane `name` once etcd serves the restored data of `generation`.
+///
+/// If the API server is stopped, the other two components are restarted too, and the journal records that no process has a cache of
+/// the previous data. Otherwise the journal is left as it is, so that the control plane's next apply restarts all three.
+pub(in crate::actions) async fn start_after_restore(
+    host: &Locked,
+    name: &str,
+    generation: u64,
+) -> Result<(), HostError> {
+    let units = Component::ALL.iter().map(|it| format!("{}-{name}.service", it.program()));
+    let request = FactsRequest { units: units.collect(), ..FactsRequest::default() };
+    let units = host.facts(request).await?.units.clone();
+    let mut loaded: Vec<_> = Component::ALL.iter().copied().zip(units).collect();
+    loaded.retain(|it| it.1.load == "loaded");
+    let Some(((Component::ApiServer, server), controllers)) = loaded.split_first() else {
+        return Ok(());
+    };
+    if is_at_rest(server) {
+        // Without an API server, a graceful stop could not release a lease either.
+        let ended = join_all(controllers.iter().map(|it| host.service(Action::End, &it.1.name)));
+        all_ok(ended.await)?;
+        edit_journal(host, name, |journal| {
+            for (component, _) in &loaded {
+                journal.start_after_restore(*component, generation);
+            }
+        })
+        .await?;
+        for (_, unit) in controllers {
+            host.service(Action::Start, &unit.name).await?;
+        }
+    }
+    // The API server comes last, so that an interrupted call is repeated.
+    host.service(Action::Start, &server.name).await.map(drop)
+}
+
+/// Returns true if a unit has no process, and will not start one by itself.
+pub(in crate::actions) fn is_at_rest(unit: &Unit) -> bool {
+    matches!(unit.active.as_str(), "inactive" | "failed")
+}
+
+/// The service of an API server.
+struct Deployed {
+    name: ClusterName,
+    unit: Unit,
+    /// The content of the unit file, or `None` if it was edited.
+    definition: Option<Definition>,
+}
+
+impl Deployed {
+    async fn read(host: &Host, name: &str) -> Result<Option<Self>, HostError> {
+        let Ok(parsed) = name.parse() else { return Ok(None) };
+        let unit = api_server_unit(name);
+        let request = FactsRequest { units: vec![unit.clone()], ..FactsRequest::default() };
+        let (facts, text) = tokio::try_join!(host.facts(request), read_text(host, UNITS, &unit))?;
+        let definition = service::parse(unit.trim_end_matches(".service"), &text, "").ok();
+        let unit = facts.units.first().filter(|it| it.load == "loaded").cloned();
+        Ok(unit.map(|unit| Self { name: parsed, unit, definition }))
+    }
+
+    fn in_unit(&self) -> &[String] {
+        self.definition.as_ref().map(|it| it.arguments.as_slice()).unwrap_or_default()
+    }
+
+    fn running(&self) -> &[String] {
+        &self.unit.arguments
+    }
+}
+
+fn members(arguments: &[String]) -> Vec<SocketAddr> {
+    let list = etcd_servers(arguments).unwrap_or_default();
+    list.iter().filter_map(|it| it.as_str().strip_prefix("https://")?.parse().ok()).collect()
+}
+
+fn claim(name: &str) -> Claim {
+    Claim { kind: KIND.to_owned(), name: name.to_owned(), id: None, given: None }
+}
+
+/// Applies `edit` to the node's journal. An unreadable journal is left for the control plane to report.
+async fn edit_journal(
+    host: &Locked,
+    name: &str,
+    edit: impl FnOnce(&mut HostState),
+) -> Result<(), HostError> {
+    let claim = claim(name);
+    let records = host.records(&[&HostState::name(&claim)]).await?;
+    let Some(before) = HostState::of(&records, &claim) else { return Ok(()) };
+    let mut journal = before.clone();
+    edit(&mut journal);
+    if journal == before { Ok(()) } else { journal.put(host, &claim).await }
+}
+
+/// Issues client credentials with the node's own copy of the CA.
+async fn credentials(host: &Host, name: &ClusterName) -> Result<Credentials, HostError> {
+    let failed = |reason: String| HostError::Failed {
+        host: host.name().clone(),
+        call: "issue a client certificate for the provider".to_owned(),
+        reason,
+    };
+    let own = ClientKey::new().map_err(failed)?;
+    let request = own.request(&ca(name, CaKind::Cluster), PROVIDER, LIFETIME);
+    let pki = format!("{}/pki", dir(name));
+    let (certificate, trusted) =
+        tokio::try_join!(host.sign_for_client(request), read_text(host, &pki, "ca.crt"))?;
+    Credentials::new(&trusted, &certificate, &own.key()).map_err(|it| failed(it.to_string()))
+}

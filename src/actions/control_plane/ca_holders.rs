@@ -1,0 +1,65 @@
+//! The nodes as holders of the control plane's CAs, for a CA rotation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use planner::control_plane::{CaKind, Observed, postponed};
+use planner::pki::transition::CaStatuses;
+
+use super::{ControlPlane, HostObservation, profiles};
+use crate::actions::ca_rotation::{self, Holders, HostCas, Rotates};
+use crate::actions::is_former;
+
+impl Rotates for ControlPlane<'_> {
+    async fn observe_cas(&mut self) {
+        if !self.is_destroy {
+            self.observe_hosts().await;
+        }
+    }
+
+    fn has_postponed_work(&self, observed: &Observed) -> bool {
+        postponed(&self.run_config.desired, observed).is_some()
+    }
+
+    fn holders(&mut self) -> Option<Holders<'_>> {
+        self.credentials = None;
+        let (observations, run_config) = (&self.observations, &self.run_config);
+        let is_unreachable = |key: &&String| !is_former(key) && !observations.contains_key(*key);
+        let holders = Holders {
+            set: run_config.cas(),
+            fleet: self.fleet,
+            hosts: host_cas(observations),
+            unreachable: self.layouts.keys().find(is_unreachable).cloned(),
+            profiles: profiles(&run_config.desired, &run_config.certificates),
+            clients: None,
+        };
+        (!self.is_destroy).then_some(holders)
+    }
+}
+
+fn host_cas(observations: &BTreeMap<String, HostObservation>) -> BTreeMap<&String, HostCas<'_>> {
+    let holders = observations.iter().filter(|(_, it)| it.signs());
+    holders
+        .map(|(key, it)| {
+            let signer = |which: &CaKind| Some((which.file(), &it.pki.get(which)?.ca.certificate));
+            let signers = CaKind::OWN.iter().filter_map(signer).collect();
+            (key, HostCas { rotation: &it.ca_rotation, signers })
+        })
+        .collect()
+}
+
+/// Returns the status of each CA. The result is empty if no node that answered holds the CAs.
+pub fn ca_statuses(observations: &BTreeMap<String, HostObservation>) -> CaStatuses {
+    ca_rotation::statuses(host_cas(observations).values())
+}
+
+/// Returns the CA rotation state of the hosts that can sign and of the hosts in `keys`.
+pub(super) fn rotations<'a>(
+    observations: &'a BTreeMap<String, HostObservation>,
+    keys: &BTreeSet<String>,
+) -> ca_rotation::Seen<'a> {
+    observations
+        .iter()
+        .filter(|it| it.1.signs() || keys.contains(it.0))
+        .map(|it| (it.0, &it.1.ca_rotation))
+        .collect()
+}

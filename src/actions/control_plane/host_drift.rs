@@ -1,0 +1,78 @@
+//! The drift of one node: the differences from the desired state that its observation shows.
+
+use planner::control_plane::{Component, Phase, StoredBundle};
+use planner::host::Owner;
+
+use super::sealed_bundle::{OUTDATED, PHASE_DUE, REWRITE_DUE};
+use super::{HostLayout, HostObservation, RunConfig};
+use crate::actions::ca_rotation::UNFINISHED;
+
+impl HostObservation {
+    /// Returns true if the component's files on disk come from an unfinished apply and not from a manual edit.
+    fn was_written_by_apply(&self, component: Component) -> bool {
+        let on_disk = self.on_disk.get(&component);
+        let is_what_runs = on_disk.is_some() && on_disk == self.host_state.started(component);
+        is_what_runs || on_disk.is_some() && self.host_state.previous().is_some()
+    }
+
+    /// Returns the drift lines of this host, except those for certificates.
+    pub(super) fn drift(&self, layout: &HostLayout, run_config: &RunConfig) -> Vec<String> {
+        let name = &layout.name;
+        if !self.facts.owner.is_us() {
+            return vec![format!("{name}: the host has no record of the control plane")];
+        }
+        let mut found: Vec<_> =
+            self.unmanaged().map(|it| format!("{name}: {it}")).into_iter().collect();
+        for component in Component::ALL.iter().copied() {
+            let (part, unit) = (self.facts.part(component), layout.unit(component));
+            let is_newer = part.on_disk.is_some_and(|it| run_config.desired.version < it.version);
+            if let Some((runs, called)) = self.mislabeled.get(&component) {
+                found.push(format!("{name}: {unit} runs version {runs} instead of {called}"));
+            } else if is_newer {
+                // An apply never downgrades, so there is nothing to repair.
+            } else if self.edited.contains(&component) && self.was_written_by_apply(component) {
+                found.push(format!("{name}: {unit} has settings from an unfinished apply"));
+            } else if self.edited.contains(&component) {
+                found.push(format!("{name}: {unit} or a file that it reads was edited"));
+            } else if part.running.is_some_and(|it| !it.is_current) {
+                found.push(format!("{name}: {unit} runs with outdated settings"));
+            } else if component == Component::ApiServer
+                && self.facts.lacks_members(&run_config.desired, name)
+            {
+                found.push(format!("{name}: {unit} runs with too few of etcd's current members"));
+            } else if self.legacy.contains(&component) {
+                found.push(format!("{name}: {unit} was written by an earlier provider version"));
+            }
+        }
+        found.extend(self.pin_drift.iter().map(|it| format!("{name}: {it}")));
+        if self.facts.keys.is_none() {
+            found.push(format!("{name}: keys of the control plane are missing"));
+        }
+        if self.facts.stores_plaintext {
+            found.push(format!(
+                "{name}: {} stores Secrets unencrypted; an apply reverts the file, restarts the API server and re-encrypts all Secrets",
+                layout.encryption()
+            ));
+        }
+        match self.facts.rotation.next(&run_config.desired) {
+            Some(Phase::Rewrite) => found.push(format!("{name}: {REWRITE_DUE}")),
+            Some(_) => found.push(format!("{name}: {PHASE_DUE}")),
+            None => {}
+        }
+        let is_sealed = match self.facts.bundle {
+            StoredBundle::Absent => run_config.desired.recipients.is_empty(),
+            StoredBundle::Stale | StoredBundle::Earlier(_) => false,
+            StoredBundle::Current(_) => true,
+        };
+        // A bundle cannot be sealed while keys are missing.
+        if !is_sealed && self.facts.keys.is_some() {
+            found.push(format!("{name}: {OUTDATED}"));
+        }
+        found.extend((!self.ca_rotation.is_finished).then(|| format!("{name}: {UNFINISHED}")));
+        found.extend(self.renewal.drift().map(|it| format!("{name}: {it}")));
+        if !matches!(self.facts.owner, Owner::Ours { is_current: true }) {
+            found.push(format!("{name}: the provider's record on the host is outdated"));
+        }
+        found
+    }
+}

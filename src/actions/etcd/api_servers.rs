@@ -1,0 +1,95 @@
+//! Observation and restart of the API servers that use the cluster, before a step takes down a serving member.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use host::HostError;
+use planner::Next;
+use planner::etcd::{ApiServer, ControlPlane, Observed, Refusal, needs_api_servers};
+use tokio::time::sleep;
+
+use super::{Consumer, EtcdCluster};
+use crate::actions::control_plane::{observe_api_server, restart_api_server};
+use crate::engine::{World as _, chain};
+
+/// The number of further observations before a removal is refused. An API server may be unready for a moment after a change of etcd.
+const RETRIES: usize = 3;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl EtcdCluster<'_> {
+    /// Adds the API servers to `observed` if the next step takes down a serving member. Contacts no host otherwise.
+    pub(super) async fn observe_api_servers(&mut self, observed: &mut Observed) {
+        if !matches!(self.next(observed), Next::Act(step) if needs_api_servers(observed, &step)) {
+            return;
+        }
+        observed.control_planes = self.control_planes().await;
+        for _ in 0..RETRIES {
+            if !matches!(self.next(observed), Next::Refuse(Refusal::StrandsApiServer { .. })) {
+                break;
+            }
+            sleep(RETRY_DELAY).await;
+            observed.control_planes = self.control_planes().await;
+        }
+    }
+
+    /// Restarts one API server gracefully, and waits until it serves.
+    pub(super) async fn restart_consumer(&mut self, id: &str, node: &str) -> Result<(), HostError> {
+        let Some(consumer) = self.recorded_consumers().remove(id) else { return Ok(()) };
+        let Some(mut fleet) = (self.connector.0)(&consumer) else { return Ok(()) };
+        let name = &consumer.name;
+        let done = fleet.one(node, async |_, host| Box::pin(restart_api_server(&host, name)).await);
+        let done = done.await;
+        // The control plane resource needs this lock later in the same apply.
+        fleet.release().await;
+        done.map(drop)
+    }
+
+    /// Returns the control planes that are recorded on the cluster's hosts, by resource ID.
+    fn recorded_consumers(&self) -> BTreeMap<String, Consumer> {
+        let ours = self.observations.values().filter(|it| it.is_ours());
+        ours.flat_map(|it| it.known.0.clone()).collect()
+    }
+
+    async fn control_planes(&mut self) -> Vec<ControlPlane> {
+        let mut found = Vec::new();
+        for (id, consumer) in self.recorded_consumers() {
+            let api_servers = self.serving_api_servers(&id, &consumer).await;
+            let nodes = consumer.hosts.len();
+            found.push(ControlPlane { id, name: consumer.name, nodes, api_servers });
+        }
+        found
+    }
+
+    /// Returns the API servers of a control plane that serve, by node. An unreachable node is tried only once in a run.
+    async fn serving_api_servers(
+        &mut self,
+        id: &str,
+        consumer: &Consumer,
+    ) -> BTreeMap<String, ApiServer> {
+        let mut found = BTreeMap::new();
+        let Some(fleet) = (self.connector.0)(consumer) else { return found };
+        let unreachable = self.unreachable_nodes.entry(id.to_owned()).or_default();
+        let nodes: BTreeSet<String> =
+            consumer.hosts.keys().filter(|it| !unreachable.contains(*it)).cloned().collect();
+        let (name, cluster) = (&consumer.name, &self.run_config.own.id);
+        let answers = fleet.observe_some(&nodes, async |_, host| {
+            Box::pin(observe_api_server(&host, name, cluster)).await
+        });
+        for (node, answer) in answers.await {
+            match answer {
+                Ok(Some(it)) if it.serves => {
+                    let (is_known, running, in_unit) = (it.is_known, it.running, it.in_unit);
+                    found.insert(node, ApiServer { is_known, running, in_unit });
+                }
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::warn!(host = node, error = %chain(&error), "cannot check which etcd members the API server uses");
+                    if matches!(error, HostError::Unreachable { .. }) {
+                        unreachable.insert(node);
+                    }
+                }
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,175 @@
+//! The module on the hosts of a lab, with an etcd member, an API server and a load balancer on each host.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::engine::Engine;
+use crate::lab::Lab;
+use crate::lab::cluster::VERSION as ETCD;
+use crate::lab::control_plane::VERSION;
+use crate::lab::endpoint::{EndpointEnv, METRICS_PORT};
+use crate::lab::program::run;
+use crate::paths;
+use crate::processes::until;
+use crate::workspace::Workspace;
+
+/// The suite of the hosts: Debian 13.
+pub const SUITE: &str = "trixie";
+
+/// The module's argument for a backup to the hosts. The apply that adds it takes the only snapshot.
+pub const BACKUP: &str =
+    r#"backup = { schedule = "0 0 1 1 *", directory = "/srv/etcd", retention = { last = 2 } }"#;
+
+/// The module's argument that restores the snapshot of [`BACKUP`].
+pub const RESTORE: &str =
+    r#"restore = { generation = 1, directory = "/srv/etcd", discard_current_data = true }"#;
+
+/// The directory of the module in the repository.
+const MODULE: &str = "modules/control-plane";
+
+/// A configuration like `examples/stacked`, named `prod`, and its hosts.
+pub struct Stacked {
+    /// The lab, the workspace and the virtual IP.
+    pub env: EndpointEnv,
+    module: PathBuf,
+}
+
+impl Stacked {
+    /// Starts bare hosts, which install HAProxy and keepalived from packages. If this machine cannot run a lab, records why and returns
+    /// `None`.
+    pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
+        let env = EndpointEnv::on(Lab::with_packages_of(SUITE, hosts)?, engine);
+        let stacked = Self { env, module: paths::repository().join(MODULE) };
+        stacked.configure_ssh("");
+        Some(stacked)
+    }
+
+    /// Returns the lab.
+    pub fn lab(&self) -> &Lab {
+        self.env.lab()
+    }
+
+    /// Returns the engine's working directory.
+    pub fn at(&self) -> &Workspace {
+        &self.env.control_plane.on.at
+    }
+
+    /// Writes a provider block with the default timeouts. `more` has further arguments of `ssh`.
+    pub fn configure_ssh(&self, more: &str) {
+        let (key, known_hosts) = (self.lab().key(), self.lab().known_hosts());
+        let artifacts = self.env.control_plane.on.artifacts();
+        self.at().provider(&format!(
+            r#"
+terraform {{
+  required_providers {{
+    ha = {{ source = "terraform-ha/ha" }}
+  }}
+}}
+
+provider "ha" {{
+  ssh = {{
+    user             = "root"
+    private_key_file = "{}"
+    known_hosts_file = "{}"
+    {more}
+  }}
+
+  artifacts = {{ directory = "{}" }}
+}}
+"#,
+            key.display(),
+            known_hosts.display(),
+            artifacts.display()
+        ));
+    }
+
+    /// Switches to the provider, the agent and the module of a released commit. Call it before [`Self::configure`].
+    pub fn use_release(&mut self, commit: &str) {
+        let built = run(&paths::script("released-binaries"), &[commit, "agents"]).unwrap();
+        let built = Path::new(built.trim());
+        let at = &mut self.env.control_plane.on.at;
+        at.install("ha", &built.join("terraform-provider-ha"));
+        at.environment.push(("HA_AGENT_DIRECTORY".to_owned(), built.join("agents")));
+        // Both record the provider that the first `init` has installed.
+        fs::remove_file(at.path(".terraform.lock.hcl")).unwrap();
+        fs::remove_dir_all(at.path(".terraform")).unwrap();
+
+        let sources = at.path("released");
+        fs::create_dir(&sources).unwrap();
+        let [repository, archive, into] =
+            [paths::repository().to_owned(), at.path("module.tar"), sources.clone()]
+                .map(|it| it.display().to_string());
+        run("git", &["-C", &repository, "archive", "-o", &archive, commit, MODULE]).unwrap();
+        run("tar", &["-xf", &archive, "-C", &into]).unwrap();
+        self.module = sources.join(MODULE);
+    }
+
+    /// Configures the module on these hosts, under their host names, and installs it. `lost` lists the hosts for `lost_hosts`, and `more`
+    /// has further arguments of the module.
+    pub fn configure(&self, hosts: &[usize], lost: &[usize], more: &str) {
+        let lab = self.lab();
+        let host = |it: &usize| format!("h{it} = {{ address = \"{}\" }}", lab.address(*it));
+        let hosts = hosts.iter().map(host).collect::<Vec<_>>().join(", ");
+        let lost = lost.iter().map(|it| format!("\"h{it}\"")).collect::<Vec<_>>().join(", ");
+        let virtual_ip = lab.virtual_ip();
+        self.at().config(&format!(
+            r#"
+locals {{
+  hosts = {{ {hosts} }}
+}}
+
+module "control_plane" {{
+  source = "{}"
+
+  name               = "prod"
+  etcd_version       = "{ETCD}"
+  kubernetes_version = "{VERSION}"
+  endpoint           = "{virtual_ip}:6443"
+
+  hosts                      = local.hosts
+  load_balancer_nodes        = keys(local.hosts)
+  load_balancer_metrics_port = {METRICS_PORT}
+  virtual_ip                 = {{ address = "{virtual_ip}/24", router_id = 71 }}
+
+  lost_hosts          = [{lost}]
+  deletion_protection = false
+  {more}
+}}
+
+resource "ha_kubeconfig_file" "admin" {{
+  control_plane = module.control_plane.control_plane
+  path          = "{}"
+}}
+"#,
+            self.module.display(),
+            self.at().path("kubeconfig").display()
+        ));
+        self.at().run(&["init"]).succeeds();
+    }
+
+    /// Waits until the load balancer on each of these hosts considers as many API servers up as there are hosts.
+    #[track_caller]
+    pub fn until_balanced(&self, hosts: &[usize]) {
+        let is_balanced = || hosts.iter().all(|it| self.env.up(*it) == hosts.len()).then_some(());
+        until("the load balancers agree on the API servers", is_balanced);
+    }
+
+    /// Runs a command of the engine that must succeed, and returns its duration. Writes the provider's log, which has timestamps, to
+    /// `files` with the extension `log`, and the output to `files` with the extension `out`.
+    #[track_caller]
+    pub fn run_logged(&self, arguments: &[&str], files: &Path) -> Duration {
+        let log = files.with_extension("log");
+        fs::create_dir_all(files.parent().unwrap()).unwrap();
+        // The engine appends to its log.
+        fs::write(&log, "").unwrap();
+        let mut command = self.at().command(arguments);
+        command.env("TF_LOG_PROVIDER", "DEBUG").env("TF_LOG_PATH", &log);
+        let began = Instant::now();
+        let run = self.at().output(&arguments.join(" "), command);
+        let took = began.elapsed();
+        fs::write(files.with_extension("out"), &run.text).unwrap();
+        run.succeeds();
+        took
+    }
+}

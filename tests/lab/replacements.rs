@@ -1,0 +1,144 @@
+//! Replacements of stacked hosts in a row, while clients call the API and write to etcd.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use harness::engine::Engine;
+use harness::lab::redundancy::Redundancy;
+use harness::lab::stacked::{BACKUP, RESTORE, Stacked};
+use harness::lab::{Lab, cgroup};
+use harness::load::Load;
+
+use crate::etcd::client::Client;
+use crate::load_balancer::faults::{FAILOVER, during};
+
+const ALL: [usize; 7] = [0, 1, 2, 3, 4, 5, 6];
+/// The hosts that lose their power, in this order.
+const DEAD: [usize; 3] = [0, 1, 2];
+/// The hosts that remain at the end.
+const LAST: [usize; 3] = [4, 5, 6];
+
+/// The API servers that ran during an apply.
+#[derive(Debug, Default)]
+struct ApiServers {
+    /// The process IDs on each host.
+    processes: BTreeMap<usize, BTreeSet<i32>>,
+    /// The hosts whose API server ran at some time without a running member in its `--etcd-servers`.
+    stranded: BTreeSet<usize>,
+}
+
+impl ApiServers {
+    fn observe(&mut self, lab: &Lab) {
+        let members = ALL.into_iter().filter(|it| find_process(lab, *it, "etcd").is_some());
+        let members: Vec<_> = members.map(|it| format!("//{}:", lab.address(it))).collect();
+        for host in ALL {
+            let Some((id, arguments)) = find_process(lab, host, "kube-apiserver") else { continue };
+            let list = arguments.split('\0').find(|it| it.starts_with("--etcd-servers="));
+            // Without the list, the process only prints its version or its flags.
+            let Some(list) = list else { continue };
+            self.processes.entry(host).or_default().insert(id);
+            if !members.iter().any(|it| list.contains(it.as_str())) {
+                self.stranded.insert(host);
+            }
+        }
+    }
+}
+
+/// Returns the ID and the command line of the process that runs `program` on a host. The arguments are separated by NUL.
+fn find_process(lab: &Lab, host: usize, program: &str) -> Option<(i32, String)> {
+    let suffix = format!("/{program}");
+    cgroup::processes(&lab.hosts[host].machine).into_iter().find_map(|process| {
+        let line = fs::read_to_string(format!("/proc/{process}/cmdline")).ok()?;
+        let is_program = line.split('\0').next()?.ends_with(&suffix);
+        is_program.then_some((process.as_raw_nonzero().get(), line))
+    })
+}
+
+/// Applies, asserts that the next plan is empty, and returns the API servers that ran meanwhile.
+fn apply(on: &Stacked) -> ApiServers {
+    let (mut seen, began) = (ApiServers::default(), Instant::now());
+    seen.observe(on.lab());
+    thread::scope(|scope| {
+        let applying = scope.spawn(|| on.at().apply());
+        while !applying.is_finished() {
+            thread::sleep(Duration::from_millis(200));
+            seen.observe(on.lab());
+        }
+    });
+    eprintln!("the apply took {:?}", began.elapsed());
+    on.at().plan_is_empty();
+    seen
+}
+
+/// Replaces the host `old` by the next unused host, and asserts that the two other API servers keep serving.
+fn replace(on: &Stacked, (load, redundancy): (&Load, &Redundancy), old: usize, lost: &[usize]) {
+    let hosts = [old + 1, old + 2, old + 3];
+    on.configure(&hosts, lost, "");
+    let what = format!("h{} replaces h{old}", hosts[2]);
+    let lap = during(load, &what, || {
+        let seen = apply(on);
+        assert!(seen.stranded.is_empty(), "{what}: {seen:?}");
+        for host in hosts {
+            assert_eq!(seen.processes[&host].len(), 1, "{what}: h{host} was restarted: {seen:?}");
+        }
+    });
+    assert!(lap.outage < 2 * FAILOVER, "{what}: {lap:?}");
+
+    on.until_balanced(&hosts);
+    let fewest = redundancy.lap().expect("a load balancer answers");
+    assert!(2 <= fewest.up, "{what}: {fewest:?}");
+    let voters: BTreeMap<_, _> = hosts.into_iter().map(|it| (format!("h{it}"), false)).collect();
+    assert_eq!(on.env.control_plane.on.members(hosts[2]), voters);
+}
+
+/// Restores a snapshot, and asserts that each API server is started only once.
+fn restore(on: &Stacked) {
+    let cluster = &on.env.control_plane.on;
+    on.configure(&LAST, &DEAD, BACKUP);
+    on.at().apply_until_clean();
+    cluster.etcdctl(LAST[0], &["put", "after-the-snapshot", "1"]);
+
+    on.configure(&LAST, &DEAD, &format!("{BACKUP}\n  {RESTORE}"));
+    let seen = apply(on);
+    for host in LAST {
+        assert_eq!(
+            seen.processes[&host].len(),
+            2,
+            "h{host} before and after the restore: {seen:?}"
+        );
+    }
+    assert_eq!(cluster.etcdctl(LAST[0], &["get", "after-the-snapshot"]), "");
+    on.until_balanced(&LAST);
+    Load::start(on.env.to(), &on.env.caller()).runs_on();
+}
+
+#[test]
+#[ignore = "minutes: run by `make soak`"]
+fn replaces_dead_hosts_with_two_api_servers_serving() {
+    let Some(on) = Stacked::new(Engine::Terraform, ALL.len()) else { return };
+    on.configure(&DEAD, &[], "");
+    on.at().apply_until_clean();
+    on.until_balanced(&DEAD);
+
+    let mut client = Client::start(&on.env.control_plane.on, &ALL);
+    let load = Load::start(on.env.to(), &on.env.caller());
+    let redundancy = Redundancy::start(on.lab());
+    load.runs_on();
+    for dead in DEAD {
+        during(&load, &format!("h{dead} loses its power"), || {
+            on.lab().cut_power(dead);
+            on.until_balanced(&[dead + 1, dead + 2]);
+        });
+        replace(&on, (&load, &redundancy), dead, &DEAD[..=dead]);
+    }
+
+    // The API server on h3 was started with the members h1, h2 and h3. The healthy member that leaves now is the last of them.
+    replace(&on, (&load, &redundancy), 3, &DEAD);
+
+    // Stop writing before the snapshot, so that it has every acknowledged write.
+    client.stop();
+    drop((load, redundancy));
+    restore(&on);
+    eprintln!("{} writes were acknowledged, and none was lost", client.end());
+}
