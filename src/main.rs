@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
-use terraform_provider_ha::commands::{status, support};
+use terraform_provider_ha::commands::{migrate, status, support};
 use terraform_provider_ha::resources::registry;
 use tfplugin::serve::{About, Command, run_with_commands};
 use tfplugin::service::Service;
@@ -27,6 +27,12 @@ const SUPPORT: Command = Command {
     run: support::run,
 };
 
+const MIGRATE: Command = Command {
+    name: "migrate",
+    help: "read a kubeadm cluster, and write the configuration that takes it over; see migrate --help",
+    run: migrate::run,
+};
+
 /// `OPEN_MAX` of macOS, above which it may refuse a limit of open files.
 const MAX_OPEN_FILES: u64 = 10_240;
 
@@ -45,5 +51,7 @@ fn main() -> ExitCode {
     if cfg!(target_os = "macos") {
         raise_open_file_limit();
     }
-    run_with_commands(&ABOUT, &[STATUS, SUPPORT], |lifecycle| Service::new(registry(), lifecycle))
+    run_with_commands(&ABOUT, &[STATUS, SUPPORT, MIGRATE], |lifecycle| {
+        Service::new(registry(), lifecycle)
+    })
 }

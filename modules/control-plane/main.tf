@@ -129,6 +129,8 @@ resource "ha_control_plane" "this" {
   tls_min_version    = var.tls_min_version
   tls_cipher_suites  = var.tls_cipher_suites
 
+  verify_kubelet_certificates = var.verify_kubelet_certificates
+
   kms                                = var.kms
   rotations                          = var.rotations
   trust_previous_service_account_key = var.trust_previous_service_account_key
@@ -184,6 +186,7 @@ resource "ha_control_plane" "this" {
 
   recovery_recipients = var.recovery_recipients
   recover_from        = var.recover_from
+  migrate_from        = var.migrate_from
 
   lost_hosts          = var.lost_hosts
   deletion_protection = var.deletion_protection

@@ -361,8 +361,14 @@ variable "trust_previous_service_account_key" {
   default     = null
 }
 
+variable "verify_kubelet_certificates" {
+  description = "Verifies that the serving certificates of kubelets are from the cluster's CA. Default: `true`. The kubelets of a migrated kubeadm cluster need `false`."
+  type        = bool
+  default     = null
+}
+
 variable "anonymous_paths" {
-  description = "API paths that can be requested without credentials. Default: `/livez`, `/readyz` and `/healthz`. The load balancer's health check needs `/readyz`."
+  description = "API paths that can be requested without credentials. Default: `/livez`, `/readyz` and `/healthz`. The load balancer's health check needs `/readyz`. `*` stands for all paths."
   type        = set(string)
   default     = null
 }
@@ -990,6 +996,21 @@ variable "recover_from" {
   description = "A saved copy of the output `recovery_bundle`. The control plane's keys are restored from it if no host has them any more."
   type        = string
   default     = null
+}
+
+variable "migrate_from" {
+  description = "Control plane hosts of the kubeadm cluster to take over, as `terraform-provider-ha migrate` writes them. No API server is created until these hosts have stopped theirs."
+  type = map(object({
+    address     = string
+    port        = optional(number)
+    user        = optional(string)
+    connection  = optional(string)
+    host_key    = optional(string)
+    transport   = optional(string)
+    root        = optional(string)
+    instance_id = optional(string)
+  }))
+  default = null
 }
 
 variable "deletion_protection" {

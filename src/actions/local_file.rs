@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "reads and writes files")]
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, Write};
 use std::path::Path;
 
 /// The content and access mode of an existing file.
@@ -35,14 +35,24 @@ pub fn create_file(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(directory) = path.parent().filter(|it| !it.as_os_str().is_empty()) {
         make_directory(directory)?;
     }
-    write_atomically(path, content, |new| {
-        fs::hard_link(new, path).and_then(|()| fs::remove_file(new))
-    })
+    write_atomically(
+        path,
+        |it| it.write_all(content),
+        |new| fs::hard_link(new, path).and_then(|()| fs::remove_file(new)),
+    )
 }
 
 /// Writes a file atomically, replacing any existing file.
 pub fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    write_atomically(path, content, |new| fs::rename(new, path))
+    replace_file_with(path, |it| it.write_all(content))
+}
+
+/// Works like [`replace_file`], with content that `produce` writes. If `produce` fails, an existing file stays.
+pub fn replace_file_with(
+    path: &Path,
+    produce: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    write_atomically(path, produce, |new| fs::rename(new, path))
 }
 
 /// Removes a file if it exists.
@@ -56,7 +66,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 /// Writes a temporary file next to `path`, then calls `put` to move it into place, so that no reader sees partial content.
 fn write_atomically(
     path: &Path,
-    content: &[u8],
+    produce: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     put: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
@@ -64,7 +74,7 @@ fn write_atomically(
     new.push(name);
     new.push(format!(".new-{}", std::process::id()));
     let new = path.with_file_name(new);
-    let written = write(&new, content).and_then(|()| put(&new));
+    let written = write(&new, produce).and_then(|()| put(&new));
     if written.is_err() {
         // Ignore a failed cleanup: the error of the write is the one to report.
         let _ = fs::remove_file(&new);
@@ -72,10 +82,10 @@ fn write_atomically(
     written
 }
 
-fn write(path: &Path, content: &[u8]) -> io::Result<()> {
+fn write(path: &Path, produce: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
     remove_file(path)?;
     let mut file = private(OpenOptions::new().write(true).create_new(true)).open(path)?;
-    file.write_all(content)?;
+    produce(&mut file)?;
     File::sync_all(&file)
 }
 

@@ -16,6 +16,7 @@ mod host_state;
 mod hosts;
 mod identity;
 mod installed_versions;
+pub mod kubeadm;
 pub mod load_balancer;
 pub mod local_file;
 #[cfg(test)]

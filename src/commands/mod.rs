@@ -1,4 +1,5 @@
 //! Subcommands of the provider binary that an operator runs without Terraform.
 
+pub mod migrate;
 pub mod status;
 pub mod support;

@@ -8,6 +8,7 @@ mod documents;
 mod fault_injection;
 mod imported;
 mod lifecycle;
+mod migration;
 mod model;
 mod options;
 mod outcome;

@@ -207,6 +207,7 @@ impl Local {
             json!(format!("{:?} {:?}", self.spec, self.extra_sans)),
         )]);
         RunConfig {
+            old_hosts: None,
             called: "control-plane-prod".parse().unwrap(),
             own: OwnedResource::new(KIND, "prod", ID, !self.is_known, applied),
             certificates: CertificateSpec {
@@ -459,6 +460,7 @@ fn spec() -> Spec {
         kms: None,
         rotations: planner::control_plane::Generations::default(),
         manages_ca: false,
+        verifies_kubelets: true,
         trusts_previous_account_key: true,
         serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(1),

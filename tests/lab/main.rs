@@ -29,6 +29,7 @@ mod health;
 mod hosts;
 mod load_balancer;
 mod machines;
+mod migration;
 mod nodes;
 mod regressions;
 mod renewal;

@@ -130,7 +130,7 @@ pub(crate) fn list(items: impl Iterator<Item = Node>) -> Option<Node> {
 }
 
 /// Renders a double-quoted string that is valid in both YAML and JSON.
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for sign in text.chars() {
         match sign {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clients::etcd::{Api, Credentials};
+use clients::etcd::{Api, CallError, Credentials};
 use host::messages::SignRequest;
 use host::{HostError, Locked};
 use planner::control_plane::{Data, EncryptionKey, Keyring};
@@ -32,26 +32,35 @@ impl ControlPlane<'_> {
         }
     }
 
-    /// Asks the members in turn whether etcd has keys below `etcd_prefix`. Returns `Data::Unknown` if none answers.
+    /// Checks whether etcd has keys below `etcd_prefix`. Returns `Data::Unknown` if no member answers.
     pub(super) async fn find_data(&self) -> Data {
-        let access = &self.run_config.etcd;
-        let issued = match issue(self.etcd, access, "terraform-provider-ha", CERTIFICATE_LIFETIME)
-            .await
-        {
-            Ok(issued) => issued,
-            Err(why) => {
-                tracing::warn!(
-                    ?why,
-                    "cannot check etcd for existing objects: no etcd host signed a client certificate"
-                );
-                return Data::Unknown;
+        let prefix = self.run_config.desired.etcd_prefix.as_str();
+        match self.ask_etcd(|api| async move { api.has_below(prefix).await }).await {
+            Ok(true) if self.may_adopt().await => Data::Adoptable,
+            Ok(true) => Data::Present,
+            Ok(false) => Data::Absent,
+            Err(error) => {
+                tracing::warn!(error, "cannot check etcd for existing objects");
+                Data::Unknown
             }
-        };
+        }
+    }
+
+    /// Asks the members in turn, and returns the first answer, or else the errors of all members.
+    pub(super) async fn ask_etcd<T: Send, A>(
+        &self,
+        ask: impl Fn(Api) -> A + Sync,
+    ) -> Result<T, String>
+    where
+        A: Future<Output = Result<T, CallError>> + Send,
+    {
+        let access = &self.run_config.etcd;
+        let issued = issue(self.etcd, access, "terraform-provider-ha", CERTIFICATE_LIFETIME).await;
+        let issued = issued.map_err(|why| why.into_values().collect::<Vec<_>>().join("; "))?;
         let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
-        let Ok(credentials) = credentials else { return Data::Unknown };
-        let (credentials, prefix) = (&credentials, self.run_config.desired.etcd_prefix.as_str());
+        let (credentials, ask) = (&credentials.map_err(|it| chain(&it))?, &ask);
         let asked = self.etcd.first(async |key, host| {
-            let unreachable = |error: clients::etcd::CallError| {
+            let unreachable = |error: CallError| {
                 let (host, source) = (host.name().clone(), Box::new(error));
                 HostError::Unreachable { host, source }
             };
@@ -63,20 +72,9 @@ impl ControlPlane<'_> {
             let client = *access.members.get(&key).ok_or_else(nowhere)?;
             let stream = host.forward(&client.to_string()).await?;
             let api = Api::open(stream, client.ip(), credentials).await.map_err(unreachable)?;
-            api.has_below(prefix).await.map_err(unreachable)
+            ask(api).await.map_err(unreachable)
         });
-        let has_objects = asked.await;
-        match has_objects {
-            Ok(true) if self.may_adopt().await => Data::Adoptable,
-            Ok(true) => Data::Present,
-            Ok(false) => Data::Absent,
-            Err(why) => {
-                for (key, error) in why {
-                    tracing::warn!(host = key, error = %chain(&error), "cannot check etcd for existing objects");
-                }
-                Data::Unknown
-            }
-        }
+        asked.await.map_err(|why| why.values().map(|it| chain(it)).collect::<Vec<_>>().join("; "))
     }
 
     /// Registers the control plane on all etcd hosts, and signs the requests on the first one that can. Releases the locks on the etcd

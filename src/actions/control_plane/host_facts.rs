@@ -7,14 +7,14 @@ use formats::service;
 use host::messages::{self, FactsReply, file};
 use host::{File, HostError};
 use planner::control_plane::{
-    CaKind, Component, Keyring, Part, Settings, Version, has_version, is_secret_file, settings,
+    CaKind, Component, EncryptionFile, Keyring, Part, Settings, Version, has_version,
+    is_secret_file, settings,
 };
 use planner::health::{Activity, Service};
 use planner::host::{Certificates, Unit};
 use planner::pki::{self, Found, Pair, Reason, Seen};
 use sha256::Sha256;
 
-use super::encryption::EncryptionFile;
 use super::host_state::{HostState, Started};
 use super::keys::Copies;
 use super::layout::{HostLayout, Wanted, stamp, start_digest};

@@ -25,6 +25,7 @@ mod host_state;
 mod issuers;
 mod keys;
 mod layout;
+mod migration;
 mod observation;
 mod perform;
 mod preflight;
@@ -63,6 +64,7 @@ pub use self::health::{binding_drift, is_binding_drift};
 pub use self::issuers::{IssuerMismatch, issuer_mismatches};
 pub use self::layout::HostLayout;
 pub(super) use self::layout::{api_server_unit, ca_files};
+pub use self::migration::{KUBEADM_BUNDLE, seal_kubeadm_keys};
 pub use self::observation::HostObservation;
 pub use self::preflight::{needs, network_needs};
 pub use self::recovery::{LastApplied, Recovery, RecoveryError};
@@ -196,6 +198,7 @@ impl<'a> ControlPlane<'a> {
             leaders: self.leaders(),
             has_admins: self.round.has_admins,
             recovery: self.run_config.recovery.as_ref().map(|it| it.keys().clone()),
+            cutover: None,
             failed: self.failed.clone(),
         }
     }
@@ -217,7 +220,7 @@ impl World for ControlPlane<'_> {
             self.probe_components().await?;
             self.check_etcd_data().await;
         }
-        Ok(self.assemble())
+        Ok(Observed { cutover: Box::pin(self.check_cutover()).await, ..self.assemble() })
     }
 
     fn next(&self, observed: &Observed) -> Next<Step, Refusal> {

@@ -11,14 +11,13 @@ use host::messages::{self, FactsRequest, file};
 use host::{Host, HostError};
 use planner::artifacts::{Architecture, Project};
 use planner::control_plane::{
-    CaKind, Component, Desired, EncryptionKey, EtcdEndpoint, Facts, Keyring, Part, Settings,
-    UnmanagedEncryption, Version, is_read_in_part,
+    CaKind, Component, Desired, EncryptionFile, EncryptionKey, EtcdEndpoint, Facts, Keyring, Part,
+    Settings, UnmanagedEncryption, Version, is_read_in_part,
 };
 use planner::host::{MachineId, Owner};
 use planner::pki::{Found, Pair, Seen};
 use time::OffsetDateTime;
 
-use super::encryption::EncryptionFile;
 use super::host_facts::{HostReply, PartOnDisk};
 use super::host_state::{HostState, Started};
 use super::keys::{Copies, keys_id};

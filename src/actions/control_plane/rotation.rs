@@ -33,17 +33,21 @@ pub(super) fn parse(content: &[u8]) -> Option<Keyring> {
     serde_json::from_slice(content).ok().map(|Stored::V1(it)| it)
 }
 
+/// Serialises a keyring file.
+pub(super) fn print(keyring: &Keyring) -> Result<String, serde_json::Error> {
+    serde_json::to_string(&Stored::V1(keyring.clone()))
+}
+
 pub(super) async fn put(
     host: &Locked,
     layout: &HostLayout,
     keyring: &Keyring,
 ) -> Result<(), HostError> {
-    let content =
-        serde_json::to_vec(&Stored::V1(keyring.clone())).map_err(|it| HostError::Failed {
-            host: layout.host.clone(),
-            call: format!("write {KEYRING}"),
-            reason: it.to_string(),
-        })?;
+    let content = print(keyring).map(String::into_bytes).map_err(|it| HostError::Failed {
+        host: layout.host.clone(),
+        call: format!("write {KEYRING}"),
+        reason: it.to_string(),
+    })?;
     host.put(File { path: layout.pki(KEYRING), content, mode: 0o600, ..File::default() })
         .await
         .map(drop)

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use formats::renewal;
-use host::{HostName, Hosts};
+use host::{HostName, Hosts, Target};
 use planner::control_plane::{CaKind, Desired, Settings};
 use planner::host::Placement;
 use planner::pki::rotation::{issuers, signer_directory};
@@ -44,6 +44,8 @@ pub struct RunConfig {
     pub hosts: Arc<Hosts>,
     /// The keys from a recovery bundle. `None` if there is no bundle or this run does not need it.
     pub recovery: Option<Recovery>,
+    /// The hosts in `migrate_from`, if this run creates the control plane.
+    pub old_hosts: Option<Vec<Target>>,
     /// The etcd cluster that stores the objects.
     pub etcd: etcd::Access,
 }

@@ -153,7 +153,11 @@ impl ControlPlane<'_> {
                 .into_iter()
                 .chain(has_keyring.then(|| KEYRING.to_owned()))
                 .chain(has_ring.then(|| ROTATION_FILE.to_owned()))
-                .map(|name| SealedFile { path: layout.pki(&name).into(), name })
+                .map(|name| SealedFile {
+                    path: layout.pki(&name).into(),
+                    name,
+                    text: String::new(),
+                })
                 .collect(),
             recipients: run_config.desired.recipients.iter().map(ToString::to_string).collect(),
             kind: KIND.to_owned(),

@@ -14,8 +14,8 @@ use super::model::{ControlPlaneModel, NodeModel, complete, name, nodes};
 use super::refresh::refresh;
 use super::step_plan::{self, is_alike};
 use super::{
-    ControlPlane, PrivateState, authentication, check_change, options, outcome, postponement,
-    recovery, shared_ca, spec, webhooks,
+    ControlPlane, PrivateState, authentication, check_change, migration, options, outcome,
+    postponement, recovery, shared_ca, spec, webhooks,
 };
 use crate::actions::OwnedResource;
 use crate::actions::ca_rotation::converge_with_rotation;
@@ -109,6 +109,7 @@ impl HostResource for ControlPlane {
         let mut found = options::check(config);
         found.extend(webhooks::check(config));
         found.extend(super::serving::check(config));
+        found.extend(migration::check(config));
         found.extend(config.cas().check());
         found.extend(spec::desired(config).and_then(Result::err).unwrap_or_default());
         found
@@ -189,6 +190,10 @@ impl HostResource for ControlPlane {
         found
     }
 
+    async fn preview(client: &Client, change: &Planning<OnHosts<Self>>) -> Diagnostics {
+        migration::preview(client, change).await.into_iter().collect()
+    }
+
     fn health_layer(client: &Client, state: &ControlPlaneModel) -> Option<Layer> {
         let (access, _) =
             control_plane_access::open(&state.access, &Path::root("access"), client).ok()?;
@@ -265,6 +270,7 @@ impl HostResource for ControlPlane {
             hosts: Arc::clone(&client.hosts),
             programs: Arc::new(programs(client, Project::Kubernetes)?),
             recovery,
+            old_hosts: if is_new { migration::old_hosts(client, wanted)? } else { None },
             etcd: access,
             desired,
         };

@@ -105,7 +105,11 @@ model! {
         /// Keeps tokens valid that were signed before `rotations.service_account_key` was raised. `false` invalidates them permanently.
         /// Default: `true`.
         trust_previous_service_account_key: Value<bool> = optional().changes("API servers restart when previous keys are removed"),
+        /// Verifies that the serving certificate of a kubelet is from the cluster's CA. Set it to `false` while kubelets sign their own
+        /// certificates, as those of kubeadm do; otherwise `kubectl logs` and `exec` fail. Default: `true`.
+        verify_kubelet_certificates: Value<bool> = optional().restarts(API_SERVER),
         /// API paths that need no credentials. An empty set disables anonymous access, which makes load balancer health checks fail.
+        /// `["*"]` leaves anonymous requests to RBAC, as kubeadm does.
         anonymous_paths: Value<BTreeSet<String>> = optional().default(paths(&["/livez", "/readyz", "/healthz"])).restarts(API_SERVER),
         /// Authentication of users through external identity providers. Certificates and service accounts work without it.
         authentication: Value<AuthenticationModel> = optional().changes("API servers reload it within a minute; if `anonymous_paths` is empty, adding the first issuer or removing the last one restarts them"),
@@ -140,6 +144,10 @@ model! {
         /// no node has the keys any more. In that case the nodes are set up again in place, as the plan shows. Otherwise it is ignored.
         /// The etcd cluster with the objects must be available.
         recover_from: Value<String> = optional().records_change().check(text("a text that begins with `-----BEGIN AGE ENCRYPTED FILE-----`", |it| it.trim_start_matches('\u{feff}').trim_start().starts_with("-----BEGIN AGE ENCRYPTED FILE-----"))).check(document_size()),
+        /// Control plane hosts of the kubeadm cluster that this control plane takes over, by name. `terraform-provider-ha migrate`
+        /// writes it together with `recover_from`. The creation starts no API server until these hosts are seen to have stopped theirs,
+        /// and etcd has their last snapshot. The hosts are only read. After the creation, the attribute has no effect.
+        migrate_from: Value<BTreeMap<String, HostModel>> = optional().records_change(),
         /// Names of nodes whose machines are permanently lost. A destroy or a recovery does not wait for them.
         lost_hosts: Value<BTreeSet<String>> = optional().default(Datum::Set(Set(Vec::new()))).records_change(),
         /// Refuses to destroy the control plane.

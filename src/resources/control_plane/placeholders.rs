@@ -61,6 +61,9 @@ pub(super) fn with_placeholders(model: &ControlPlaneModel) -> (ControlPlaneModel
     omit_if_unknown(&mut it.authorization, &mut placeholders);
     omit_if_unknown(&mut it.rotations, &mut placeholders);
     placeholders.omit(&mut it.trust_previous_service_account_key);
+    placeholders.omit(&mut it.verify_kubelet_certificates);
+    // `migrate_from` is not part of the spec.
+    it.migrate_from = Value::Null;
     // `encryption_at_rest = "kms"` would be refused once the unknown `kms` is omitted.
     if !it.kms.encode().is_wholly_known() {
         it.encryption_at_rest = Value::Null;

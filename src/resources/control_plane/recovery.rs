@@ -11,7 +11,7 @@ use tfplugin::value::Value;
 
 use super::model::{ControlPlaneModel, nodes};
 use super::rotations::generations;
-use super::{ControlPlane, PrivateState, spec};
+use super::{ControlPlane, PrivateState, migration, spec};
 use crate::actions::control_plane::{
     HostObservation, LastApplied, Recovery, RecoveryError, is_bundle_drift,
 };
@@ -199,6 +199,8 @@ pub(super) fn keys(
         };
         error(why.to_string(), hint)
     })?;
+    let bundle =
+        migration::converted(bundle, planned, prior.is_some()).map_err(Unresolved::Invalid)?;
     let cas = planned.cas();
     if cas.generations.iter().any(|it| it.1.is_unknown())
         || cas.trusts_previous.is_unknown()

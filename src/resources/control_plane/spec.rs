@@ -118,6 +118,7 @@ fn read(model: &ControlPlaneModel) -> Option<Result<Desired, Diagnostics>> {
         kms: rotations::kms(model),
         rotations: rotations::generations(model)?,
         manages_ca: model.cas().is_managed(),
+        verifies_kubelets: model.verify_kubelet_certificates.known() != Some(&false),
         trusts_previous_account_key: model.trust_previous_service_account_key.known()
             != Some(&false),
         anonymous_paths: anonymous_paths.into_iter().collect(),

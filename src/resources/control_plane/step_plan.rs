@@ -200,8 +200,10 @@ fn observed(
                 facts.keys = None;
             }
             // A recovery bundle may contain the unmanaged keys, so the apply compares them.
-            let is_recovered =
-                is_lost && !planned.recover_from.is_null() && desired.rotations.encryption_key != 1;
+            let is_recovered = is_lost
+                && !planned.recover_from.is_null()
+                && (desired.rotations.encryption_key != 1
+                    || private.key_rotation.is_some_and(|it| 0 < it.revision));
             facts.unmanaged =
                 private.unmanaged.get(was.as_str()).filter(|_| !is_recovered).cloned();
         }
@@ -228,6 +230,7 @@ fn observed(
         is_known: prior.is_some(),
         data: if prior.is_some() { Data::Present } else { Data::Absent },
         leaders: prior.map(|_| Leaders { controller_manager: leader(), scheduler: leader() }),
+        cutover: None,
         has_admins: prior.map(|model| {
             let mut drift = model.drift.known().into_iter().flatten();
             !drift.any(|it| is_binding_drift(it))

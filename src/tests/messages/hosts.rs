@@ -125,6 +125,7 @@ pub(super) fn uncleaned_host_warnings() -> Vec<String> {
         is_known: true,
         data: planner::control_plane::Data::Present,
         leaders: None,
+        cutover: None,
         has_admins: None,
         recovery: None,
         failed: BTreeMap::new(),

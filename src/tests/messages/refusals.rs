@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use planner::kubeadm::Obstacle;
 use planner::name::Name;
 use planner::{backup, etcd};
 
@@ -192,6 +193,11 @@ pub(super) fn of_control_planes() -> Vec<String> {
         R::StateUnknown(vec![a()]),
         R::Unreachable(vec![a()]),
         R::ForeignData(s("/registry")),
+        R::Cutover(Obstacle::Unseen { host: s("cp1"), cause: s("the connection timed out") }),
+        R::Cutover(Obstacle::Running(vec![s("kube-apiserver runs on cp1")])),
+        R::Cutover(Obstacle::NotRestored),
+        R::Cutover(Obstacle::Uncompared(s("cp1: cannot connect"))),
+        R::Cutover(Obstacle::OtherSnapshot { old: 912, new: 871 }),
         R::KeysDiffer { name: b(), other: a() },
         R::UnmanagedEncryption {
             name: a(),

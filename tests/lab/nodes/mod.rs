@@ -144,35 +144,37 @@ impl<'a> NodesEnv<'a> {
         }
     }
 
-    /// Sends 20 requests a second to the application's Service on this host while `change` runs, and asserts that none fails.
     fn serves_during(&mut self, host: usize, change: impl FnOnce(&Published<'a>) + Send) {
-        let (address, limit) = (
-            format!("{}:30080", self.on.lab().address(host)).parse().unwrap(),
-            Duration::from_secs(10),
-        );
-        let ask = || {
-            let (mut stream, mut answer) =
-                (TcpStream::connect_timeout(&address, limit)?, String::new());
-            stream.set_read_timeout(Some(limit))?;
-            stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
-            stream.read_to_string(&mut answer).map(|_| answer.contains("hello-"))
-        };
-        until_within(LIMIT, "the application", || ask().ok());
-        let (example, began, mut answers) = (self.example(), Instant::now(), Vec::new());
-        thread::scope(|scope| {
-            let change = scope.spawn(|| change(example));
-            while !change.is_finished() {
-                answers.push((began.elapsed(), ask()));
-                thread::sleep(
-                    Duration::from_millis(50 * answers.len() as u64)
-                        .saturating_sub(began.elapsed()),
-                );
-            }
-        });
-        eprintln!("{} requests in {:?}", answers.len(), began.elapsed());
-        answers.retain(|it| !matches!(it.1, Ok(true)));
-        assert!(answers.is_empty(), "{answers:?}");
+        let (on, example) = (self.on, self.example());
+        serves_during(on.lab(), host, || change(example));
     }
+}
+
+/// Sends 20 requests a second to the application's Service on this host while `change` runs, and asserts that none fails.
+pub(crate) fn serves_during(lab: &Lab, host: usize, change: impl FnOnce() + Send) {
+    let (address, limit) =
+        (format!("{}:30080", lab.address(host)).parse().unwrap(), Duration::from_secs(10));
+    let ask = || {
+        let (mut stream, mut answer) =
+            (TcpStream::connect_timeout(&address, limit)?, String::new());
+        stream.set_read_timeout(Some(limit))?;
+        stream.write_all(b"GET /hostname HTTP/1.0\r\n\r\n")?;
+        stream.read_to_string(&mut answer).map(|_| answer.contains("hello-"))
+    };
+    until_within(LIMIT, "the application", || ask().ok());
+    let (began, mut answers) = (Instant::now(), Vec::new());
+    thread::scope(|scope| {
+        let change = scope.spawn(change);
+        while !change.is_finished() {
+            answers.push((began.elapsed(), ask()));
+            thread::sleep(
+                Duration::from_millis(50 * answers.len() as u64).saturating_sub(began.elapsed()),
+            );
+        }
+    });
+    eprintln!("{} requests in {:?}", answers.len(), began.elapsed());
+    answers.retain(|it| !matches!(it.1, Ok(true)));
+    assert!(answers.is_empty(), "{answers:?}");
 }
 
 impl Drop for NodesEnv<'_> {
@@ -183,10 +185,14 @@ impl Drop for NodesEnv<'_> {
                 self.try_kubectl("get nodes,pods,csr -A -o wide").unwrap_or_else(|it| it)
             );
             eprintln!("{}", self.try_kubectl("events -A --types=Warning").unwrap_or_else(|it| it));
-            // Keep the hosts for inspection until the file named by `LAB_HOLD` is removed.
-            while env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
-                thread::sleep(Duration::from_secs(1));
-            }
+            hold();
         }
+    }
+}
+
+/// Keeps the hosts of a failed test for inspection, until the file named by `LAB_HOLD` is removed.
+pub(crate) fn hold() {
+    while env::var_os("LAB_HOLD").is_some_and(|it| fs::metadata(it).is_ok()) {
+        thread::sleep(Duration::from_secs(1));
     }
 }

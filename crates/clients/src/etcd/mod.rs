@@ -19,7 +19,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use etcd_client::proto::PbMemberListResponse;
-use etcd_client::{AlarmAction, AlarmOptions, Client, GetOptions, MemberAddOptions};
+use etcd_client::{
+    AlarmAction, AlarmOptions, Client, GetOptions, MemberAddOptions, SortOrder, SortTarget,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -304,6 +306,22 @@ impl Api {
         let options = GetOptions::new().with_prefix().with_limit(1).with_count_only();
         let found = client.get(format!("{path}/"), Some(options));
         Ok(ask("check for existing keys", found).await?.count() != 0)
+    }
+
+    /// Returns the revision of the latest write to a key below `path`, or `None` if there is no such key. The member loads all these
+    /// keys with their values to answer.
+    ///
+    /// # Errors
+    /// The call fails or times out, or the cluster has no quorum.
+    pub async fn last_write_below(&self, path: &str) -> Result<Option<i64>, CallError> {
+        let mut client = self.0.kv_client();
+        let newest = GetOptions::new().with_sort(SortTarget::Mod, SortOrder::Descend).with_limit(1);
+        let found = client.get(format!("{path}/"), Some(newest.with_prefix()));
+        Ok(ask("find the latest write", found)
+            .await?
+            .kvs()
+            .first()
+            .map(etcd_client::KeyValue::mod_revision))
     }
 
     /// Streams a snapshot of the member's data into `to`. The receiver must verify the digest at its end. Returns early if the receiver

@@ -4,6 +4,7 @@ mod directory_access;
 pub(super) mod disk;
 mod limits;
 pub(super) mod network;
+mod programs;
 pub(super) mod system;
 
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub(super) async fn observe(
         passages,
         owned_trees,
         digest_limit,
+        programs,
     } = request;
     let subjects = [
         disks.len(),
@@ -48,6 +50,7 @@ pub(super) async fn observe(
         directories.len(),
         passages.len(),
         owned_trees.len(),
+        programs.len(),
     ];
     if subjects.iter().sum::<usize>() > MAX_SUBJECTS {
         return Err(AgentError::Invalid(format!(
@@ -76,6 +79,7 @@ pub(super) async fn observe(
             reply.misowned =
                 owned_trees.iter().filter_map(|it| tree_owner::first_misowned(&root, it)).collect();
             reply.keys = keys.iter().map(|it| pki::describe(&root, it)).collect();
+            reply.running = programs::running(programs)?;
             Ok::<_, AgentError>(reply)
         }
     });

@@ -27,10 +27,10 @@ pub(super) fn find(handle: &PathHandle) -> Result<Option<KeyPair>, AgentError> {
     }
     // Discard parse errors, because they could quote part of the key.
     let text = std::str::from_utf8(&content).ok();
-    // An organisation's own CA may use another key algorithm.
-    let is_allowed = |it: &KeyPair| {
-        it.algorithm() == &PKCS_ECDSA_P256_SHA256 || handle.path().bytes().ends_with(b"/ca.key")
-    };
+    // An organisation's own CA, and the keys of a migrated cluster, may use another algorithm.
+    let may_be_imported =
+        [b"/ca.key", b"/sa.key"].iter().any(|it| handle.path().bytes().ends_with(*it));
+    let is_allowed = |it: &KeyPair| it.algorithm() == &PKCS_ECDSA_P256_SHA256 || may_be_imported;
     let key = text.and_then(|it| KeyPair::from_pem(it).ok()).filter(is_allowed);
     key.map(Some).ok_or_else(|| {
         let path = handle.path();

@@ -33,7 +33,12 @@ fn sealed(
 ) -> Result<SealFilesReply, AgentError> {
     let mut files = Vec::new();
     for file in request.files {
-        files.push((file.name, text(root, &HostPath::parse(&file.path)?)?));
+        let content = if file.path.is_empty() {
+            file.text
+        } else {
+            text(root, &HostPath::parse(&file.path)?)?
+        };
+        files.push((file.name, content));
     }
     let bundle = Bundle::new(request.kind, request.name, request.id, files);
     let plain = bundle.print().map_err(AgentError::failed("serialise the recovery bundle"))?;
@@ -62,7 +67,11 @@ mod tests {
     const PUBLIC: &str = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj";
 
     fn request(path: &str) -> SealFilesRequest {
-        let file = SealedFile { name: "sa.key".to_owned(), path: path.to_owned().into() };
+        let file = SealedFile {
+            name: "sa.key".to_owned(),
+            path: path.to_owned().into(),
+            text: String::new(),
+        };
         SealFilesRequest { files: vec![file], kind: "k".to_owned(), ..SealFilesRequest::default() }
     }
 

@@ -114,14 +114,16 @@ kind: AuthenticationConfiguration
 anonymous:
 "
     .to_owned();
-    text.push_str(if desired.anonymous_paths.is_empty() {
-        "  enabled: false\n"
+    if desired.anonymous_paths.is_empty() {
+        text.push_str("  enabled: false\n");
+    } else if desired.anonymous_paths.iter().any(|it| it.as_str() == super::UrlPath::ANY) {
+        text.push_str("  enabled: true\n");
     } else {
-        "  enabled: true\n  conditions:\n"
-    });
-    for path in &desired.anonymous_paths {
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "  - path: {path}");
+        text.push_str("  enabled: true\n  conditions:\n");
+        for path in &desired.anonymous_paths {
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "  - path: {path}");
+        }
     }
     if !desired.jwt.is_empty() {
         let issuers = desired.jwt.iter().map(Jwt::node).collect();

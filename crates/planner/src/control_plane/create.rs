@@ -22,6 +22,9 @@ pub(super) fn next(view: &View) -> Next<Step, Refusal> {
     if !unobserved.is_empty() {
         return Next::Refuse(Refusal::StateUnknown(unobserved));
     }
+    if let Some(obstacle) = &observed.cutover {
+        return Next::Refuse(Refusal::Cutover(obstacle.clone()));
+    }
     let is_begun = all_hosts(observed).any(|(_, it)| it.owner.is_us() && it.is_begun);
     // A host that has the keys of the existing data may continue with that data. A former node may have been started and then lost its
     // keys.

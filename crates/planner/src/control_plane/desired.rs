@@ -98,6 +98,7 @@ pub enum TlsVersion {
 
 /// The user's configuration of a control plane, before its attributes are validated against each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent attributes")]
 pub struct Spec {
     pub name: ClusterName,
     /// The Kubernetes version for all nodes.
@@ -138,7 +139,9 @@ pub struct Spec {
     pub trusts_previous_account_key: bool,
     /// True if the original CA has been replaced or is about to be.
     pub manages_ca: bool,
-    /// The paths that clients may request without credentials.
+    /// True if API servers accept only kubelet certificates from the cluster's CA.
+    pub verifies_kubelets: bool,
+    /// The paths that clients may request without credentials. [`UrlPath::ANY`] stands for all paths.
     pub anonymous_paths: BTreeSet<UrlPath>,
     /// The OIDC issuers whose tokens API servers accept.
     pub jwt: Vec<Jwt>,

@@ -16,7 +16,8 @@ TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA
 TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256";
 
 /// The admission plugins that are enabled in addition to the Kubernetes defaults (CIS 1.2.3, 1.2.9 and 1.2.14).
-const PLUGINS: [&str; 3] = ["DenyServiceExternalIPs", "EventRateLimit", "NodeRestriction"];
+pub(crate) const DEFAULT_PLUGINS: [&str; 3] =
+    ["DenyServiceExternalIPs", "EventRateLimit", "NodeRestriction"];
 
 /// The controller manager's files once the original CA is replaced: the CA bundle for pods, the signing certificate and its key.
 pub const SIGNER_FILES: [&str; 3] = [
@@ -113,6 +114,13 @@ fn api_server(desired: &Desired, placement: Placement, at: &Layout) -> Vec<Strin
             format!("--authorization-config={}", at.config("authorization.yaml"))
         },
     ]);
+    // These two are removed afterwards, because another order of the flags would restart existing API servers.
+    if !desired.verifies_kubelets {
+        lines.retain(|it| !it.starts_with("--kubelet-certificate-authority="));
+    }
+    if desired.api_server.arguments.has("service-account-extend-token-expiration") {
+        lines.retain(|it| !it.starts_with("--service-account-extend-token-expiration="));
+    }
     // A Service endpoint must not be a loopback address.
     if placement.is_local {
         lines.push("--endpoint-reconciler-type=none".to_owned());
@@ -151,7 +159,7 @@ fn etcd_servers(desired: &Desired, placement: Placement) -> String {
 
 /// Returns the enabled plugins. Defaults that the user disabled are omitted: the API server does not start with a plugin in both lists.
 pub(super) fn plugins(desired: &Desired) -> Vec<&str> {
-    let own = PLUGINS.into_iter();
+    let own = DEFAULT_PLUGINS.into_iter();
     let own = own.filter(|own| desired.admission.disabled.iter().all(|it| it.as_str() != *own));
     let chosen = desired.admission.enabled.iter().chain(desired.admission.plugins.keys());
     let mut all: Vec<_> = own.chain(chosen.map(Word::as_str)).collect();

@@ -8,6 +8,7 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::rotation::{KmsUse, Rotation};
 use super::{Component, Desired, EncryptionKey};
@@ -34,6 +35,35 @@ pub struct AccountKey {
     pub public: String,
 }
 
+/// A key as an encryption configuration lists it. This is a stored format.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NamedKey {
+    /// The cipher: `secretbox`, `aescbc` or `aesgcm`.
+    pub provider: String,
+    pub name: String,
+    /// The key in base64.
+    pub secret: String,
+}
+
+impl NamedKey {
+    /// Returns the entry of one of the control plane's own keys.
+    pub fn own(generation: u32, key: &EncryptionKey) -> Self {
+        let (name, secret) = (EncryptionKey::name(generation), key.base64().to_owned());
+        Self { provider: "secretbox".to_owned(), name, secret }
+    }
+
+    /// Returns the text that stands for an inherited key in a comma-separated list of fingerprints.
+    pub fn label(provider: &str, name: &str) -> String {
+        format!("{provider}:{}", name.replace(',', "_"))
+    }
+}
+
+impl fmt::Debug for NamedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} key {:?}", self.provider, self.name)
+    }
+}
+
 /// The keys of a control plane, by generation. This is a stored format.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -50,6 +80,10 @@ pub struct Keyring {
     pub encryption_keys: BTreeMap<u32, EncryptionKey>,
     /// All service account keys whose tokens are accepted. Empty if the original key has never been rotated.
     pub account_keys: BTreeMap<u32, AccountKey>,
+    /// The encryption keys of the kubeadm cluster that this control plane took over. They only decrypt, and API servers load them
+    /// whenever they load the first key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inherited: Vec<NamedKey>,
 }
 
 impl fmt::Debug for Keyring {
@@ -76,12 +110,13 @@ impl Keyring {
         self.account_keys.retain(|it, _| trusts_previous || *it == newest.service_account_key);
     }
 
-    /// Lists the keys that Secrets may be encrypted with, by their fingerprints and with the active key first. The KMS plugin is
-    /// listed by its name.
+    /// Lists the keys that Secrets may be encrypted with, by their fingerprints and with the active key first. The KMS plugin and
+    /// inherited keys are listed by their names.
     pub fn fingerprints(&self) -> Vec<String> {
         let mut keys: Vec<_> = self.all_encryption_keys().collect();
         keys.sort_by_key(|it| it.0 != self.rotation.active.encryption_key);
         let mut all: Vec<_> = keys.iter().map(|it| it.1.fingerprint()).collect();
+        all.extend(self.inherited.iter().map(|it| NamedKey::label(&it.provider, &it.name)));
         match self.rotation.kms {
             KmsUse::None => {}
             KmsUse::Reads => all.push(Kms::NAME.to_owned()),
@@ -99,10 +134,15 @@ impl Keyring {
         keys.retain(|it| active <= it.0 || self.rotation.needs_rewrite(desired));
         keys.sort_by_key(|it| it.0 != active);
         let mut secretbox = "  - secretbox:\n      keys:\n".to_owned();
-        for (generation, key) in keys {
+        for &(generation, key) in &keys {
             let (name, secret) = (EncryptionKey::name(generation), key.base64());
             // Writing to a string cannot fail.
             let _ = writeln!(secretbox, "      - name: {name}\n        secret: {secret}");
+        }
+        let mut inherited = String::new();
+        for it in self.inherited.iter().filter(|_| keys.iter().any(|it| it.0 == 1)) {
+            let keys = json!({ "keys": [{ "name": it.name, "secret": it.secret }] });
+            let _ = writeln!(inherited, "  - {}: {keys}", it.provider);
         }
         let kms = desired.kms.as_ref().map(|Kms { socket, timeout }| {
             let (name, timeout) = (Kms::NAME, timeout.as_millis());
@@ -120,7 +160,7 @@ resources:
 - resources:
   - secrets
   providers:
-{}  - identity: {{}}
+{}{inherited}  - identity: {{}}
 ",
             providers.concat()
         ))

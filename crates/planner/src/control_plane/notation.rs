@@ -231,6 +231,7 @@ pub(super) fn observe(desired: &Desired, text: &str) -> Result<Observed, String>
         balanced: None,
         data: if is_formed { Data::Present } else { Data::Absent },
         leaders: serves.then_some(leaders),
+        cutover: None,
         has_admins: serves.then_some(is_formed),
         recovery: None,
         failed,

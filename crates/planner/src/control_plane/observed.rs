@@ -11,6 +11,7 @@ use super::rotation::Rotation;
 use super::text::EtcdEndpoint;
 use super::version::Version;
 use crate::host::{Certificates, MachineId, Owner, Unit};
+use crate::kubeadm::Obstacle;
 use crate::name::Name;
 
 /// The result of observing all hosts once.
@@ -34,6 +35,8 @@ pub struct Observed {
     pub has_admins: Option<bool>,
     /// The identity of the keys in the recovery bundle that the user provided, if any.
     pub recovery: Option<KeysId>,
+    /// The reason why the cluster in `migrate_from` cannot be taken over now. It matters only during the creation.
+    pub cutover: Option<Obstacle>,
     /// Nodes that this run rolled back because they did not become ready, each with the cause if a log showed one.
     pub failed: BTreeMap<Name, Option<FailureCause>>,
 }

@@ -1,7 +1,9 @@
-//! Translation of the API server's `--oidc-*` flags into the `authentication` attribute, for an error message.
+//! Translation of the API server's `--oidc-*` flags into the `authentication` attribute, for an error message and for migrations.
+
+use crate::hcl::quoted;
 
 /// Returns the HCL that is equivalent to these arguments. Example values stand in for missing flags.
-pub(super) fn block(arguments: &[String]) -> String {
+pub(crate) fn block(arguments: &[String]) -> String {
     let value = |wanted: &str| {
         arguments.iter().find_map(|it| {
             let (flag, value) = it.strip_prefix("--")?.split_once('=')?;
@@ -52,12 +54,6 @@ authentication = {{
   }}]
 }}"
     )
-}
-
-/// Quotes a single-line string for HCL.
-fn quoted(text: &str) -> String {
-    let text = text.replace('\\', "\\\\").replace('"', "\\\"");
-    format!("\"{}\"", text.replace("${", "$${").replace("%{", "%%{"))
 }
 
 #[cfg(test)]

@@ -172,6 +172,9 @@ pub enum Refusal {
         "etcd already holds objects below {0} that this control plane did not write: choose another `etcd_prefix`, import the control plane that owns them, or delete them with etcdctl"
     )]
     ForeignData(String),
+    /// The kubeadm cluster is not ready to be taken over.
+    #[error("{0}")]
+    Cutover(crate::kubeadm::Obstacle),
     /// Two nodes have different keys: each would reject the other's signatures and could not decrypt its Secrets.
     #[error(
         "{other} and {name} were started with different keys: clean the host that does not belong to this control plane"
@@ -292,6 +295,7 @@ impl Refusal {
                 _ => Subject::Nodes,
             },
             Self::ForeignData(_) => Subject::EtcdPrefix,
+            Self::Cutover(_) => Subject::Attribute("migrate_from"),
             Self::KeysLost | Self::WouldStopLast(_) => Subject::Cluster,
             Self::UnreachableAtDestroy(_) | Self::UnreachableAtRecovery(_) => Subject::LostHosts,
             Self::OlderKey { .. } => Subject::Attribute("rotations"),

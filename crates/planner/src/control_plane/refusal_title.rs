@@ -40,6 +40,7 @@ impl Refusal {
             Self::StateUnknown(_) => "The state of a control plane host is unknown",
             Self::Unreachable(_) => "A control plane node is unreachable",
             Self::ForeignData(_) => "The etcd prefix is already in use",
+            Self::Cutover(_) => "The kubeadm cluster cannot be taken over yet",
             Self::KeysDiffer { .. } => "Control plane nodes have different keys",
             Self::UnmanagedEncryption { found: UnmanagedEncryption::Keys { .. }, .. } => {
                 "The encryption configuration has unmanaged keys"

@@ -57,6 +57,9 @@ const SETTINGS: &[(&str, CopySetting)] = &[
     // Only the generation of the service account key affects flags and file names.
     (ACCOUNT_KEYS, |to, from| to.rotations = from.rotations),
     ("CA settings changed", |to, from| to.manages_ca = from.manages_ca),
+    ("`verify_kubelet_certificates` changed", |to, from| {
+        to.verifies_kubelets = from.verifies_kubelets;
+    }),
     ("`anonymous_paths` changed", |to, from| to.anonymous_paths.clone_from(&from.anonymous_paths)),
     ("`authentication` changed", |to, from| to.jwt.clone_from(&from.jwt)),
     ("`authorization` changed", |to, from| to.authorizers.clone_from(&from.authorizers)),

@@ -110,7 +110,7 @@ texts! { WordError:
     /// The URL of an issuer of service account tokens or OIDC tokens.
     Issuer else Issuer if |it| it.len() <= 500 && it.strip_prefix("https://").is_some_and(is_url);
     /// A URL path of the API server, such as `/readyz`.
-    UrlPath else UrlPath if |it| is_path(it);
+    UrlPath else UrlPath if |it| it == UrlPath::ANY || is_path(it);
     /// The name of a feature gate or an admission plugin.
     Word else Word if |it| is_word(it);
     /// The Go name of a cipher suite.
@@ -119,6 +119,11 @@ texts! { WordError:
     EtcdEndpoint else EtcdEndpoint if |it| it.strip_prefix("https://").is_some_and(is_socket);
     /// An audit policy in YAML.
     AuditPolicy else AuditPolicy if |it| it.contains("audit.k8s.io/v1") && it.contains("Policy");
+}
+
+impl UrlPath {
+    /// The entry of `anonymous_paths` that stands for all paths.
+    pub const ANY: &str = "*";
 }
 
 impl EtcdEndpoint {

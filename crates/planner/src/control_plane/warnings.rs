@@ -42,7 +42,11 @@ pub fn warnings(desired: &Desired, observed: &Observed) -> Vec<Warning> {
     {
         found.push(Warning::Pauses(node_view.name.clone()));
     }
-    if desired.anonymous_paths.iter().all(|it| it.as_str() != "/readyz") {
+    if desired
+        .anonymous_paths
+        .iter()
+        .all(|it| !["/readyz", super::UrlPath::ANY].contains(&it.as_str()))
+    {
         found.push(Warning::NoReadyz);
     }
     found

@@ -67,6 +67,8 @@ api_types! {
     }
 
     struct Address {
+        #[serde(rename = "type")]
+        kind: String,
         address: String,
     }
 
@@ -79,6 +81,15 @@ api_types! {
 }
 
 impl Node {
+    /// Returns the node's first address of the type `InternalIP`.
+    pub fn internal_address(&self) -> Option<&str> {
+        self.status
+            .addresses
+            .iter()
+            .find(|it| it.kind == "InternalIP")
+            .map(|it| it.address.as_str())
+    }
+
     /// Returns true if the cluster has this object.
     pub fn exists(&self) -> bool {
         !self.name().is_empty()

@@ -132,7 +132,7 @@ pub(super) fn seal_files(
     request: &SealFilesRequest,
 ) -> Result<SealFilesReply, Status> {
     let mut files = Vec::new();
-    for SealedFile { name, path } in &request.files {
+    for SealedFile { name, path, .. } in &request.files {
         let path = String::from_utf8_lossy(path);
         let entry = state.files.get(&*path).ok_or_else(|| missing(&path))?;
         files.push((name.clone(), String::from_utf8_lossy(&entry.content).into_owned()));

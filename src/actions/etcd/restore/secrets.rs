@@ -3,7 +3,7 @@
 use formats::backup::Manifest;
 use formats::consumers::Consumers;
 use host::messages::SecretEncryption;
-use planner::control_plane::Kms;
+use planner::control_plane::{Kms, NamedKey};
 
 /// The Secrets of a snapshot, by their chance of being readable after the restore. Each entry describes the Secrets of one key, such
 /// as `3 with the aescbc key "key1"`.
@@ -44,7 +44,10 @@ impl Secrets {
 /// Returns true if a control plane with these comma-separated key fingerprints may have a key of that name. Its keys are named `k1`,
 /// `k2` and so on after their generation, and a rotation may skip generations.
 fn may_have(fingerprints: &str, provider: &str, key: &str) -> bool {
-    let keys = fingerprints.split(',').filter(|it| *it != Kms::NAME).count();
+    if fingerprints.split(',').any(|it| it == NamedKey::label(provider, key)) {
+        return true;
+    }
+    let keys = fingerprints.split(',').filter(|it| *it != Kms::NAME && !it.contains(':')).count();
     match (provider, key.strip_prefix('k').map(str::parse::<u32>)) {
         ("kms", _) => key == Kms::NAME && fingerprints.split(',').any(|it| it == Kms::NAME),
         ("secretbox", Some(Ok(1))) => 1 <= keys,

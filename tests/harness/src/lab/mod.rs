@@ -7,6 +7,8 @@ pub mod control_plane;
 pub mod endpoint;
 pub mod faults;
 pub mod host;
+pub mod kubeadm;
+pub mod migration;
 pub mod network;
 pub mod program;
 pub mod redundancy;

@@ -39,10 +39,15 @@ impl Stacked {
     /// Starts bare hosts, which install HAProxy and keepalived from packages. If this machine cannot run a lab, records why and returns
     /// `None`.
     pub fn new(engine: Engine, hosts: usize) -> Option<Self> {
-        let env = EndpointEnv::on(Lab::with_packages_of(SUITE, hosts)?, engine);
+        Some(Self::on(Lab::with_packages_of(SUITE, hosts)?, engine))
+    }
+
+    /// Creates the workspace for the hosts of a lab.
+    pub fn on(lab: Lab, engine: Engine) -> Self {
+        let env = EndpointEnv::on(lab, engine);
         let stacked = Self { env, module: paths::repository().join(MODULE) };
         stacked.configure_ssh("");
-        Some(stacked)
+        stacked
     }
 
     /// Returns the lab.

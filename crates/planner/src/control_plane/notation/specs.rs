@@ -59,6 +59,7 @@ pub(in crate::control_plane) fn spec(names: &str, version: &str) -> Spec {
         kms: None,
         rotations: Generations::default(),
         manages_ca: false,
+        verifies_kubelets: true,
         trusts_previous_account_key: true,
         serving_certificates: Vec::new(),
         shutdown_delay: Duration::from_secs(5),

@@ -352,6 +352,7 @@ impl World {
             balanced: self.balanced.as_ref().map(|it| it.iter().copied().map(socket).collect()),
             data: if self.data.is_some() { Data::Present } else { Data::Absent },
             leaders: can_ask.then_some(Leaders { controller_manager, scheduler }),
+            cutover: None,
             has_admins: can_ask.then_some(self.has_admins),
             recovery: self.recovery.clone(),
             failed: self.failed.iter().map(|it| (key_name(*it), None)).collect(),

@@ -1,0 +1,142 @@
+//! Benchmark of a creation and a repair next to kubeadm, and of the migration from kubeadm. Writes its table into docs/benchmarks.md.
+//!
+//! `cargo bench --bench kubeadm` starts the hosts (`harness::lab`), for which it needs root.
+#![cfg(target_os = "linux")]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    dead_code,
+    reason = "a program of its own, which uses a part of what benchmarks share"
+)]
+
+mod comparison;
+mod floor;
+mod report;
+
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use harness::engine::Engine;
+use harness::lab::Lab;
+use harness::lab::cluster::VERSION as ETCD;
+use harness::lab::control_plane::VERSION;
+use harness::lab::endpoint::EndpointEnv;
+use harness::lab::kubeadm::Kubeadm;
+use harness::lab::migration::Operator;
+use harness::lab::stacked::Stacked;
+use harness::processes::until;
+use serde_json::json;
+
+use self::comparison::{Row, load, table};
+use self::floor::machine;
+use self::report::{Result, outcome, report};
+
+const THREE: [usize; 3] = [0, 1, 2];
+/// The host that loses its power.
+const DEAD: usize = 2;
+/// The hosts after its replacement.
+const REPAIRED: [usize; 3] = [0, 1, 3];
+
+fn main() -> ExitCode {
+    outcome(compare())
+}
+
+fn compare() -> Result<()> {
+    let load = load()?;
+    let lab = |hosts| Lab::with_nodes(hosts).ok_or("there are no hosts to measure with");
+    let [create, replace] = by_provider(&Stacked::on(lab(4)?, Engine::Terraform));
+    let on = EndpointEnv::on(lab(7)?, Engine::Terraform);
+    let [install, init, install_one, join] = by_kubeadm(on.lab());
+    let row = |what, ours: &[f64], peer: &[f64]| Row {
+        what,
+        unit: "s",
+        ours: ours.to_vec(),
+        peer: peer.to_vec(),
+    };
+    let rows = [
+        row("three control plane nodes from bare hosts", &[create], &[install + init]),
+        row("the same, if kubeadm's hosts already have their software", &[create], &[init]),
+        row("replace a dead node by a bare host", &[replace], &[install_one + join]),
+        row("the same, if kubeadm's host already has its software", &[replace], &[join]),
+        row("cutover from kubeadm: the API is unavailable", &[cutover(&on)], &[]),
+    ];
+    let text = format!(
+        "{}, etcd {ETCD}, Kubernetes {VERSION}, load average {load} before it began; one run of each.\n\n{}",
+        machine()?,
+        table("kubeadm", &rows)?
+    );
+    eprintln!("{text}");
+    report("kubeadm", &text)
+}
+
+fn seconds<T>(work: impl FnOnce() -> T) -> f64 {
+    let began = Instant::now();
+    work();
+    began.elapsed().as_secs_f64()
+}
+
+fn by_provider(on: &Stacked) -> [f64; 2] {
+    on.configure(&THREE, &[], "");
+    let create = seconds(|| on.at().apply());
+    on.lab().cut_power(DEAD);
+    on.until_balanced(&REPAIRED[..2]);
+    on.configure(&REPAIRED, &[DEAD], "");
+    [create, seconds(|| on.at().apply())]
+}
+
+/// Returns the durations of the installation and of kubeadm's commands, first for the creation and then for the replacement.
+fn by_kubeadm(lab: &Lab) -> [f64; 4] {
+    let cluster = Kubeadm::new(lab);
+    let install = seconds(|| cluster.install(&THREE));
+    let init = seconds(|| {
+        cluster.init(&json!({}));
+        for host in &THREE[1..] {
+            cluster.join_control_plane(*host);
+        }
+        until_ready(&cluster, lab.address(DEAD));
+    });
+    let pki = "/etc/kubernetes/pki/etcd";
+    let etcdctl = format!(
+        "exec -n kube-system etcd-h0 -- etcdctl --cacert {pki}/ca.crt --cert {pki}/peer.crt --key {pki}/peer.key member"
+    );
+    let members = cluster.kubectl(&format!("{etcdctl} list"));
+    let member = members.lines().find(|it| it.contains(lab.address(DEAD))).unwrap();
+    lab.cut_power(DEAD);
+    let install_one = seconds(|| cluster.install(&REPAIRED[2..]));
+    let join = seconds(|| {
+        cluster.kubectl(&format!("{etcdctl} remove {}", member.split(',').next().unwrap()));
+        cluster.kubectl(&format!("delete node h{DEAD}"));
+        // kubeadm finds the members by their mirror pods, and would try the dead one.
+        cluster.kubectl(&format!(
+            "delete pods -n kube-system --force --field-selector=spec.nodeName=h{DEAD}"
+        ));
+        cluster.join_control_plane(REPAIRED[2]);
+        until_ready(&cluster, lab.address(REPAIRED[2]));
+    });
+    [install, init, install_one, join]
+}
+
+/// Returns the time from the command that stops the old API servers until a new one is ready behind the endpoint.
+fn cutover(on: &EndpointEnv) -> f64 {
+    let (cluster, operator) =
+        (Kubeadm::new(on.lab()), Operator::new(&on.control_plane.on, &REPAIRED, &[4, 5, 6]));
+    operator.follow("Read the cluster", 0);
+    operator.follow("Prepare the new hosts", 0);
+    seconds(|| {
+        operator.follow("Cut over", 1);
+        cluster.endpoint("delete");
+        operator.follow("Cut over", 2);
+        until_ready(&cluster, &on.lab().virtual_ip());
+    })
+}
+
+fn until_ready(cluster: &Kubeadm<'_>, address: &str) {
+    let line = format!("get --raw /readyz --request-timeout=2s --server=https://{address}:6443");
+    until("a ready API server", || {
+        cluster.try_kubectl(&line).inspect_err(|_| thread::sleep(Duration::from_millis(250))).ok()
+    });
+}

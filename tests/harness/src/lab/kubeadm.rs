@@ -1,0 +1,141 @@
+//! A cluster that the real kubeadm builds on hosts of a lab. Its endpoint is the lab's virtual IP, as a second address of `h0`.
+
+use std::path::PathBuf;
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+
+use crate::binaries::binaries;
+use crate::lab::Lab;
+use crate::lab::cluster::VERSION as ETCD;
+use crate::lab::control_plane::VERSION;
+use crate::lab::program::run;
+use crate::paths;
+
+/// The unit from the kubeadm packages, with the additional flags that a lab host needs.
+const KUBELET: &str = "[Service]
+Restart=always
+EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
+ExecStart=/usr/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf \
+--config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS --cgroup-driver=cgroupfs --fail-cgroupv1=false --eviction-hard= --image-gc-high-threshold=100
+";
+
+const CONTAINERD: &str = r#"version = 2
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "registry.k8s.io/pause:3.10.1"
+restrict_oom_score_adj = true
+cni.bin_dir = "/opt/cni/bin"
+"#;
+
+/// The option that skips kubeadm's check of the kernel and the cgroups, which are those of this machine.
+pub const UNCHECKED: &str = "--ignore-preflight-errors=SystemVerification";
+const TOKEN: &str = "lab000.0123456789abcdef";
+
+/// Installs containerd, the kubelet, kubeadm and the images of pods on a host of [`Lab::with_nodes`].
+pub fn install(lab: &Lab, host: usize) {
+    let (root, node) = (lab.hosts[host].root(), binaries("node", VERSION).unwrap());
+    for binary in ["kubelet", "kubeadm"] {
+        fs::copy(node.join(binary), root.join("usr/bin").join(binary)).unwrap();
+    }
+    fs::write(root.join("etc/systemd/system/kubelet.service"), KUBELET).unwrap();
+    lab.ssh(host, "apt-get update && apt-get install -y --no-install-recommends containerd containernetworking-plugins");
+    fs::write(root.join("etc/containerd/config.toml"), CONTAINERD).unwrap();
+    lab.ssh(host, "mkdir -p /opt/cni/bin && cp -u /usr/lib/cni/* /opt/cni/bin && sysctl net.ipv4.ip_forward=1 && systemctl restart containerd");
+    import(lab, host, "lab-pod-images", &[VERSION]);
+}
+
+/// Imports the archive whose path a script prints.
+fn import(lab: &Lab, host: usize, script: &str, arguments: &[&str]) {
+    let archive = run(&paths::script(script), arguments).unwrap();
+    fs::copy(archive.trim(), lab.hosts[host].root().join("images.tar")).unwrap();
+    lab.ssh(host, "ctr -n k8s.io images import /images.tar && rm /images.tar");
+}
+
+/// A kubeadm cluster.
+pub struct Kubeadm<'a> {
+    lab: &'a Lab,
+    kubectl: PathBuf,
+}
+
+impl<'a> Kubeadm<'a> {
+    /// Creates the handle without changing any host.
+    pub fn new(lab: &'a Lab) -> Self {
+        Self { lab, kubectl: binaries("kubernetes", VERSION).unwrap().join("kubectl") }
+    }
+
+    /// Installs the software of control plane hosts, on all of them at once.
+    pub fn install(&self, hosts: &[usize]) {
+        thread::scope(|scope| {
+            for &host in hosts {
+                scope.spawn(move || {
+                    install(self.lab, host);
+                    import(self.lab, host, "lab-kubeadm-images", &[VERSION, ETCD]);
+                });
+            }
+        });
+    }
+
+    /// Runs `kubeadm init` on `h0`. `api_server` is that field of the `ClusterConfiguration`.
+    pub fn init(&self, api_server: &Value) {
+        let (lab, version) = (self.lab, "kubeadm.k8s.io/v1beta4");
+        let documents = [
+            json!({
+                "apiVersion": version, "kind": "InitConfiguration",
+                "bootstrapTokens": [{ "token": TOKEN }], "certificateKey": certificate_key(),
+            }),
+            json!({
+                "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": VERSION, "apiServer": api_server,
+                "controlPlaneEndpoint": lab.virtual_ip(), "networking": { "podSubnet": "10.244.0.0/16" }, "dns": { "imageTag": "v1.13.1" },
+            }),
+            json!({ "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "conntrack": { "maxPerCore": 0 } }),
+        ];
+        fs::write(
+            lab.hosts[0].root().join("kubeadm.yaml"),
+            documents.map(|it| it.to_string()).join("\n---\n"),
+        )
+        .unwrap();
+        self.endpoint("add");
+        lab.ssh(0, &format!("kubeadm init --config /kubeadm.yaml --upload-certs {UNCHECKED}"));
+        fs::copy(lab.hosts[0].root().join("etc/kubernetes/admin.conf"), self.kubeconfig()).unwrap();
+    }
+
+    /// Runs `ip address` with a verb such as `add` or `delete` for the endpoint's address on `h0`.
+    pub fn endpoint(&self, verb: &str) {
+        self.lab.ssh(0, &format!("ip address {verb} {}/24 dev host0", self.lab.virtual_ip()));
+    }
+
+    /// Joins a host as a control plane node.
+    pub fn join_control_plane(&self, host: usize) {
+        self.join(host, &format!("--control-plane --certificate-key {}", certificate_key()));
+    }
+
+    /// Runs `kubeadm join` with further options. Without any, the host becomes a worker.
+    pub fn join(&self, host: usize, options: &str) {
+        let endpoint = self.lab.virtual_ip();
+        self.lab.ssh(host, &format!("kubeadm join {endpoint}:6443 --token {TOKEN} --discovery-token-unsafe-skip-ca-verification {UNCHECKED} {options}"));
+    }
+
+    /// Returns the path of a copy of `admin.conf`.
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.lab.directory().join("admin.conf")
+    }
+
+    /// Runs kubectl with `admin.conf`. The arguments are separated by spaces.
+    pub fn try_kubectl(&self, line: &str) -> Result<String, String> {
+        let kubeconfig = format!("--kubeconfig={}", self.kubeconfig().display());
+        let cache = format!("--cache-dir={}/cache", self.lab.directory().display());
+        let arguments: Vec<_> =
+            [kubeconfig.as_str(), &cache].into_iter().chain(line.split(' ')).collect();
+        run(self.kubectl.to_str().unwrap(), &arguments)
+    }
+
+    /// Like [`Self::try_kubectl`], for a command that must succeed.
+    #[track_caller]
+    pub fn kubectl(&self, line: &str) -> String {
+        self.try_kubectl(line).unwrap()
+    }
+}
+
+fn certificate_key() -> String {
+    "ab".repeat(32)
+}
