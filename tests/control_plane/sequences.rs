@@ -32,7 +32,7 @@ fn run(seeds: impl IntoIterator<Item = u64>, retries: usize) {
     }
 }
 
-/// Without retries, which would exceed the time limit of `make test`.
+/// Without retries, which would exceed the time limit of this test.
 #[test]
 fn passes_fixed_sequence() {
     run([0], 0);

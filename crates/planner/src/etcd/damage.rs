@@ -15,13 +15,18 @@ use crate::log::{Run, decisive_line};
 pub const DATA_SPACE: u64 = 256 << 20;
 
 /// Fatal errors of etcd, bbolt and raft that only damaged data causes.
-const DAMAGE: [&str; 16] = [
+const DAMAGE: [&str; 21] = [
     // The write-ahead log and the snapshot files.
     "crc mismatch",
     "failed to read WAL, cannot be repaired",
     "max entry size limit exceeded",
     "wal: slice bounds out of range",
     "proto: illegal wireType",
+    "proto: wrong wireType",
+    "proto: Record: ",
+    "proto: integer overflow",
+    "proto: negative length found",
+    "proto: unexpected end of group",
     "cannot use none as id",
     // The database.
     "invalid database",
@@ -150,6 +155,21 @@ mod tests {
 
     fn fatal(message: &str, error: &str) -> String {
         format!(r#"{{"level":"fatal","msg":"{message}","error":"{error}"}}"#)
+    }
+
+    /// The errors are those of the decoder in `server/storage/wal/walpb/record.pb.go`.
+    #[test]
+    fn recognises_undecodable_wal_records() {
+        for error in [
+            "Record: illegal tag 0 (wire type 2)",
+            "Record: wiretype end group for non-group",
+            "wrong wireType = 2 for field Crc",
+            "integer overflow",
+            "negative length found during unmarshaling",
+            "unexpected end of group",
+        ] {
+            assert!(is_damage(&fatal("discovery failed", &format!("proto: {error}"))), "{error}");
+        }
     }
 
     /// The messages are those of etcd 3.6.16 with files that were damaged on purpose.
