@@ -133,7 +133,7 @@ impl<'a> Backed<'a> {
     /// Writes this many MiB of incompressible data to etcd.
     fn fill(&self, mib: u32) {
         for key in 0..mib {
-            let value: Vec<u8> = (0..32_000_u32)
+            let value: Vec<u8> = (0..32_768_u32)
                 .flat_map(|it| Sha256::digest([key, it].map(u32::to_be_bytes).as_flattened()))
                 .collect();
             let mut child = self
