@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use harness::local_etcd::{Local, VERSION};
-use harness::processes::{Running, children, until};
+use harness::processes::{Daemon, Running, children, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -84,10 +84,27 @@ fn unit(on: &Local, node: &str) -> Vec<u8> {
     fs::read(on.root(node).join("etc/systemd/system/etcd-prod.service")).unwrap()
 }
 
+fn log(on: &Local, node: &str) -> String {
+    fs::read_to_string(on.root(node).join("var/log/ha/etcd-prod.log")).unwrap()
+}
+
+/// Starts a client that watches a member, and returns it once it has received an event.
+fn open_watch(on: &Local, node: &str) -> Daemon {
+    let events = on.path("events");
+    let mut command = on.command_of(node, &["watch", "watched"]);
+    command.stdout(fs::File::create(&events).unwrap()).stderr(Stdio::null());
+    let watch = Daemon::start(&mut command);
+    until("the watch receives an event", || {
+        on.etcdctl(node, &["put", "watched", "x"]);
+        (0 < events.metadata().unwrap().len()).then_some(())
+    });
+    watch
+}
+
 /// Asserts that the member hit no timeout: neither in a leadership transfer while all members stopped, nor in a hash check while all
 /// started.
 fn assert_no_timeout_logged(on: &Local, node: &str) {
-    let log = fs::read_to_string(on.root(node).join("var/log/ha/etcd-prod.log")).unwrap();
+    let log = log(on, node);
     let timeouts = log.lines().filter(|it| {
         it.contains("leader transfer took too long")
             || it.contains("failed hash kv request") && it.contains("deadline exceeded")
@@ -193,7 +210,12 @@ fn restores_deleted_keys(on: &Local) {
     on.apply_fails().prints("belongs to another cluster (name prod, id another)");
     assert_eq!(get(on, "b", "more"), "plum");
     fs::write(&manifest_file, &text).unwrap();
+    // An open watch, such as that of an API server on a dead host, delays a graceful stop. The restore does not wait for it.
+    let graceful_stops = || log(on, "b").matches("closed etcd server").count();
+    let (watch, stops) = (open_watch(on, "b"), graceful_stops());
     on.apply();
+    assert_eq!(graceful_stops(), stops);
+    drop(watch);
     on.plan_is_empty();
     assert_eq!((get(on, "c", "fruit"), get(on, "c", "more")), ("apple".to_owned(), String::new()));
     assert!(before < revision(on, "c"));

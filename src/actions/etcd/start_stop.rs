@@ -90,14 +90,18 @@ impl EtcdCluster<'_> {
         Ok(())
     }
 
-    /// Stops the members on these hosts and disables their units, so that they do not start at boot.
-    pub(super) async fn stop(&mut self, keys: &BTreeSet<String>) -> Result<(), HostError> {
+    /// Stops the members on these hosts with `action`, and disables their units, so that they do not start at boot.
+    pub(super) async fn stop(
+        &mut self,
+        keys: &BTreeSet<String>,
+        action: Action,
+    ) -> Result<(), HostError> {
         for batch in self.leader_last(keys) {
             let layouts = &self.layouts;
             let stopped = self.fleet.some(&batch, async |key, host| {
                 let unit = layouts[&key].unit();
                 host.service(Action::Disable, &unit).await?;
-                host.service(Action::Stop, &unit).await
+                host.service(action, &unit).await
             });
             most_severe(stopped.await)?;
         }

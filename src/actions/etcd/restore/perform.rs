@@ -35,7 +35,9 @@ impl Restore<'_, '_> {
             Step::Stop { hosts, former } => {
                 let mut all: BTreeSet<String> = keys(hosts);
                 all.extend(former.iter().map(former_key));
-                self.cluster.stop(&all).await
+                // A graceful stop would prolong the outage: etcd waits for the watches of API servers whose hosts are dead. The data
+                // that is set aside stays complete, because etcd syncs each write before it acknowledges it.
+                self.cluster.stop(&all, Action::End).await
             }
             Step::Switch { hosts } => self.switch(&keys(hosts)).await,
             Step::Start { hosts } => self.start(&keys(hosts)).await,

@@ -1,6 +1,7 @@
 //! Retrieval of the snapshot to restore. It is verified on one host, from which the other hosts later copy it.
 
 use formats::backup::Manifest;
+use host::messages::service_request::Action;
 use host::messages::{SaveSnapshotRequest, UnpackSnapshotReply};
 use host::{Feed, Host, HostError};
 use planner::artifacts::Digest;
@@ -178,7 +179,8 @@ impl Restore<'_, '_> {
         let all = self.cluster.observations.iter();
         let holders = all.filter(|(_, it)| it.facts.is_ours() && it.facts.data.is_some());
         let keys = holders.map(|it| it.0.clone()).collect();
-        self.cluster.stop(&keys).await?;
+        // The database is copied without the WAL, so etcd needs a graceful stop to commit its last writes.
+        self.cluster.stop(&keys, Action::Stop).await?;
         let (dir, layouts) = (self.staging_dir(), &self.cluster.layouts);
         let copies = self.cluster.fleet.some(&keys, async |key, host| {
             let request = SaveSnapshotRequest {
