@@ -108,7 +108,12 @@ fn by_kubeadm(lab: &Lab) -> [f64; 4] {
     lab.cut_power(DEAD);
     let install_one = seconds(|| cluster.install(&REPAIRED[2..]));
     let join = seconds(|| {
-        cluster.kubectl(&format!("{etcdctl} remove {}", member.split(',').next().unwrap()));
+        let remove = format!("{etcdctl} remove {}", member.split(',').next().unwrap());
+        // A request that has timed out may still remove the member.
+        until("the dead member is removed", || {
+            let error = cluster.try_kubectl(&remove).err();
+            error.is_none_or(|it| it.contains("member not found")).then_some(())
+        });
         cluster.kubectl(&format!("delete node h{DEAD}"));
         // kubeadm finds the members by their mirror pods, and would try the dead one.
         cluster.kubectl(&format!(
