@@ -84,13 +84,9 @@ impl Balancer<'_> {
             Step::ReloadKeepalived { host } => {
                 self.on(host, async |it| run_keepalived(&it, Act::Reload).await).await
             }
-            Step::StopKeepalived { host, .. } => {
-                let move_away = async |it: LockedNode| {
-                    let unit = it.layout.keepalived_unit();
-                    it.host.service(Action::Stop, &unit).await?;
-                    it.host.service(Action::Disable, &unit).await.map(drop)
-                };
-                self.on(host, move_away).await
+            Step::StopKeepalived { host } => self.on(host, stop_keepalived).await,
+            Step::StopFormerKeepalived { host } => {
+                self.on(&former_key(host), stop_keepalived).await
             }
             Step::RemoveKeepalived { host } => {
                 let remove_keepalived = async |it: LockedNode| {
@@ -115,17 +111,16 @@ impl Balancer<'_> {
         }
     }
 
-    /// Runs `work` on the desired host of a key, or on its former host if the key has no desired host.
+    /// Runs `work` on the host with this fleet key.
     async fn on<A>(
         &mut self,
-        key: &Name,
+        key: &(impl ToString + Sync),
         work: impl Fn(LockedNode) -> A + Sync,
     ) -> Result<(), HostError>
     where
         A: Future<Output = Result<(), HostError>>,
     {
-        let own = key.to_string();
-        let fleet_key = if self.layouts.contains_key(&own) { own } else { former_key(key) };
+        let fleet_key = key.to_string();
         let Some(observation) = self.observations.get(&fleet_key).cloned() else { return Ok(()) };
         let (layout, desired) = (self.layouts[&fleet_key].clone(), self.run_config.desired.clone());
         let done = self.fleet.one(&fleet_key, async |_, host| {
@@ -329,4 +324,10 @@ async fn run_keepalived(it: &LockedNode, act: Act) -> Result<(), HostError> {
         remove_service(&it.host, &hook).await?;
     }
     run_service(&it.host, &it.layout.keepalived_unit(), act, &wanted.stamp()).await
+}
+
+async fn stop_keepalived(node: LockedNode) -> Result<(), HostError> {
+    let unit = node.layout.keepalived_unit();
+    node.host.service(Action::Stop, &unit).await?;
+    node.host.service(Action::Disable, &unit).await.map(drop)
 }

@@ -8,6 +8,7 @@
 //! Testing every change takes minutes, so a normal test run samples only a few. Set `SWEEP=every` to test all of them.
 
 mod instances;
+mod moves;
 
 use std::collections::HashMap;
 use std::sync::Arc;

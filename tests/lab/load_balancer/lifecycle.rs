@@ -68,9 +68,17 @@ fn creates_and_destroys_with_terraform() {
     noticed_briefly(&on, &load, "a node is replaced");
     on.settled_on(&[stays.1, 2]);
     on.is_bare(holder);
+
+    // The new holder keeps its key, and moves to the host that is now free.
+    let nodes = [(stays.0, holder), ("lb3", 2)];
+    on.spec(&nodes, &[1, 2], "max_connections = 9000");
+    on.at.plan().run.prints(&format!("stop keepalived on the former host of {}", stays.0));
+    noticed_briefly(&on, &load, "a node moves");
+    on.settled_on(&[holder, 2]);
+    on.is_bare(stays.1);
     drop(load);
 
-    the_address_changes(&on, &[stays, ("lb3", 2)]);
+    the_address_changes(&on, &nodes);
     on.at.destroy();
     for host in [0, 1, 2] {
         on.is_bare(host);

@@ -33,7 +33,7 @@ pub(super) fn interrupt(
         let standby = rest.find(|(_, it)| it.keepalived == Keepalived::Stopped);
         return Next::Act(match standby {
             Some((standby, _)) if !has_standby => Step::StartKeepalived { host: standby.clone() },
-            _ => Step::StopKeepalived { host: key.clone(), reason: Reason::ProxyRestart },
+            _ => Step::StopKeepalived { host: key.clone() },
         });
     }
     if others().any(Facts::runs_keepalived) && !observed.is_held() {

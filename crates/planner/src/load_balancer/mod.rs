@@ -25,7 +25,7 @@
 //! | `CleanUp` | Removes the configuration last, because it proves that the units are ours. |
 //! | `Rollback` | Restores the last working configuration with its CA, then reloads or starts the proxy. If there is no such copy, starts the other engine again. |
 //! | `SaveLastGood` | Saves the configuration that the process is running. |
-//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived` | Enables and starts, reloads, or stops and disables keepalived. A node where it was stopped does not regain the address after a reboot. |
+//! | `StartKeepalived`, `ReloadKeepalived`, `StopKeepalived`, `StopFormerKeepalived` | Enables and starts, reloads, or stops and disables keepalived. A node where it was stopped does not regain the address after a reboot. |
 //! | `RemoveKeepalived`, `Decommission`, `Destroy` | Stops keepalived before the proxy. Removes the record last. |
 
 mod desired;

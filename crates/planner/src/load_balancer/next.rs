@@ -249,8 +249,7 @@ fn former(desired: &Desired, observed: &Observed) -> PhaseResult {
         return Some(Next::Refuse(Refusal::WouldStopLast(name)));
     }
     if facts.runs_keepalived() {
-        let reason = Reason::NodeRemoval;
-        return Some(Next::Act(Step::StopKeepalived { host: key.clone(), reason }));
+        return Some(Next::Act(Step::StopFormerKeepalived { host: key.clone() }));
     }
     let is_orphan = observed.seen().any(|(_, it)| it.runs_keepalived()) && !observed.is_held();
     if desired.virtual_ip.is_some() && is_orphan && facts.serves() {

@@ -15,11 +15,8 @@ use crate::name::Name;
 pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
     let mut on = |hosts: &[Name], edit: &dyn Fn(&mut Facts)| {
         for key in hosts {
-            for node in [observed.nodes.get_mut(key), observed.former.get_mut(key)] {
-                if let Some(Node::Seen(facts)) = node {
-                    edit(facts);
-                    break;
-                }
+            if let Some(Node::Seen(facts)) = observed.nodes.get_mut(key) {
+                edit(facts);
             }
         }
     };
@@ -60,8 +57,14 @@ pub fn predict(desired: &Desired, observed: &mut Observed, step: &Step) {
             one(host, &|it| it.keepalived = Keepalived::Running { is_current: true });
             hand_over(observed);
         }
-        Step::StopKeepalived { host, .. } => {
+        Step::StopKeepalived { host } => {
             one(host, &|it| (it.keepalived, it.holds) = (Keepalived::Stopped, false));
+            hand_over(observed);
+        }
+        Step::StopFormerKeepalived { host } => {
+            if let Some(Node::Seen(facts)) = observed.former.get_mut(host) {
+                (facts.keepalived, facts.holds) = (Keepalived::Stopped, false);
+            }
             hand_over(observed);
         }
         Step::RemoveKeepalived { host } => {

@@ -47,8 +47,10 @@ pub enum Step {
     StartKeepalived { host: Name },
     /// Reload keepalived's configuration.
     ReloadKeepalived { host: Name },
-    /// Stop keepalived, so that another node takes the virtual IP.
-    StopKeepalived { host: Name, reason: Reason },
+    /// Stop keepalived, so that another node holds the virtual IP while the proxy restarts.
+    StopKeepalived { host: Name },
+    /// Stop keepalived on a host that is leaving. Its key may already belong to another host.
+    StopFormerKeepalived { host: Name },
     /// Remove keepalived, because the spec has no virtual IP.
     RemoveKeepalived { host: Name },
     /// Remove the load balancer from a node that is leaving.
@@ -59,7 +61,7 @@ pub enum Step {
     Destroy { hosts: Vec<Name> },
 }
 
-/// The reason why a step restarts, reloads or stops a service. It is shown to the user and does not affect what the step does.
+/// The reason why a step restarts or reloads a proxy. It is shown to the user and does not affect what the step does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// The proxy runs but does not respond.
@@ -72,10 +74,6 @@ pub enum Reason {
     OutdatedConfig,
     /// A removed backend still has connections, which the old process keeps after a reload.
     BusyBackends,
-    /// The node's proxy is about to be restarted or replaced.
-    ProxyRestart,
-    /// The node is being removed.
-    NodeRemoval,
 }
 
 impl fmt::Display for Reason {
@@ -86,8 +84,6 @@ impl fmt::Display for Reason {
             Self::ListenAddresses => "the listening address or port changed",
             Self::OutdatedConfig => "the running configuration is outdated",
             Self::BusyBackends => "a removed backend still has open connections",
-            Self::ProxyRestart => "another node must hold the virtual IP while the proxy restarts",
-            Self::NodeRemoval => "another node must hold the virtual IP before this one is removed",
         })
     }
 }
@@ -113,7 +109,8 @@ impl crate::Step for Step {
             Self::Restart { .. }
             | Self::Replace { .. }
             | Self::Rollback { .. }
-            | Self::StopKeepalived { .. } => Kind::Restart,
+            | Self::StopKeepalived { .. }
+            | Self::StopFormerKeepalived { .. } => Kind::Restart,
             Self::RemoveKeepalived { .. } | Self::Decommission { .. } | Self::Destroy { .. } => {
                 Kind::Remove
             }
@@ -142,7 +139,8 @@ impl crate::Step for Step {
             | Self::SaveLastGood { host }
             | Self::StartKeepalived { host }
             | Self::ReloadKeepalived { host }
-            | Self::StopKeepalived { host, .. }
+            | Self::StopKeepalived { host }
+            | Self::StopFormerKeepalived { host }
             | Self::RemoveKeepalived { host }
             | Self::Decommission { host } => vec![host.as_str()],
         }
@@ -210,9 +208,14 @@ impl fmt::Display for Step {
             Self::ReloadKeepalived { host } => {
                 write!(f, "reload keepalived on {host}: the running configuration is outdated")
             }
-            Self::StopKeepalived { host, reason } => {
-                write!(f, "stop keepalived on {host}: {reason}")
-            }
+            Self::StopKeepalived { host } => write!(
+                f,
+                "stop keepalived on {host}: another node must hold the virtual IP while the proxy restarts"
+            ),
+            Self::StopFormerKeepalived { host } => write!(
+                f,
+                "stop keepalived on the former host of {host}: another node must hold the virtual IP before this host is removed"
+            ),
             Self::RemoveKeepalived { host } => {
                 write!(f, "remove keepalived from {host}: `virtual_ip` is not set")
             }

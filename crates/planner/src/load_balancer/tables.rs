@@ -220,7 +220,7 @@ fn removes_node_after_failover() {
     check(
         &it,
         "lb1 lb2 -lb3:^",
-        "stop keepalived on lb3: another node must hold the virtual IP before",
+        "stop keepalived on the former host of lb3: another node must hold the virtual IP before",
     );
     check(&it, "lb1 lb2 -lb3:k", "wait for another node to hold the virtual IP");
     check(&it, "lb1:^ lb2 -lb3:k", "remove the load balancer from lb3");

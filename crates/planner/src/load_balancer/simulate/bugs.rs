@@ -92,7 +92,9 @@ fn catches_repeated_rollback() {
 fn catches_removal_before_failover() {
     check(
         |desired, observed| match next(desired, observed) {
-            Next::Act(Step::StopKeepalived { host, .. }) => Next::Act(Step::Decommission { host }),
+            Next::Act(Step::StopFormerKeepalived { host }) => {
+                Next::Act(Step::Decommission { host })
+            }
             other => other,
         },
         "it may hold the virtual IP",
@@ -156,13 +158,13 @@ fn catches_needless_restart() {
 fn catches_replacement_before_failover() {
     check(
         |desired, observed| match next(desired, observed) {
-            Next::Act(Step::StopKeepalived { host, reason }) => {
+            Next::Act(Step::StopKeepalived { host }) => {
                 let replaced = observed.nodes.get(&host).and_then(Node::seen);
                 if replaced.is_some_and(|it| it.predecessor == Predecessor::Serving) {
                     let engine = desired.engine;
                     return Next::Act(Step::Replace { host, engine });
                 }
-                Next::Act(Step::StopKeepalived { host, reason })
+                Next::Act(Step::StopKeepalived { host })
             }
             other => other,
         },

@@ -39,7 +39,7 @@ impl Fleet {
         if had_holder
             && self.holder.is_none()
             && is_possible
-            && !matches!(step, Step::StopKeepalived { host, .. } if self.former.contains(host))
+            && !matches!(step, Step::StopFormerKeepalived { .. })
         {
             return Err("no node holds the virtual IP any more".to_owned());
         }
@@ -198,7 +198,7 @@ impl Fleet {
             Step::StartKeepalived { .. } | Step::ReloadKeepalived { .. } => {
                 it.keepalived.clone_from(&it.vrrp);
             }
-            Step::StopKeepalived { .. } => it.keepalived = None,
+            Step::StopKeepalived { .. } | Step::StopFormerKeepalived { .. } => it.keepalived = None,
             Step::RemoveKeepalived { .. } => (it.keepalived, it.vrrp) = (None, None),
             Step::Decommission { .. } | Step::Destroy { .. } => {
                 *it = Machine { has_programs: it.has_programs, ..Machine::bare() };
