@@ -3,7 +3,7 @@
 use std::env;
 use std::fs;
 use std::ops::{Deref, DerefMut};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -60,7 +60,12 @@ impl Workspace {
             let link = home.join(format!("terraform-provider-{name}_v0.1.0"));
             // There may be no earlier one.
             let _ = fs::remove_file(&link);
-            symlink(program, link).unwrap();
+            // Benchmarks are optimised builds, and include the time of the checksum.
+            if name == "ha" && cfg!(debug_assertions) {
+                write_launcher(program, &link);
+            } else {
+                symlink(program, link).unwrap();
+            }
         }
     }
 
@@ -171,6 +176,14 @@ impl Plan {
         let actions = change["actions"].as_array().unwrap();
         actions.iter().map(|it| it.as_str().unwrap()).collect::<Vec<_>>().join(", ")
     }
+}
+
+/// Writes a script that executes `program`. Each Terraform command verifies the checksum of the installed file, which takes over a
+/// second for a debug build of the provider.
+fn write_launcher(program: &Path, script: &Path) {
+    let quoted = program.to_str().unwrap().replace('\'', r"'\''");
+    fs::write(script, format!("#!/bin/sh\nexec '{quoted}' \"$@\"\n")).unwrap();
+    fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
 }
 
 /// Returns the path of a built test provider, or of the provider `ha`.
