@@ -64,13 +64,9 @@ fn is_leader(on: &Local, node: &str) -> bool {
     reply[0]["Status"]["leader"] == reply[0]["Status"]["header"]["member_id"]
 }
 
-fn log(on: &Local, node: &str, service: &str) -> String {
-    fs::read_to_string(on.root(node).join(format!("var/log/ha/{service}.log"))).unwrap_or_default()
-}
-
 /// Returns the times at which etcd began and finished its first defragmentation, as text that sorts by time.
 fn period(on: &Local, node: &str) -> [String; 2] {
-    let log = log(on, node, "etcd-prod");
+    let log = on.service_log(node, "etcd-prod").unwrap();
     let entry = |line: &str| serde_json::from_str::<Value>(&line[line.find('{')?..]).ok();
     ["starting defragment", "finished defragment"].map(|message| {
         let found = log.lines().filter_map(entry).find(|it| it["msg"] == message);
@@ -96,8 +92,10 @@ fn defragments_itself_under_load() {
         on.spec(&ABC, &format!("{PLAIN}\n  defragmentation = {{ schedule = \"* * * * *\" }}"));
         on.apply().prints("set up scheduled defragmentation on a, b, c");
         until_within(LIMIT, "all members are defragmented", || {
-            let is_done =
-                |it: &&str| log(&on, it, "defragment-etcd-prod").contains("defragmented from");
+            let is_done = |it: &&str| {
+                on.service_log(it, "defragment-etcd-prod")
+                    .is_some_and(|log| log.contains("defragmented from"))
+            };
             ABC.iter().all(is_done).then_some(())
         });
         is_over.store(true, Ordering::Relaxed);

@@ -84,10 +84,6 @@ fn unit(on: &Local, node: &str) -> Vec<u8> {
     fs::read(on.root(node).join("etc/systemd/system/etcd-prod.service")).unwrap()
 }
 
-fn log(on: &Local, node: &str) -> String {
-    fs::read_to_string(on.root(node).join("var/log/ha/etcd-prod.log")).unwrap()
-}
-
 /// Starts a client that watches a member, and returns it once it has received an event.
 fn open_watch(on: &Local, node: &str) -> Daemon {
     let events = on.path("events");
@@ -104,7 +100,7 @@ fn open_watch(on: &Local, node: &str) -> Daemon {
 /// Asserts that the member hit no timeout: neither in a leadership transfer while all members stopped, nor in a hash check while all
 /// started.
 fn assert_no_timeout_logged(on: &Local, node: &str) {
-    let log = log(on, node);
+    let log = on.service_log(node, "etcd-prod").unwrap();
     let timeouts = log.lines().filter(|it| {
         it.contains("leader transfer took too long")
             || it.contains("failed hash kv request") && it.contains("deadline exceeded")
@@ -211,7 +207,8 @@ fn restores_deleted_keys(on: &Local) {
     assert_eq!(get(on, "b", "more"), "plum");
     fs::write(&manifest_file, &text).unwrap();
     // An open watch, such as that of an API server on a dead host, delays a graceful stop. The restore does not wait for it.
-    let graceful_stops = || log(on, "b").matches("closed etcd server").count();
+    let graceful_stops =
+        || on.service_log("b", "etcd-prod").unwrap().matches("closed etcd server").count();
     let (watch, stops) = (open_watch(on, "b"), graceful_stops());
     on.apply();
     assert_eq!(graceful_stops(), stops);

@@ -114,7 +114,7 @@ fn refuses_to_defragment_on_full_disk() {
         .prints("a must be defragmented to clear the NOSPACE alarm")
         .prints("/var/lib/etcd/prod has no room for a copy of its live data")
         .prints("are missing. Free that space or enlarge the disk, or raise `quota_backend_bytes`");
-    let log = fs::read_to_string(on.root("a").join("var/log/ha/etcd-prod.log")).unwrap();
+    let log = on.service_log("a", "etcd-prod").unwrap();
     assert!(!log.contains("starting defragment"), "{log}");
 
     // The apply itself frees the space that an earlier defragmentation has left occupied.

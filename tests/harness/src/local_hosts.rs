@@ -34,6 +34,11 @@ impl LocalHosts {
         self.path("hosts").join(node)
     }
 
+    /// Returns the log of a service, such as `etcd-prod`, or `None` if the service has never started.
+    pub fn service_log(&self, node: &str, service: &str) -> Option<String> {
+        fs::read_to_string(self.root(node).join(format!("var/log/ha/{service}.log"))).ok()
+    }
+
     /// Returns the loopback address with this last octet. Each test process has its own addresses.
     pub fn number(&self, number: u8) -> IpAddr {
         let [.., high, low] = std::process::id().to_be_bytes();
