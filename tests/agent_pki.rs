@@ -383,7 +383,7 @@ async fn matches_fake_host() {
 #[tokio::test]
 async fn matches_openssl() {
     let Ok(version) = Command::new("openssl").arg("version").output() else {
-        eprintln!("skipped: openssl is not installed");
+        harness::skipped::record("openssl is not installed");
         return;
     };
     eprintln!("{}", String::from_utf8_lossy(&version.stdout).trim());

@@ -145,7 +145,7 @@ fn renders_units_that_systemd_reads() {
             .arg(&path)
             .output();
         let Ok(verified) = verify else {
-            eprintln!("skipped: there is no systemd-analyze here");
+            harness::skipped::record("there is no systemd-analyze here");
             return;
         };
         let reported = String::from_utf8_lossy(&verified.stderr).into_owned();

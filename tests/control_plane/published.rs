@@ -1,7 +1,6 @@
 //! Tests of the published module and example, run from their directories in the repository.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -51,8 +50,9 @@ const MAX_LINES: usize = 570;
 fn has_haproxy() -> bool {
     let has = Path::new("/usr/sbin/haproxy").exists();
     if !has {
-        assert!(env::var_os("CI").is_none(), "HAProxy is not installed: run scripts/setup");
-        eprintln!("left out: HAProxy is not installed; `scripts/setup` installs it");
+        harness::skipped::record_or_fail_in_ci(
+            "HAProxy is not installed; `scripts/setup` installs it",
+        );
     }
     has
 }

@@ -68,8 +68,9 @@ fn retries_broken_zone_until_timeout(at: &Workspace) {
 
 fn reports_clock_difference(at: &Workspace) {
     if std::process::Command::new("faketime").arg("--version").output().is_err() {
-        assert!(std::env::var_os("CI").is_none(), "faketime is not installed: run scripts/setup");
-        eprintln!("left out: faketime is not installed; `scripts/setup` installs it");
+        harness::skipped::record_or_fail_in_ci(
+            "faketime is not installed; `scripts/setup` installs it",
+        );
         return;
     }
     let Some((at, _bind)) = Workspace::with_bind(at.engine) else { return };

@@ -103,7 +103,7 @@ impl Drop for SmallDisk {
 fn refuses_to_defragment_on_full_disk() {
     let Some(on) = Local::new(Engine::Terraform) else { return };
     let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd")) else {
-        eprintln!("skipped: mounting a tmpfs needs root");
+        harness::skipped::record("mounting a tmpfs needs root");
         return;
     };
     on.spec(&["a"], &quota(4));

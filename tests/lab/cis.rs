@@ -10,7 +10,7 @@ use harness::lab::program::run;
 #[ignore = "`make soak` runs it, if KUBE_BENCH names the directory of a release"]
 fn passes_checks_as_documented() {
     let Ok(release) = env::var("KUBE_BENCH") else {
-        return eprintln!("left out: KUBE_BENCH is not set");
+        return harness::skipped::record("KUBE_BENCH is not set");
     };
     let Some(on) = ControlPlaneEnv::new(Engine::Tofu, 1) else { return };
     on.spec(&[("a", 0)], "anonymous_paths = []\nenable_admission_plugins = [\"AlwaysPullImages\"]");

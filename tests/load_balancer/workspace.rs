@@ -27,8 +27,7 @@ pub(crate) struct Workspace {
 fn has(program: &str) -> bool {
     let is_there = Path::new("/usr/sbin").join(program).exists();
     if !is_there {
-        assert!(std::env::var_os("CI").is_none(), "no {program}");
-        eprintln!("left out: no {program}");
+        harness::skipped::record_or_fail_in_ci(&format!("no {program}"));
     }
     is_there
 }

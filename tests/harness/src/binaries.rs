@@ -1,17 +1,17 @@
 //! Real binaries that tests start.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::{env, fs};
 
 use crate::engine::Engine;
-use crate::paths;
 use crate::workspace::platform;
+use crate::{paths, skipped};
 
 /// The components that run on each control plane node.
 pub const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// Returns the directory with the binaries of a version. If they are unavailable, prints why and returns `None`, or panics if `CI` is
+/// Returns the directory with the binaries of a version. If they are unavailable, records why and returns `None`, or panics if `CI` is
 /// set.
 pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
     let output = Command::new(paths::script("lab-binaries"))
@@ -23,13 +23,12 @@ pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
         return Some(String::from_utf8(output.stdout).unwrap().trim().into());
     }
     let why = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(env::var_os("CI").is_none(), "no {name} {version}: {why}");
-    eprintln!("left out: no {name} {version}: {why}");
+    skipped::record_or_fail_in_ci(&format!("no {name} {version}: {why}"));
     None
 }
 
 /// Returns the directory with the binary of a real provider, given by a source address such as `hashicorp/helm`. If this machine cannot
-/// obtain the provider, prints "not checked" and returns `None`.
+/// obtain the provider, records why and returns `None`.
 pub fn provider(engine: Engine, source: &str) -> Option<PathBuf> {
     let (_, name) = source.split_once('/').expect("a source address has a namespace");
     let output = Command::new(paths::script("lab-providers"))
@@ -38,7 +37,7 @@ pub fn provider(engine: Engine, source: &str) -> Option<PathBuf> {
         .expect("the script can be started");
     let why = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(3) {
-        eprintln!("{why}");
+        skipped::record(&why);
         return None;
     }
     assert!(output.status.success(), "no provider {source}: {why}");

@@ -50,8 +50,7 @@ fn named() -> Option<&'static Path> {
     let found = ["/usr/sbin/named", "/usr/local/sbin/named"].map(Path::new);
     let found = found.into_iter().find(|it| it.exists());
     if found.is_none() {
-        assert!(std::env::var_os("CI").is_none(), "named is not installed: run scripts/setup");
-        eprintln!("left out: named is not installed; `scripts/setup` installs it");
+        crate::skipped::record_or_fail_in_ci("named is not installed; `scripts/setup` installs it");
     }
     found
 }
@@ -71,8 +70,7 @@ pub fn free_port(address: IpAddr) -> u16 {
 pub fn has_ipv6() -> bool {
     let has = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     if !has {
-        assert!(std::env::var_os("CI").is_none(), "there is no ::1 for a second server");
-        eprintln!("left out: there is no ::1 for a second name server");
+        crate::skipped::record_or_fail_in_ci("there is no ::1 for a second name server");
     }
     has
 }

@@ -29,4 +29,5 @@ pub mod paths;
 pub mod processes;
 pub mod published;
 pub mod run;
+pub mod skipped;
 pub mod workspace;

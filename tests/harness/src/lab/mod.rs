@@ -15,9 +15,7 @@ pub mod redundancy;
 pub mod stacked;
 pub mod virtual_machine;
 
-use std::env;
-use std::fs::{self, File};
-use std::io::Write as _;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::thread;
@@ -26,7 +24,7 @@ use std::time::Duration;
 use self::claim::Claim;
 use self::host::{Host, LabContext, SUITE};
 use self::program::{run, text, within};
-use crate::paths;
+use crate::{paths, skipped};
 
 /// The password of `opspw`, which its sudo asks for.
 pub const PASSWORD: &str = "lab-password";
@@ -283,16 +281,7 @@ impl Drop for Lab {
     }
 }
 
-/// Skips the test on a machine that cannot run a lab, except in CI. Records the reason, so that `scripts/stage lab` can report it.
+/// Skips the test on a machine that cannot run a lab, except in CI.
 fn or_skip<T>(lab: Result<T, String>) -> Option<T> {
-    let reason = match lab {
-        Ok(lab) => return Some(lab),
-        Err(reason) => reason,
-    };
-    assert!(env::var_os("CI").is_none(), "CI needs the lab: {reason}");
-    eprintln!("left out: {reason}");
-    let record = paths::built().with_file_name("tmp").join("lab-left-out");
-    let mut record = File::options().create(true).append(true).open(record).unwrap();
-    writeln!(record, "{}: {reason}", thread::current().name().unwrap_or("?")).unwrap();
-    None
+    lab.inspect_err(|reason| skipped::record_or_fail_in_ci(reason)).ok()
 }
