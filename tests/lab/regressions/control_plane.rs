@@ -61,9 +61,16 @@ fn restores_without_waiting_for_api_servers() {
     let on = EndpointEnv::on(lab, Engine::Terraform);
     let mut example = ssh(&on, &bind);
     example.apply_until_clean();
-    let began = Instant::now();
     restore_from_survivor(&on, &mut example);
-    let took = began.elapsed();
-    eprintln!("two of three machines are lost and restored: {took:?}");
-    assert!(took.as_secs() < 105, "as long as an API server may take to stop");
+
+    // Without etcd, a graceful stop of the surviving API server can last until the unit's timeout of 105 seconds.
+    let journal =
+        on.lab().ssh(2, "journalctl -o short-unix _PID=1 UNIT=kube-apiserver-prod.service");
+    let times = |event: &str| -> Vec<f64> {
+        let lines = journal.lines().filter(|it| it.contains(event));
+        lines.map(|it| it.split_once(' ').unwrap().0.parse().unwrap()).collect()
+    };
+    let (began, ended) = (times(": Stopping "), times(": Stopped "));
+    assert!(!began.is_empty() && began.len() == ended.len(), "{journal}");
+    assert!(began.iter().zip(ended).all(|(began, ended)| ended - began < 15.0), "{journal}");
 }
