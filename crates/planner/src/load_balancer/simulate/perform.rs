@@ -39,7 +39,7 @@ impl Fleet {
         if had_holder
             && self.holder.is_none()
             && is_possible
-            && !matches!(step, Step::StopFormerKeepalived { .. })
+            && !matches!(step, Step::StopFormerKeepalived { host } if self.former.contains(host))
         {
             return Err("no node holds the virtual IP any more".to_owned());
         }
