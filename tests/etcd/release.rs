@@ -23,7 +23,10 @@ fn installs_release_archive_from_mirror(on: &Local) {
     let archive = mirror.join(format!("{RELEASE}_{platform}.zip"));
     let list = output_of(Command::new("unzip").arg("-Z1").arg(&archive));
     let program = format!("terraform-provider-ha_v{}", env!("CARGO_PKG_VERSION"));
-    assert_eq!(list.lines().collect::<Vec<_>>(), [&format!("ha-agent_{platform}"), &program]);
+    assert_eq!(
+        list.lines().collect::<Vec<_>>(),
+        ["LICENSE", &format!("ha-agent_{platform}"), &program]
+    );
 
     on.providers(&format!("  filesystem_mirror {{ path = \"{}\" }}", on.path("mirror").display()));
     on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");
