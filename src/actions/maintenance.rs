@@ -203,11 +203,15 @@ impl RunConfig {
         seen: &HostObservation,
         by: Instant,
     ) -> Result<(), HostError> {
+        // Write the unit first, so that no service stops for a command that cannot start.
+        if !self.command.is_empty() {
+            write_unit(host, &self.command).await?;
+        }
         for unit in &seen.units {
             host.service(Service::Stop, unit).await?;
         }
         if !self.command.is_empty()
-            && let Err(error) = execute(host, &self.command, by).await
+            && let Err(error) = run_unit(host, by).await
         {
             start(host, seen).await?;
             let HostError::Failed { host: called, .. } = error else { return Err(error) };
@@ -227,10 +231,10 @@ impl RunConfig {
         if !self.reboots {
             return Ok(());
         }
+        write_unit(host, &["systemctl", "--no-block", "reboot"].map(str::to_owned)).await?;
         // The reboot may cut off the reply. Wait for the connection to close, because until then the host looks as if it had not
         // rebooted.
-        let asked =
-            execute(host, &["systemctl", "--no-block", "reboot"].map(str::to_owned), by).await;
+        let asked = run_unit(host, by).await;
         let limit = by.min(Instant::now() + RETURN_LIMIT);
         while host.is_open() && Instant::now() < limit {
             sleep(Duration::from_millis(200)).await;
@@ -239,8 +243,8 @@ impl RunConfig {
     }
 }
 
-/// Runs a command as a systemd unit, so that it survives a lost connection and has a log.
-async fn execute(host: &Locked, command: &[String], by: Instant) -> Result<(), HostError> {
+/// Writes a systemd unit for a command. As a unit, the command survives a lost connection and has a log.
+async fn write_unit(host: &Locked, command: &[String]) -> Result<(), HostError> {
     let content = render_command(command).into_bytes();
     host.put(File {
         path: format!("/run/systemd/system/{UNIT}"),
@@ -249,7 +253,10 @@ async fn execute(host: &Locked, command: &[String], by: Instant) -> Result<(), H
         ..File::default()
     })
     .await?;
-    host.service(Service::ReadUnits, "").await?;
+    host.service(Service::ReadUnits, "").await.map(drop)
+}
+
+async fn run_unit(host: &Locked, by: Instant) -> Result<(), HostError> {
     let limit = (by - Instant::now()).as_secs().try_into().unwrap_or(u32::MAX);
     host.service_within(Service::Start, UNIT, limit).await.map(drop)
 }

@@ -116,8 +116,14 @@ fn maintains_one_host_at_a_time() {
     env.example().apply_until_clean();
     let before = all.map(|it| lab.boot_id(it));
 
-    lab.ssh(1, "echo disk is full >/broken");
+    // If the unit of the command cannot be written, the error names it, and no service stops.
+    let unit = "/run/systemd/system/ha-maintenance.service";
+    let etcd = lab.ssh(0, &format!("mkdir {unit} && pgrep -x etcd"));
     env.example.variables.insert("maintenance", maintenance("2"));
+    env.apply_fails(unit);
+    assert_eq!(lab.ssh(0, &format!("rmdir {unit} && pgrep -x etcd")), etcd);
+
+    lab.ssh(1, "echo disk is full >/broken");
     env.apply_fails("disk is full");
     lab.ssh(1, "rm /broken && systemctl is-active etcd-cluster");
     env.serves_during(0, |example| drop(example.apply_until_clean()));
