@@ -1,7 +1,7 @@
 //! Tests that run the repository's examples unchanged on real hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use harness::bind::Bind;
 use harness::engine::Engine;
@@ -176,10 +176,16 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     let on = EndpointEnv::on(lab, engine);
     let (mut example, load, holder) = create_and_fail_over(&on);
     on.lab().start(holder);
-    until("it serves again", || {
+    // The host starts all its services while two clusters under load may share the machine.
+    let began = Instant::now();
+    loop {
         let plan = example.run_on_state("plan", &["-detailed-exitcode"]);
-        plan.has("No changes.").then_some(())
-    });
+        if plan.has("No changes.") {
+            break;
+        }
+        assert!(began.elapsed() < Duration::from_mins(2), "{}", plan.text);
+    }
+    eprintln!("the plan is clean again: {:?}", began.elapsed());
 
     let lap = during(&load, "another host takes its place", || replace(&on, &mut example, holder));
     assert!(lap.outage < 2 * FAILOVER, "{lap:?}");
