@@ -8,7 +8,6 @@ mod unknown_values;
 mod warnings;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,16 +30,11 @@ use crate::provider::tests::{USUAL, client};
 /// The timeout of one operation, on the test's paused clock.
 const LIMIT: Duration = Duration::from_mins(40);
 
-/// Returns a directory with a dummy agent binary.
-pub(crate) fn agents() -> TempDir {
-    agents_with_content("an agent")
-}
-
-/// Returns a directory with a dummy agent binary of this content, to simulate another provider version.
-pub(crate) fn agents_with_content(content: &str) -> TempDir {
+/// Returns a directory with a dummy agent binary of this content.
+fn agents(content: &str) -> Arc<TempDir> {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("ha-agent_linux_amd64"), content).unwrap();
-    directory
+    Arc::new(directory)
 }
 
 /// A set of in-memory hosts and their simulated environment.
@@ -61,8 +55,8 @@ pub(crate) struct Terraform {
     resource: Arc<dyn AnyResource<Client>>,
     /// The provider block.
     provider: Json,
-    /// The directory of the agent binaries. With `None`, no agent is installed on hosts.
-    agents: Option<PathBuf>,
+    /// The directory of the agent binaries.
+    agents: Arc<TempDir>,
     pub(crate) stored: Option<Saved>,
     /// The configuration of the last apply.
     configured: Option<Json>,
@@ -75,8 +69,8 @@ pub(crate) type Outcome = Result<(), String>;
 
 impl Terraform {
     pub(crate) fn new(resource: Arc<dyn AnyResource<Client>>, provider: Json) -> Self {
-        let warnings = String::new();
-        Self { resource, provider, agents: None, stored: None, configured: None, warnings }
+        let (agents, warnings) = (agents("an agent"), String::new());
+        Self { resource, provider, agents, stored: None, configured: None, warnings }
     }
 
     /// Returns a copy that has lost its state.
@@ -93,9 +87,9 @@ impl Terraform {
         self.provider["recovery_identity"] = identity.into();
     }
 
-    /// Sets the directory from which agents are installed on hosts.
-    pub(crate) fn with_agents(self, directory: PathBuf) -> Self {
-        Self { agents: Some(directory), ..self }
+    /// Replaces the content of the agent binary, to simulate another provider version.
+    pub(crate) fn with_agent(self, content: &str) -> Self {
+        Self { agents: agents(content), ..self }
     }
 
     fn config(&self, config: &Json) -> Datum {
@@ -105,7 +99,8 @@ impl Terraform {
     /// Returns a configured provider without open connections, as in a new process.
     pub(crate) fn client(&self, machines: &impl SimulatedHosts) -> Client {
         let mut client = client(self.provider.clone(), USUAL);
-        let (caller, agents) = ("anna@desk, process 1".to_owned(), self.agents.clone());
+        let (caller, agents) =
+            ("anna@desk, process 1".to_owned(), Some(self.agents.path().to_owned()));
         client.hosts =
             Arc::new(Hosts::new(caller, agents).with_connectors(connectors(machines.fakes())));
         client

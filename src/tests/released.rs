@@ -22,7 +22,7 @@ use tfplugin::schema::Presence;
 use tfplugin::value::Datum;
 use tfplugin::wire::decode_state;
 
-use super::fake_engine::{SimulatedHosts, Terraform, agents};
+use super::fake_engine::{SimulatedHosts, Terraform};
 use crate::actions::etcd::fake::Machines;
 use crate::engine::record::Record;
 use crate::resources::control_plane::ControlPlane;
@@ -211,11 +211,10 @@ async fn keeps_files_of_load_balancer() {
 /// own, and removes it if the backup has no store.
 #[tokio::test(start_paused = true)]
 async fn accepts_store_credential_of_backup() {
-    let (hosts, agents) = (Captured::new(), agents());
+    let hosts = Captured::new();
     let path = "/etc/etcd-backup/store_nightly.keys";
     hosts.host("a").edit(path, b"{}");
-    let (terraform, config) = terraform("ha_etcd_backup");
-    let mut terraform = terraform.with_agents(agents.path().to_owned());
+    let (mut terraform, config) = terraform("ha_etcd_backup");
     terraform.apply(&hosts, Some(&config)).await.unwrap();
     assert_eq!(hosts.host("a").file(path), None);
 }
@@ -223,10 +222,9 @@ async fn accepts_store_credential_of_backup() {
 /// A host has the agent of the release that set it up, so the plan updates the agent. The backup's settings and unit are unchanged.
 #[tokio::test(start_paused = true)]
 async fn lists_only_agent_of_backup() {
-    let (hosts, agents) = (Captured::new(), agents());
+    let hosts = Captured::new();
     hosts.host("a").edit("/usr/local/lib/ha/backup/ha-agent", b"the first release");
-    let (terraform, config) = terraform("ha_etcd_backup");
-    let mut terraform = terraform.with_agents(agents.path().to_owned());
+    let (mut terraform, config) = terraform("ha_etcd_backup");
     // Only drift of the host is compared, because the age of the snapshots depends on the date.
     let on_host = |terraform: &Terraform| -> Vec<String> {
         drift(terraform).into_iter().filter(|it| it.starts_with("a: ")).collect()

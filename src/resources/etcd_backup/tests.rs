@@ -20,7 +20,7 @@ use super::*;
 use crate::actions::etcd::fake::Machines;
 use crate::actions::machines::{self, Hosts, SimulatedPrograms};
 use crate::shared::host_resource::{HostResource as _, OnHosts};
-use crate::tests::fake_engine::{Terraform, agents, agents_with_content};
+use crate::tests::fake_engine::Terraform;
 use crate::tests::plans::{self, edited, imported, planned};
 
 /// A host's record of the disk that is mounted at the snapshot directory.
@@ -177,7 +177,6 @@ async fn names_attribute_of_each_refusal() {
 
 #[tokio::test(start_paused = true)]
 async fn keeps_foreign_files() {
-    let agents = agents();
     for path in [
         "/etc/etcd-backup/prod_nightly.json",
         "/etc/etcd-backup/prod_nightly.keys",
@@ -185,8 +184,7 @@ async fn keeps_foreign_files() {
     ] {
         let machines = Machines::new(&["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
         machines.host("192.0.2.2").edit(path, b"# mine");
-        let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
-        let mut engine = engine.with_agents(agents.path().to_owned());
+        let mut engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
         let refused = engine.apply(&machines, Some(&backup(&json!({})))).await.unwrap_err();
         let reason = format!(
             "{path} already exists on b, and was not written by this provider. Move the file away"
@@ -238,14 +236,12 @@ fn members(addresses: &[&str]) -> Arc<machines::Machines<Idle>> {
 async fn updates_agents_host_by_host() {
     let addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
     let (machines, config) = (members(&addresses), backup(&json!({})));
-    let (agents, newer) = (agents(), agents_with_content("a newer agent"));
-    let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
-    let mut engine = engine.with_agents(agents.path().to_owned());
+    let mut engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
     engine.apply(&machines, Some(&config)).await.unwrap();
     assert!(engine.has_empty_plan(&machines, Some(&config)).await);
 
     let before = machines.changes().len();
-    let mut engine = engine.with_agents(newer.path().to_owned());
+    let mut engine = engine.with_agent("a newer agent");
     for address in addresses {
         machines.host(address).replace_agent(b"a newer agent");
     }
@@ -267,11 +263,10 @@ async fn updates_agents_host_by_host() {
 #[tokio::test(start_paused = true)]
 async fn takes_snapshots_only_on_mounted_disks() {
     let addresses = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
-    let (machines, config, agents) = (members(&addresses), backup(&json!({})), agents());
+    let (machines, config) = (members(&addresses), backup(&json!({})));
     let host = machines.host(addresses[0]);
     host.remember(&disk_record("/srv/etcd"), 1, DISK_RECORD);
-    let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
-    let mut engine = engine.with_agents(agents.path().to_owned());
+    let mut engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
     engine.apply(&machines, Some(&config)).await.unwrap();
     let mut changes = machines.changes();
     changes.retain(|it| it.contains("take a snapshot"));

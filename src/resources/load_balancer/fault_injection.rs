@@ -21,7 +21,7 @@ use super::LoadBalancer;
 use crate::actions::load_balancer::fake::Machines;
 use crate::shared::host_resource::OnHosts;
 use crate::tests::fake_engine::{
-    SimulatedHosts, Terraform, agents, assert_same_state, mask_random_values, some,
+    SimulatedHosts, Terraform, assert_same_state, mask_random_values, some,
 };
 
 /// The number of changes per scenario that a normal test run samples.
@@ -96,9 +96,8 @@ impl Scenario {
     }
 
     async fn inject_faults(self) {
-        let agents = agents();
         let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-        let (start, before) = self.begin(engine.with_agents(agents.path().to_owned())).await;
+        let (start, before) = self.begin(engine).await;
         let (machines, mut engine) = (start.fork(), before.clone());
         let done = engine.apply(&machines, self.last.as_ref()).await;
         done.unwrap_or_else(|why| panic!("undisturbed: {why}\n{}", history(&machines)));
@@ -285,9 +284,8 @@ async fn places_missing_probe() {
         it.host(HOSTS[0]).crash("keepalived-api.service");
     };
     let scenario = Scenario { event, ..Scenario::new(plain("1 2", "1 2"), plain("1 2", "1 2")) };
-    let agents = agents();
     let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-    let (machines, mut engine) = scenario.begin(engine.with_agents(agents.path().to_owned())).await;
+    let (machines, mut engine) = scenario.begin(engine).await;
     assert_eq!(machines.host(HOSTS[0]).file(PROBE), None);
     engine.apply(&machines, scenario.last.as_ref()).await.unwrap();
     assert!(machines.host(HOSTS[0]).file(PROBE).is_some(), "{}", history(&machines));
@@ -296,11 +294,9 @@ async fn places_missing_probe() {
 
 #[tokio::test(start_paused = true)]
 async fn places_probe_in_chosen_directory() {
-    let agents = agents();
     let provider = json!({"install_directory": "/opt/ha"});
-    let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), provider);
+    let mut engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), provider);
     let (machines, last) = (Machines::new(&HOSTS), plain("1 2", "1 2"));
-    let mut engine = engine.with_agents(agents.path().to_owned());
     engine.apply(&machines, Some(&last)).await.unwrap();
     let host = machines.host(HOSTS[0]);
     let probe = "/opt/ha/bin/probe/ha-agent";
@@ -314,12 +310,11 @@ async fn places_probe_in_chosen_directory() {
 
 #[tokio::test(start_paused = true)]
 async fn renders_units_for_selinux() {
-    let agents = agents();
     let last = Some(plain("1 2", "1 2"));
     let event = |it: &Machines| it.host(HOSTS[0]).enforce_selinux();
     let scenario = Scenario { before: None, event, is_imported: false, last };
     let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-    let (machines, mut engine) = scenario.begin(engine.with_agents(agents.path().to_owned())).await;
+    let (machines, mut engine) = scenario.begin(engine).await;
     engine.apply(&machines, scenario.last.as_ref()).await.unwrap();
     let keeps_privileges = [0, 1].map(|host| {
         let unit = machines.host(HOSTS[host]).file("/etc/systemd/system/haproxy-api.service");
@@ -331,14 +326,12 @@ async fn renders_units_for_selinux() {
 
 #[tokio::test(start_paused = true)]
 async fn keeps_foreign_files() {
-    let agents = agents();
     let without_virtual_ip = spec("1 2", "1 2", &json!({"virtual_ip": null}));
     for config in [plain("1 2", "1 2"), without_virtual_ip] {
         for file in ["haproxy.cfg", "haproxy.cfg.good", "keepalived.conf"] {
             let (machines, path) = (Machines::new(&HOSTS), format!("/etc/balancer-api/{file}"));
             machines.host(HOSTS[0]).edit(&path, b"# mine");
-            let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-            let mut engine = engine.with_agents(agents.path().to_owned());
+            let mut engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
             let refused = engine.apply(&machines, Some(&config)).await.unwrap_err();
             assert!(refused.contains(&format!("{path} on lb1 already exists")), "{refused}");
             assert_eq!(machines.changes(), [""; 0]);
@@ -348,10 +341,9 @@ async fn keeps_foreign_files() {
 
 #[tokio::test(start_paused = true)]
 async fn keeps_foreign_unit_of_new_engine() {
-    let (agents, path) = (agents(), "/etc/systemd/system/nginx-api.service");
-    let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-    let (mut engine, machines) =
-        (engine.with_agents(agents.path().to_owned()), Machines::new(&HOSTS));
+    let path = "/etc/systemd/system/nginx-api.service";
+    let mut engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
+    let machines = Machines::new(&HOSTS);
     engine.apply(&machines, Some(&plain("1 2", "1 2"))).await.unwrap();
     machines.host(HOSTS[0]).edit(path, b"# mine");
     let nginx = spec("1 2", "1 2", &json!({"engine": "nginx"}));
@@ -363,10 +355,8 @@ async fn keeps_foreign_unit_of_new_engine() {
 
 #[tokio::test(start_paused = true)]
 async fn removes_only_own_files() {
-    let agents = agents();
-    let engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-    let (mut engine, machines) =
-        (engine.with_agents(agents.path().to_owned()), Machines::new(&HOSTS));
+    let mut engine = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
+    let machines = Machines::new(&HOSTS);
     engine.apply(&machines, Some(&plain("1 2", "1 2"))).await.unwrap();
     for host in &HOSTS[..2] {
         // A CA bundle left by an earlier health check, and a file that an administrator created.

@@ -18,7 +18,7 @@ use tfplugin::value::Datum;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
-use super::{Terraform, agents, cancellable};
+use super::{Terraform, cancellable};
 use crate::actions::fake_stack::{Machines, Stack};
 use crate::actions::machines::SimulatedPrograms as _;
 use crate::provider::Client;
@@ -68,7 +68,7 @@ struct InMemory {
     workspace: Workspace,
     /// The number of machines that were replaced.
     replaced: usize,
-    /// The directory with the agent and the copies of snapshots.
+    /// The directory with the copies of snapshots.
     directory: TempDir,
 }
 
@@ -171,15 +171,13 @@ impl InMemory {
             files.map(|it| (it, Json::from("a".repeat(64)))).collect();
         let provider =
             json!({"artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY});
-        let directory = agents();
+        let directory = tempfile::tempdir().unwrap();
         let resources = [
             (Resource::Etcd, erase_resource(OnHosts(EtcdCluster))),
             (Resource::Backup, erase_resource(OnHosts(EtcdBackup))),
             (Resource::ControlPlane, erase_resource(OnHosts(ControlPlane))),
         ];
-        let resources = resources.map(|(name, it)| {
-            (name, Terraform::new(it, provider.clone()).with_agents(directory.path().to_owned()))
-        });
+        let resources = resources.map(|(name, it)| (name, Terraform::new(it, provider.clone())));
         let addresses: Vec<_> = (1..=MACHINES).map(|it| address(Machine(it))).collect();
         let machines = Machines::new(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
         machines.programs().kubernetes.skips_delays = true;

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
 use testkit::sequences::IDENTITY;
 use tfplugin::api::erase_resource;
 use tfplugin::value::Datum;
 
-use super::{Outcome, Terraform, agents, context};
+use super::{Outcome, Terraform, context};
 use crate::actions::fake_stack::Machines;
 use crate::resources::control_plane::ControlPlane;
 use crate::resources::etcd_cluster::EtcdCluster;
@@ -34,7 +33,6 @@ struct Workspace {
     machines: Arc<Machines>,
     etcd: Terraform,
     control_plane: Terraform,
-    _agents: TempDir,
 }
 
 impl Workspace {
@@ -50,13 +48,10 @@ impl Workspace {
         let addresses: Vec<_> = ('a'..='e').map(address).collect();
         let machines = Machines::new(&addresses.iter().map(String::as_str).collect::<Vec<_>>());
         machines.programs().kubernetes.skips_delays = true;
-        let directory = agents();
         let resources =
             [erase_resource(OnHosts(EtcdCluster)), erase_resource(OnHosts(ControlPlane))];
-        let [etcd, control_plane] = resources.map(|it| {
-            Terraform::new(it, provider.clone()).with_agents(directory.path().to_owned())
-        });
-        let mut it = Self { machines, etcd, control_plane, _agents: directory };
+        let [etcd, control_plane] = resources.map(|it| Terraform::new(it, provider.clone()));
+        let mut it = Self { machines, etcd, control_plane };
         it.apply_etcd(&cluster("a")).await.unwrap();
         it.apply_control_plane().await;
         it.apply_etcd(&cluster("ade")).await.unwrap();

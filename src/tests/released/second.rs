@@ -44,7 +44,7 @@ use crate::shared::control_plane_access::session;
 use crate::shared::etcd_access;
 use crate::shared::explain::run;
 use crate::shared::host_resource::HostResource;
-use crate::tests::fake_engine::{SimulatedHosts, Terraform, agents};
+use crate::tests::fake_engine::{SimulatedHosts, Terraform};
 
 const PKI: &str = "hosts/a/etc/kubernetes-prod/pki";
 
@@ -252,9 +252,8 @@ async fn finds_no_drift_in_host_files() {
         ("ha_control_plane", "kube-apiserver-prod.service"),
         ("ha_etcd_backup", "etcd-backup-store_nightly.service"),
     ] {
-        let (cluster, agents) = (Cluster::new(), agents());
-        let (terraform, config) = terraform_with(kind, &cluster.object(kind));
-        let mut terraform = terraform.with_agents(agents.path().to_owned());
+        let cluster = Cluster::new();
+        let (mut terraform, config) = terraform_with(kind, &cluster.object(kind));
         terraform.has_empty_plan(&cluster, Some(&config)).await;
         assert_eq!(unexpected(&terraform), [""; 0], "{kind}");
         cluster.host("a").crash(unit);

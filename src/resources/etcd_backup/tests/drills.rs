@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use formats::backup::{Activity, Failure, Settings, activity_path, metrics_path};
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
 use testkit::hosts::{self, FakeHost};
 use tfplugin::api::erase_resource;
 
@@ -12,7 +11,7 @@ use super::{Idle, backup, cluster, members, plan_of, reported};
 use crate::actions::machines::Machines;
 use crate::resources::etcd_backup::EtcdBackup;
 use crate::shared::host_resource::OnHosts;
-use crate::tests::fake_engine::{Outcome, Terraform, agents};
+use crate::tests::fake_engine::{Outcome, Terraform};
 use crate::tests::plans::expect;
 
 const ADDRESSES: [&str; 3] = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
@@ -28,15 +27,12 @@ fn drills() -> Json {
 struct Deployment {
     machines: Arc<Machines<Idle>>,
     engine: Terraform,
-    _agents: TempDir,
 }
 
 impl Deployment {
     fn new() -> Self {
-        let agents = agents();
         let engine = Terraform::new(erase_resource(OnHosts(EtcdBackup)), json!({}));
-        let engine = engine.with_agents(agents.path().to_owned());
-        Self { machines: members(&ADDRESSES), engine, _agents: agents }
+        Self { machines: members(&ADDRESSES), engine }
     }
 
     fn host(&self, index: usize) -> &FakeHost {

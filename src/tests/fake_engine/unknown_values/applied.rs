@@ -13,7 +13,7 @@ use crate::resources::etcd_backup::EtcdBackup;
 use crate::resources::etcd_cluster::EtcdCluster;
 use crate::resources::load_balancer::LoadBalancer;
 use crate::shared::host_resource::OnHosts;
-use crate::tests::fake_engine::{SimulatedHosts, Terraform, agents, context};
+use crate::tests::fake_engine::{SimulatedHosts, Terraform, context};
 use crate::tests::plans::edited;
 
 const HOSTS: [&str; 3] = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
@@ -57,15 +57,15 @@ async fn applies_etcd_backup_and_control_plane() {
     let checksums: serde_json::Map<_, _> =
         files.map(|it| (it, Json::from("a".repeat(64)))).collect();
     let provider = json!({"artifacts": {"checksums": checksums}, "recovery_identity": IDENTITY});
-    let (directory, machines) = (agents(), fake_stack::Machines::new(&HOSTS));
+    let machines = fake_stack::Machines::new(&HOSTS);
     machines.programs().kubernetes.skips_delays = true;
     let resources = [
         erase_resource(OnHosts(EtcdCluster)),
         erase_resource(OnHosts(EtcdBackup)),
         erase_resource(OnHosts(ControlPlane)),
     ];
-    let [mut etcd, mut backup, mut control_plane] = resources
-        .map(|it| Terraform::new(it, provider.clone()).with_agents(directory.path().to_owned()));
+    let [mut etcd, mut backup, mut control_plane] =
+        resources.map(|it| Terraform::new(it, provider.clone()));
     let named = |name: &str, failures: Vec<String>| -> Vec<String> {
         failures.iter().map(|it| format!("{name}: {it}")).collect()
     };
@@ -97,9 +97,7 @@ async fn applies_etcd_backup_and_control_plane() {
 #[tokio::test(start_paused = true)]
 async fn applies_load_balancer() {
     let machines = load_balancer::fake::Machines::new(&["192.0.2.11", "192.0.2.12", "192.0.2.13"]);
-    let directory = agents();
-    let terraform = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
-    let mut terraform = terraform.with_agents(directory.path().to_owned());
+    let mut terraform = Terraform::new(erase_resource(OnHosts(LoadBalancer)), json!({}));
     let configs = (balancer(), json!({"nodes": hosts("k l m")}));
     assert_none(&Box::pin(create_and_update(&mut terraform, &machines, configs, None)).await);
 }
