@@ -25,8 +25,12 @@ fn installs_release_archive_from_mirror(on: &Local) {
     let program = format!("terraform-provider-ha_v{}", env!("CARGO_PKG_VERSION"));
     assert_eq!(
         list.lines().collect::<Vec<_>>(),
-        ["LICENSE", &format!("ha-agent_{platform}"), &program]
+        ["LICENSE", "LICENSE-THIRD-PARTY", &format!("ha-agent_{platform}"), &program]
     );
+    let notices = output_of(Command::new("unzip").arg("-p").arg(&archive).arg("*-THIRD-PARTY"));
+    for text in ["Tokio Contributors", "-------- aws-lc/LICENSE"] {
+        assert!(notices.contains(text), "{text}");
+    }
 
     on.providers(&format!("  filesystem_mirror {{ path = \"{}\" }}", on.path("mirror").display()));
     on.spec(&["a"], "deletion_protection = false\n  on_destroy = \"purge\"");
