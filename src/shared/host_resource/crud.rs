@@ -168,8 +168,14 @@ impl<R: HostResource> Resource for OnHosts<R> {
             (Some(stopped), _) if is_recorded && !had_drift => {
                 Some(untested_connection_warning(stopped))
             }
-            (None | Some(Stopped::NoEffect { .. }), Some(down)) if has_failed_process(&health) => {
+            (None, Some(down)) if has_failed_process(&health) => {
                 Some(stays_down(&display_name::<R>(&state), down))
+            }
+            // The step may concern a new host, which the check does not cover yet.
+            (Some(Stopped::NoEffect { step, .. }), Some(down)) if has_failed_process(&health) => {
+                let hint =
+                    format!("The apply ended because this step had no lasting effect: {step}.");
+                Some(stays_down(&display_name::<R>(&state), down).hint(&hint))
             }
             (Some(stopped), None) => Some(explain(&summary, stopped, R::PARTIAL_STATE_HINT)),
             (Some(stopped), Some(down)) => {

@@ -15,6 +15,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
+use planner::control_plane::Postponed;
 use serde_json::Value as Json;
 use sha256::Sha256;
 use testkit::hosts::{Failure, FakeHost};
@@ -194,7 +195,7 @@ impl<P: SimulatedPrograms> Scenario<P> {
         assert_eq!(violations, [""; 0], "{reported}\n{}", history(machines));
     }
 
-    /// Finishes the operation in another run, and asserts that the final state is `expected`.
+    /// Finishes the operation in another run, or in two if that run asks for it, and asserts that the final state is `expected`.
     async fn finish_and_compare(
         &self,
         reported: &str,
@@ -202,9 +203,13 @@ impl<P: SimulatedPrograms> Scenario<P> {
         engine: &mut Terraform,
         expected: &[String],
     ) {
-        let done = engine
+        let mut done = engine
             .resume(machines, self.last.as_ref(), (self.fixture.resource, self.fixture.id))
             .await;
+        // A new API server whose start was not recorded restarts once more. That waits until the load balancers know enough others.
+        if done.is_ok() && engine.warnings.contains(Postponed::TITLE) {
+            done = engine.apply(machines, self.last.as_ref()).await;
+        }
         done.unwrap_or_else(|why| panic!("{reported}, then {why}\n{}", history(machines)));
         let found = self.final_state(reported, machines, engine).await;
         assert_same_state(reported, &found, expected, &history(machines));

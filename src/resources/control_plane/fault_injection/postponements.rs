@@ -64,6 +64,25 @@ async fn counts_node_of_failed_apply_as_unknown() {
     assert_eq!(finishes(&machines, &mut engine, &last).await, "2 3");
 }
 
+/// The provider is killed before it records the start of b, and the start of c fails in the next run.
+#[tokio::test(start_paused = true)]
+async fn finishes_growth_that_was_killed_between_starts() {
+    let (machines, mut engine) = created("a1", &[21]).await;
+    let last = config("a1 b2 c3", &json!({}));
+    machines.keep_checkpoints();
+    engine.clone().apply(&machines, Some(&last)).await.unwrap();
+    let start = format!("{}: start {UNIT}", HOSTS[2]);
+    let machines = machines.checkpoints().iter().find(|it| it.next == start).unwrap().resume();
+
+    machines.fails_after(2, Failure::Refused("no".to_owned()));
+    let error = engine.apply(&machines, Some(&last)).await.unwrap_err();
+    assert!(error.contains("start kube-apiserver on c"), "{error}");
+
+    engine.apply(&machines, Some(&last)).await.unwrap();
+    assert!(engine.warnings.contains(TITLE), "{}", engine.warnings);
+    assert_eq!(finishes(&machines, &mut engine, &last).await, "2");
+}
+
 #[tokio::test(start_paused = true)]
 async fn removes_second_old_node_in_next_apply() {
     let (machines, mut engine) = created("a1 b2 c3", &[21]).await;
