@@ -5,7 +5,7 @@ use host::messages::run_reply::End;
 use host::messages::run_request::Program;
 use host::messages::service_request::Action;
 use host::{File, HostError, Locked};
-use planner::node_pool::{HostSettings, paths, with_shims_killed_on_stop};
+use planner::node_pool::{HostSettings, paths, release_of_client, with_shims_killed_on_stop};
 use serde::Deserialize;
 
 use super::{KUBELET, RUNTIME, RunConfig, registries};
@@ -113,8 +113,8 @@ async fn last_mount(host: &Locked) -> Result<Option<String>, HostError> {
     Ok(targets.rfind(|it| parts.iter().any(|part| it.contains(part))))
 }
 
-/// Runs the containerd client `ctr` in the Kubernetes namespace. Falls back to any installed release, because a host that is being
-/// removed may lack the configured one.
+/// Runs the containerd client `ctr` in the Kubernetes namespace. Uses the client of the running containerd, which differs from
+/// the configured one until the node has been restarted.
 pub(super) async fn ctr(
     host: &Locked,
     config: &RunConfig,
@@ -124,9 +124,10 @@ pub(super) async fn ctr(
     let releases = format!("{}/containerd", layout.binaries);
     let mut versions = host.names(&releases).await?;
     versions.retain(|version| version.starts_with(|it: char| it.is_ascii_digit()));
-    let wanted = config.settings.runtime.version.as_ref().filter(|it| versions.contains(it));
-    let directory =
-        wanted.or(versions.last()).map(|it| format!("{releases}/{it}")).unwrap_or_default();
+    let unit = host.read(paths::RUNTIME_UNIT, 0).await?.content;
+    let configured = config.settings.runtime.version.as_deref();
+    let release = release_of_client(&String::from_utf8_lossy(&unit), &versions, configured);
+    let directory = release.map(|it| format!("{releases}/{it}")).unwrap_or_default();
     run(host, Program::Ctr, &directory, &[&["--namespace", NAMESPACE], arguments].concat()).await
 }
 

@@ -157,7 +157,10 @@ pub(super) async fn observe(
         obstacle,
         owner,
         is_installed: software.is_installed(),
-        lacks_images: runtime.runs && !is_new && !images.iter().all(|it| exists(&reply, it)),
+        lacks_images: runtime.runs
+            && kubelet.runs
+            && !is_new
+            && !images.iter().all(|it| exists(&reply, it)),
         files: state,
         needs_rewrite,
         health: if trouble.is_some() { Health::Down } else { Health::Serving },

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 pub use self::proxy::Proxy;
 use self::registries::Registry;
-pub use self::units::{RESERVED_FLAGS, with_shims_killed_on_stop};
+pub use self::units::{RESERVED_FLAGS, release_of_client, with_shims_killed_on_stop};
 use super::software::ToolVersions;
 use crate::control_plane::{Cidr, Version};
 use crate::name::Name;

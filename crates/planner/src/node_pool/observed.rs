@@ -42,7 +42,8 @@ pub struct Facts {
     pub obstacle: Option<Obstacle>,
     /// True if the required packages and binaries are installed.
     pub is_installed: bool,
-    /// True if containerd is running and at least one image archive has not been imported.
+    /// True if containerd and the kubelet are running and at least one image archive has not been imported. Any other node imports its
+    /// archives when it is started: after an interrupted start, the running containerd may not be the one that its unit names.
     pub lacks_images: bool,
     /// State of the settings that the services were started with.
     pub files: Files,

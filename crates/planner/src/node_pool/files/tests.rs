@@ -151,6 +151,23 @@ ExecStartPre=-cp /proc/sys/net/bridge/bridge-nf-call-iptables /etc/kubelet/needs
 }
 
 #[test]
+fn chooses_client_of_running_containerd() {
+    let installed = ["1.7.30", "2.3.4", "2.3.40"].map(str::to_owned);
+    let (package, release) = (Node::with(|_| {}), Node::with(set_release));
+    for (node, expected) in [(package, None), (release, Some("2.3.4"))] {
+        let of_first_release = node.stamped().remove(4).1;
+        for unit in [node.file(paths::RUNTIME_UNIT), of_first_release] {
+            for configured in [None, Some("1.7.30"), Some("2.3.40")] {
+                assert_eq!(release_of_client(&unit, &installed, configured), expected, "{unit}");
+            }
+        }
+    }
+    assert_eq!(release_of_client("", &installed, Some("1.7.30")), Some("1.7.30"));
+    assert_eq!(release_of_client("", &installed, Some("2.4.0")), Some("2.3.40"));
+    assert_eq!(release_of_client("", &[], None), None);
+}
+
+#[test]
 fn exempts_cluster_from_proxy() {
     let node = Node::with(|it| {
         set_proxy(it);

@@ -120,6 +120,28 @@ pub(super) fn kubelet(
     unit(&format!("kubelet of {}", cluster.endpoint), "containerd.service", &service)
 }
 
+/// Chooses the installed release whose `ctr` fits the containerd that this unit starts. `None` stands for the distribution's package.
+/// The `ctr` of containerd 2 cannot import images into containerd 1.6.
+///
+/// If the unit is missing or names none of the releases, the configured release is chosen, or else any other.
+#[must_use]
+pub fn release_of_client<'a>(
+    runtime_unit: &str,
+    installed: &'a [String],
+    configured: Option<&str>,
+) -> Option<&'a str> {
+    let command =
+        runtime_unit.lines().find_map(|it| it.strip_prefix("ExecStart=")).unwrap_or_default();
+    if command.starts_with("containerd ") {
+        return None;
+    }
+    let releases = || installed.iter().map(String::as_str);
+    releases()
+        .find(|it| command.contains(&format!("/containerd/{it}/containerd")))
+        .or_else(|| releases().find(|it| Some(*it) == configured))
+        .or_else(|| releases().next_back())
+}
+
 /// Rewrites the containerd unit so that stopping the service also kills its shims. Used on a host that leaves the pool.
 #[must_use]
 pub fn with_shims_killed_on_stop(runtime_unit: &str) -> String {
