@@ -79,7 +79,7 @@ impl<'a> Migration<'a> {
 
     /// Joins the worker, and starts flannel and the application of `examples/cluster`.
     fn run_application(&self, worker: usize) {
-        install(self.lab, worker);
+        install(self.lab, worker, VERSION);
         self.cluster.join(worker, "");
         for chart in ["flannel", "hello"] {
             self.cluster.kubectl(&format!(

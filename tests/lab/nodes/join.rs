@@ -10,10 +10,10 @@ use super::NodesEnv;
 /// Joins a host by performing the steps of the user data in place of cloud-init.
 pub(super) fn joins_by_kubeadm(env: &mut NodesEnv<'_>, host: usize) {
     let (lab, cluster) = (env.on.lab(), &env.on.control_plane.on);
-    let access = &cluster.at.stored_of("ha_control_plane", "this").unwrap()["attributes"]["access"];
+    let stored = &cluster.at.stored_of("ha_control_plane", "this").unwrap()["attributes"];
     let save = json!({ "command": "printenv DATA >user-data", "environment": { "DATA": "${ephemeral.ha_node_join.this.cloud_init}" } });
     let config = json!({
-        "ephemeral": { "ha_node_join": { "this": { "control_plane": access } } },
+        "ephemeral": { "ha_node_join": { "this": { "control_plane": stored["access"] } } },
         "resource": { "terraform_data": { "machine": { "provisioner": { "local-exec": save } } } },
     });
     fs::write(cluster.at.path("join.tf.json"), config.to_string()).unwrap();
@@ -21,7 +21,7 @@ pub(super) fn joins_by_kubeadm(env: &mut NodesEnv<'_>, host: usize) {
     let data = fs::read_to_string(cluster.at.path("user-data")).unwrap();
     let data: Value = data.strip_prefix("#cloud-config\n").unwrap().parse().unwrap();
 
-    install(lab, host);
+    install(lab, host, stored["version"].as_str().unwrap());
 
     let [path, content] =
         ["path", "content"].map(|it| data["write_files"][0][it].as_str().unwrap());

@@ -31,8 +31,9 @@ cni.bin_dir = "/opt/cni/bin"
 pub const UNCHECKED: &str = "--ignore-preflight-errors=SystemVerification";
 const TOKEN: &str = "lab000.0123456789abcdef";
 
-/// Installs containerd, the kubelet, kubeadm and the images of pods on a host of [`Lab::with_nodes`].
-pub fn install(lab: &Lab, host: usize) {
+/// Installs containerd, the kubelet, kubeadm and the images of pods on a host of [`Lab::with_nodes`]. The image of kube-proxy has the
+/// version of the control plane, which may be newer than the kubelet.
+pub fn install(lab: &Lab, host: usize, control_plane_version: &str) {
     let (root, node) = (lab.hosts[host].root(), binaries("node", VERSION).unwrap());
     for binary in ["kubelet", "kubeadm"] {
         fs::copy(node.join(binary), root.join("usr/bin").join(binary)).unwrap();
@@ -41,7 +42,7 @@ pub fn install(lab: &Lab, host: usize) {
     lab.ssh(host, "apt-get update && apt-get install -y --no-install-recommends containerd containernetworking-plugins");
     fs::write(root.join("etc/containerd/config.toml"), CONTAINERD).unwrap();
     lab.ssh(host, "mkdir -p /opt/cni/bin && cp -u /usr/lib/cni/* /opt/cni/bin && sysctl net.ipv4.ip_forward=1 && systemctl restart containerd");
-    import(lab, host, "lab-pod-images", &[VERSION]);
+    import(lab, host, "lab-pod-images", &[control_plane_version]);
 }
 
 /// Imports the archive whose path a script prints.
@@ -68,7 +69,7 @@ impl<'a> Kubeadm<'a> {
         thread::scope(|scope| {
             for &host in hosts {
                 scope.spawn(move || {
-                    install(self.lab, host);
+                    install(self.lab, host, VERSION);
                     import(self.lab, host, "lab-kubeadm-images", &[VERSION, ETCD]);
                 });
             }
