@@ -8,7 +8,7 @@ use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::endpoint::EndpointEnv;
 use harness::load::Load;
-use harness::processes::until;
+use harness::processes::{poll, until};
 use harness::published::Published;
 use serde_json::json;
 
@@ -178,13 +178,8 @@ fn runs_stacked_example_on(suite: &'static str, engine: Engine) {
     on.lab().start(holder);
     // The host starts all its services while two clusters under load may share the machine.
     let began = Instant::now();
-    loop {
-        let plan = example.run_on_state("plan", &["-detailed-exitcode"]);
-        if plan.has("No changes.") {
-            break;
-        }
-        assert!(began.elapsed() < Duration::from_mins(2), "{}", plan.text);
-    }
+    let plan = || example.run_on_state("plan", &["-detailed-exitcode"]);
+    poll(Duration::from_mins(2), plan, |it| it.has("No changes.")).prints("No changes.");
     eprintln!("the plan is clean again: {:?}", began.elapsed());
 
     let lap = during(&load, "another host takes its place", || replace(&on, &mut example, holder));

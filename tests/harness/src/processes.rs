@@ -23,13 +23,21 @@ pub fn until<T>(what: &str, condition: impl Fn() -> Option<T>) -> T {
 /// Polls until `condition` returns a value. Panics after `limit`.
 #[track_caller]
 pub fn until_within<T>(limit: Duration, what: &str, condition: impl Fn() -> Option<T>) -> T {
+    let Some(answer) = poll(limit, condition, Option::is_some) else {
+        panic!("{what}: not within {limit:?}")
+    };
+    answer
+}
+
+/// Repeats `check` until its result is the wanted one or `limit` has passed. Returns the last result.
+pub fn poll<T>(limit: Duration, check: impl Fn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
     let began = Instant::now();
     loop {
         let asked = Instant::now();
-        if let Some(answer) = condition() {
-            return answer;
+        let result = check();
+        if is_wanted(&result) || limit <= began.elapsed() {
+            return result;
         }
-        assert!(began.elapsed() < limit, "{what}: not within {limit:?}");
         // Pause in proportion to the cost of the check. One that starts a process would otherwise occupy a whole core.
         thread::sleep(
             (4 * asked.elapsed()).clamp(Duration::from_millis(5), Duration::from_millis(400)),

@@ -15,7 +15,7 @@ use harness::binaries::binaries;
 use harness::engine::Engine;
 use harness::lab::Lab;
 use harness::lab::endpoint::EndpointEnv;
-use harness::processes::Daemon;
+use harness::processes::{Daemon, poll};
 use harness::published::Published;
 use harness::run::Run;
 
@@ -211,13 +211,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn plan_until(&self, is_wanted: impl Fn(&Run) -> bool) -> Run {
-        let began = Instant::now();
-        loop {
-            let plan = self.plan();
-            if is_wanted(&plan) || SETTLE < began.elapsed() {
-                return plan;
-            }
-        }
+        poll(SETTLE, || self.plan(), is_wanted)
     }
 
     /// Undoes what a failed cell may have left, so that the other cells can still be judged.
