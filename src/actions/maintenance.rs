@@ -214,33 +214,46 @@ impl RunConfig {
             && let Err(error) = run_unit(host, by).await
         {
             start(host, seen).await?;
-            let HostError::Failed { host: called, .. } = error else { return Err(error) };
-            let reason = format!(
-                "the command failed. The host's services were started again; if the host is a node, it stays cordoned. `journalctl -u {UNIT}` ends with:\n{}",
-                host.logs(UNIT, 15).await?.trim_end()
-            );
-            return Err(HostError::Failed {
-                host: called,
-                call: "run `command`".to_owned(),
-                reason,
-            });
+            return fail_with_log(host, error, "run `command`").await;
         }
         Note::Ran { id: self.id.clone(), boot_id: seen.boot_id.clone() }
             .put(host, &claim())
             .await?;
-        if !self.reboots {
-            return Ok(());
-        }
-        write_unit(host, &["systemctl", "--no-block", "reboot"].map(str::to_owned)).await?;
-        // The reboot may cut off the reply. Wait for the connection to close, because until then the host looks as if it had not
-        // rebooted.
-        let asked = run_unit(host, by).await;
-        let limit = by.min(Instant::now() + RETURN_LIMIT);
-        while host.is_open() && Instant::now() < limit {
-            sleep(Duration::from_millis(200)).await;
-        }
-        if host.is_open() { asked } else { Ok(()) }
+        if self.reboots { reboot(host, seen, by).await } else { Ok(()) }
     }
+}
+
+/// Reboots a host whose services are stopped. Starts them again if the host refuses to reboot.
+async fn reboot(host: &Locked, seen: &HostObservation, by: Instant) -> Result<(), HostError> {
+    // By default, systemctl logs straight to the journal, and may exit before journald has looked up its unit.
+    let command = ["env", "SYSTEMD_LOG_TARGET=console", "systemctl", "--no-block", "reboot"];
+    if let Err(error) = write_unit(host, &command.map(str::to_owned)).await {
+        start(host, seen).await?;
+        return Err(error);
+    }
+    let asked = match run_unit(host, by).await {
+        // The reboot itself may end the unit or cut off the reply. In that case, systemd starts no more services.
+        Err(error) if start(host, seen).await.is_ok() => {
+            return fail_with_log(host, error, "reboot").await;
+        }
+        asked => asked,
+    };
+    // Wait for the connection to close, because until then the host looks as if it had not rebooted.
+    let limit = by.min(Instant::now() + RETURN_LIMIT);
+    while host.is_open() && Instant::now() < limit {
+        sleep(Duration::from_millis(200)).await;
+    }
+    if host.is_open() { asked } else { Ok(()) }
+}
+
+/// Returns the error of the unit, with the end of its log. The caller has started the host's services again.
+async fn fail_with_log(host: &Locked, error: HostError, call: &str) -> Result<(), HostError> {
+    let HostError::Failed { host: called, .. } = error else { return Err(error) };
+    let reason = format!(
+        "the command failed. The host's services were started again; if the host is a node, it stays cordoned. `journalctl -u {UNIT}` ends with:\n{}",
+        host.logs(UNIT, 15).await?.trim_end()
+    );
+    Err(HostError::Failed { host: called, call: call.to_owned(), reason })
 }
 
 /// Writes a systemd unit for a command. As a unit, the command survives a lost connection and has a log.

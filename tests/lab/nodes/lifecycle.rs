@@ -123,6 +123,12 @@ fn maintains_one_host_at_a_time() {
     env.apply_fails(unit);
     assert_eq!(lab.ssh(0, &format!("rmdir {unit} && pgrep -x etcd")), etcd);
 
+    // A host that refuses to reboot gets its services back.
+    lab.ssh(0, "systemctl mask reboot.target");
+    env.apply_fails("Call to Reboot failed");
+    lab.ssh(0, "systemctl unmask reboot.target && rm /root/ran");
+    lab.ssh(0, "systemctl is-active etcd-cluster");
+
     lab.ssh(1, "echo disk is full >/broken");
     env.apply_fails("disk is full");
     lab.ssh(1, "rm /broken && systemctl is-active etcd-cluster");
