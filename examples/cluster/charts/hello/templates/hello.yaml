@@ -23,7 +23,7 @@ spec:
           args: [netexec]
           readinessProbe: { httpGet: { port: 8080 }, periodSeconds: 2, timeoutSeconds: 5 }
           # Keep serving until kube-proxy on every node has removed the pod from the Service.
-          lifecycle: { preStop: { sleep: { seconds: 5 } } }
+          lifecycle: { preStop: { sleep: { seconds: 10 } } }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
