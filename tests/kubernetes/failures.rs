@@ -17,12 +17,23 @@ use crate::support::relabeled::{digest, relabel};
 /// The line that the bad API server logs before it exits.
 const CAUSE: &str = "Error: failed to create listener";
 
-/// Returns a wrapper script for the API server. On this host, it passes the dry run but exits at a real start.
+/// Returns a wrapper script for the API server. On this host, the first port of its dry run is always in use. It passes the dry run on any
+/// other port, but exits at a real start.
 fn bad_on(host: &str, server: &Path) -> String {
+    let first = server.with_file_name("first-dry-run");
+    fs::write(&first, "").unwrap();
+    fs::set_permissions(&first, fs::Permissions::from_mode(0o666)).unwrap();
+    let (first, server) = (first.display(), server.display());
     format!(
-        "#!/bin/sh\ncase \"$*\" in */hosts/{host}/*--cert-dir=*) ;; */hosts/{host}/*) echo '{CAUSE}' >&2; exit 3 ;; esac\n\
-         exec {} \"$@\"\n",
-        server.display()
+        r#"#!/bin/sh -e
+case "$*" in
+*/hosts/{host}/*--cert-dir=*)
+    [ -s {first} ] || echo "$*" >{first}
+    if [ "$*" = "$(cat {first})" ]; then echo '{CAUSE}: bind: address already in use' >&2; exit 1; fi ;;
+*/hosts/{host}/*) echo '{CAUSE}' >&2; exit 3 ;;
+esac
+exec {server} "$@"
+"#
     )
 }
 

@@ -14,9 +14,12 @@ use super::layout::{Wanted, user};
 use super::restart::put_all;
 use super::{HostLayout, all_ok};
 
-/// The lowest port for a dry run. The range is below the kernel's ephemeral ports and above the ports of most services.
+/// The lowest port for a dry run. The range is below the kernel's default ephemeral ports and above the ports of most services.
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 10_000;
+/// The number of ports that an API server tries. A port without a listener may be in use by an outgoing connection, or be taken before the
+/// server starts.
+const MAX_ATTEMPTS: usize = 5;
 
 /// Runs components concurrently, each with its desired arguments and with temporary copies of its desired files.
 ///
@@ -32,11 +35,36 @@ pub(super) async fn dry_run(
     let dir = format!("{}/rehearsal", layout.dir());
     host.make_directory(&dir, 0o755, ("", ""), true).await?;
     let attempts = join_all(
-        wanted.iter().map(|it| attempt(host, layout, desired, it.0, (version, &it.1), &dir)),
+        wanted.iter().map(|it| validate(host, layout, desired, it.0, (version, &it.1), &dir)),
     );
     let tried = all_ok(attempts.await);
     host.remove(&dir, true).await?;
     tried.map(drop)
+}
+
+/// Runs one component. Only the API server opens a port.
+async fn validate(
+    host: &Locked,
+    layout: &HostLayout,
+    desired: &Desired,
+    component: Component,
+    wanted: (Version, &Wanted),
+    parent: &str,
+) -> Result<(), HostError> {
+    let on_port = |port| attempt(host, layout, desired, component, wanted, parent, port);
+    if component != Component::ApiServer {
+        return on_port(1).await;
+    }
+    let mut tried = Vec::new();
+    loop {
+        let port = free_port(host, layout, &tried).await?;
+        tried.push(port);
+        match on_port(port).await {
+            Err(HostError::Failed { reason, .. })
+                if reason.contains("address already in use") && tried.len() < MAX_ATTEMPTS => {}
+            result => return result,
+        }
+    }
 }
 
 async fn attempt(
@@ -46,6 +74,7 @@ async fn attempt(
     component: Component,
     (version, wanted): (Version, &Wanted),
     parent: &str,
+    port: u16,
 ) -> Result<(), HostError> {
     let (dir, owner) = (format!("{parent}/{}", component.program()), user(component));
     host.make_directory(&dir, 0o700, (owner, owner), false).await?;
@@ -58,7 +87,7 @@ async fn attempt(
     };
     let reported = |path: &str| format!("{}{path}", layout.root);
     let scratch = Scratch {
-        port: if component == Component::ApiServer { free_port(host, layout).await? } else { 1 },
+        port,
         dir: reported(&dir)
             .parse()
             .map_err(|it: planner::name::TextError| failed(it.to_string()))?,
@@ -114,13 +143,14 @@ async fn attempt(
     }
 }
 
-/// Returns a port on which no process listens. Local hosts that share a machine start their search at different ports.
-async fn free_port(host: &Locked, layout: &HostLayout) -> Result<u16, HostError> {
+/// Returns an untried port on which no process listens. Local hosts that share a machine start their search at different ports.
+async fn free_port(host: &Locked, layout: &HostLayout, tried: &[u16]) -> Result<u16, HostError> {
     let request = FactsRequest { listeners: true, ..FactsRequest::default() };
     let facts = host.facts(request).await?;
     let own = Sha256::digest(format!("{}{}", layout.placement.address, layout.root));
     let start = u16::from_le_bytes([own[0], own[1]]) % PORTS;
-    let ports = (0..PORTS).map(|it| FIRST_PORT + (start + it) % PORTS);
+    let ports =
+        (0..PORTS).map(|it| FIRST_PORT + (start + it) % PORTS).filter(|it| !tried.contains(it));
     let is_taken = |port: u16| facts.listeners.iter().any(|it| it.port == u32::from(port));
     ports.into_iter().find(|it| !is_taken(*it)).ok_or_else(|| HostError::Failed {
         host: host.name().clone(),
