@@ -49,7 +49,10 @@ fn assert_options_known(programs: &Path, version: &str) {
         for (_, flag) in flags {
             check(OptionKind::Flag(*component), flag.split(' ').next().unwrap());
         }
-        for (gate, _) in lines().filter_map(|it| it.split_once("=true|false")) {
+        // The stage of a gate follows in parentheses. Without it, the values of `--runtime-config` would match too.
+        let gates: Vec<_> = lines().filter_map(|it| it.split_once("=true|false (")).collect();
+        assert!(!gates.is_empty(), "the help of {component} lists no feature gate");
+        for (gate, _) in gates {
             check(OptionKind::FeatureGate, gate.rsplit([':', ' ']).next().unwrap());
         }
     }
