@@ -17,8 +17,8 @@ use crate::support::relabeled::{digest, relabel};
 /// The line that the bad API server logs before it exits.
 const CAUSE: &str = "Error: failed to create listener";
 
-/// Returns a wrapper script for the API server. On this host, the first port of its dry run is always in use. It passes the dry run on any
-/// other port, but exits at a real start.
+/// Returns a wrapper script for the API server. On `host`, the script rejects the port of the first dry run as already in use, passes a
+/// dry run on any other port, and exits with an error at a real start.
 fn bad_on(host: &str, server: &Path) -> String {
     let first = server.with_file_name("first-dry-run");
     fs::write(&first, "").unwrap();

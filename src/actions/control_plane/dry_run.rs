@@ -17,8 +17,8 @@ use super::{HostLayout, all_ok};
 /// The lowest port for a dry run. The range is below the kernel's default ephemeral ports and above the ports of most services.
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 10_000;
-/// The number of ports that an API server tries. A port without a listener may be in use by an outgoing connection, or be taken before the
-/// server starts.
+/// The maximum number of ports to try for the dry run of an API server. A port that looks free may belong to an outgoing connection, or
+/// another process may take it before the server starts.
 const MAX_ATTEMPTS: usize = 5;
 
 /// Runs components concurrently, each with its desired arguments and with temporary copies of its desired files.
@@ -42,7 +42,7 @@ pub(super) async fn dry_run(
     tried.map(drop)
 }
 
-/// Runs one component. Only the API server opens a port.
+/// Performs the dry run of one component. Only the API server opens a port; if that port is in use, the run is repeated on another.
 async fn validate(
     host: &Locked,
     layout: &HostLayout,
