@@ -19,7 +19,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/lab-runner
-      - run: sudo --set-home env CI=true "PATH=$PATH" .ci/run
+      - run: sudo --set-home env "PATH=$PATH" .ci/run
 
   macos:
     runs-on: macos-15

@@ -43,7 +43,8 @@ jobs:
         include:
           - { runner: ubuntu-24.04, triple: x86_64-unknown-linux-musl }
           - { runner: ubuntu-24.04-arm, triple: aarch64-unknown-linux-musl }
-          - { runner: macos-15-intel, triple: x86_64-apple-darwin }
+          # Homebrew has no bottles for Intel Macs, so this one is cross-compiled.
+          - { runner: macos-15, triple: x86_64-apple-darwin }
           - { runner: macos-15, triple: aarch64-apple-darwin }
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
@@ -111,16 +112,11 @@ jobs:
         with:
           name: release
           path: release
-      - if: runner.os == 'Linux'
-        run: |
+      - run: |
           for name in terraform tofu; do
             engine=$(scripts/setup-engine "$name")
             scripts/smoke-test "$engine" release
           done
-      - if: runner.os == 'macOS'
-        run: |
-          brew install opentofu
-          scripts/smoke-test tofu release
 
   publish:
     needs: [ci, smoke-test]
