@@ -383,7 +383,9 @@ async fn matches_fake_host() {
 #[tokio::test]
 async fn matches_openssl() {
     let Ok(version) = Command::new("openssl").arg("version").output() else {
-        harness::skipped::record("openssl is not installed");
+        harness::skipped::record_or_fail_in_ci(
+            "openssl is not installed; `scripts/setup` installs it",
+        );
         return;
     };
     eprintln!("{}", String::from_utf8_lossy(&version.stdout).trim());

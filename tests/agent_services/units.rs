@@ -145,7 +145,9 @@ fn renders_units_that_systemd_reads() {
             .arg(&path)
             .output();
         let Ok(verified) = verify else {
-            harness::skipped::record("there is no systemd-analyze here");
+            harness::skipped::record_or_fail_in_ci(
+                "systemd-analyze is not installed; `scripts/setup` installs it",
+            );
             return;
         };
         let reported = String::from_utf8_lossy(&verified.stderr).into_owned();

@@ -63,8 +63,8 @@ fn imports_by_block(at: &Workspace) {
 
 fn imports_by_identity(at: &Workspace) {
     if !at.engine.knows_identity() {
-        eprintln!("skipped: {:?} before 1.12 does not support resource identity", at.engine);
-        return;
+        let reason = format!("{:?} before 1.12 does not support resource identity", at.engine);
+        return harness::skipped::record(&reason);
     }
     let config = existing(at);
     at.config(&format!(

@@ -135,3 +135,14 @@ fn names_missing_dns_settings(at: &Workspace) {
     at.record(RECORD);
     at.apply_fails().prints("No DNS server is configured for updates");
 }
+
+#[test]
+fn fails_with_log_if_bind_exits() {
+    let Some(_installed) = Bind::start() else { return };
+    // Unlike a second BIND, this socket does not share its port.
+    let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let at = taken.local_addr().unwrap();
+    let start = || Bind::at(at.ip(), at.port(), Special::default()).is_some();
+    let failure = std::panic::catch_unwind(start).unwrap_err().downcast::<String>().unwrap();
+    assert!(failure.contains("address in use"), "{failure}");
+}

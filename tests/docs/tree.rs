@@ -61,7 +61,7 @@ fn first_difference(file: &str, wanted: &str) -> String {
 }
 
 /// Lists the files under a directory recursively, with `/` as the separator. A missing directory counts as empty.
-fn files(root: &Path, below: &str) -> Vec<String> {
+pub(crate) fn files(root: &Path, below: &str) -> Vec<String> {
     let Ok(entries) = fs::read_dir(root.join(below)) else { return Vec::new() };
     let entries = entries.map(Result::unwrap).map(|it| {
         let path = format!("{below}{}", it.file_name().to_str().unwrap());
@@ -99,18 +99,15 @@ fn ignores_files_outside_pages() {
 
 #[test]
 fn reports_stale_missing_and_extra_files() {
-    if std::env::var("UPDATE").is_ok() {
-        return;
-    }
     let dir = scratch(&[page("index.md", "a\nb\n"), page("resources/old.md", "")]);
     let pages = [page("index.md", "a\nc\n"), page("resources/new.md", "")];
-    let outcome = std::panic::catch_unwind(|| compare("1", dir.path(), &pages, |_| true));
+    let outcome = std::panic::catch_unwind(|| compare("never", dir.path(), &pages, |_| true));
     let reported = outcome.unwrap_err().downcast::<String>().unwrap();
     for part in [
         "index.md is stale: line 2 is\n  b\nand would become\n  c",
         "resources/new.md is missing",
         "resources/old.md has no generated page",
-        "`UPDATE=1 cargo test --test docs`",
+        "`UPDATE=never cargo test --test docs`",
     ] {
         assert!(reported.contains(part), "{reported}");
     }

@@ -123,8 +123,7 @@ fn reads_status_and_connects(on: &Local) {
     // If b was the leader, the status shows a quorum only after the others have elected a new one.
     assert!((0..20).any(|_| on.serves("a") && on.serves("c")), "the others elect no leader");
     let unrefreshed = ["apply", "-auto-approve", "-refresh=false"];
-    on.run_with(&unrefreshed, &with)
-        .prints("The status of the etcd member b is missing or incomplete");
+    on.run_with(&unrefreshed, &with).prints("The status of etcd on b is missing or incomplete");
     let reported = status(on);
     let member = |key: &str| {
         (reported["members"][key]["reachable"].clone(), reported["members"][key]["id"].is_null())

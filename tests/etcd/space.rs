@@ -1,11 +1,10 @@
 //! Tests of recovery from an exhausted storage quota.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 
 use harness::engine::Engine;
 use harness::local_etcd::Local;
+use harness::small_disk::SmallDisk;
 
 use crate::support::engines::for_each_engine_with_etcd;
 
@@ -70,42 +69,11 @@ fn accepts_writes_after_quota_is_raised(on: &Local) {
     on.destroy();
 }
 
-/// A tmpfs that is unmounted when it is dropped.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// Mounts 512 MiB, which is enough for the preflight check. Returns `None` without the privilege to mount.
-    fn mount(at: PathBuf) -> Option<Self> {
-        fs::create_dir_all(&at).unwrap();
-        let mut mount = Command::new("mount");
-        let output = mount.args(["-t", "tmpfs", "-o", "size=512m", "tmpfs"]).arg(&at).output();
-        output.is_ok_and(|it| it.status.success()).then(|| Self(at))
-    }
-
-    /// Creates a file that takes all space except for 2 MiB.
-    fn fill(&self, name: &str) -> PathBuf {
-        let (path, space) = (self.0.join(name), rustix::fs::statvfs(&self.0).unwrap());
-        let size = space.f_bavail * space.f_frsize - (2 << 20);
-        let file = fs::File::create(&path).unwrap();
-        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size).unwrap();
-        path
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // After a failed assertion etcd still uses the disk, so it is only detached.
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
-}
-
 #[test]
 fn refuses_to_defragment_on_full_disk() {
     let Some(on) = Local::new(Engine::Terraform) else { return };
-    let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd")) else {
-        harness::skipped::record("mounting a tmpfs needs root");
-        return;
-    };
+    // 512 MiB is enough for the preflight check.
+    let Some(disk) = SmallDisk::mount(on.root("a").join("var/lib/etcd"), 512) else { return };
     on.spec(&["a"], &quota(4));
     on.apply();
     fill(&on);
@@ -118,7 +86,7 @@ fn refuses_to_defragment_on_full_disk() {
     assert!(!log.contains("starting defragment"), "{log}");
 
     // The apply itself frees the space that an earlier defragmentation has left occupied.
-    let copy = disk.0.join("prod/member/snap/db.tmp.123");
+    let copy = other.with_file_name("prod/member/snap/db.tmp.123");
     fs::rename(other, &copy).unwrap();
     on.apply_until_clean();
     assert!(!copy.exists());

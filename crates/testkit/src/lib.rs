@@ -1,10 +1,12 @@
-//! Test support that several crates share: fake hosts, reproducible random numbers, and the number of cases that a run tries.
+//! Test support that several crates share: fake hosts, reproducible random numbers, the number of cases that a run tries, and the record
+//! of skipped tests.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[cfg(feature = "hosts")]
 pub mod hosts;
 #[cfg(feature = "hosts")]
 pub mod sequences;
+pub mod skipped;
 
 use serde_json::{Map, Value};
 

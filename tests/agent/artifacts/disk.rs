@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_api::{Artifact, EnsurePackagesRequest, Member};
+use harness::small_disk::SmallDisk;
 use tonic::Code;
 
 use super::{Host, content, names, packed, program, until};
@@ -63,20 +64,9 @@ async fn removes_leftovers_of_killed_agent() {
 
 #[tokio::test]
 async fn reports_full_disk_with_size() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
     let mut host = Host::start().await;
     let dir = host.path("etcd");
-    fs::create_dir_all(&dir).unwrap();
-    let mount = std::process::Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=1m", "none"])
-        .arg(&dir)
-        .status();
-    if !mount.is_ok_and(|it| it.success()) {
-        return;
-    }
-    let _mounted = Mounted(dir.clone());
+    let Some(_disk) = SmallDisk::mount(dir.clone(), 1) else { return };
     let whole = content(2_000_000);
     let web = Server::start(whole.clone()).await;
     let wanted = program("3.6.16", "tool", &whole);
@@ -98,16 +88,6 @@ async fn reports_full_disk_with_size() {
         "{refused}"
     );
     assert!(names(&dir).is_empty());
-}
-
-/// A file system that is unmounted when this is dropped.
-struct Mounted(PathBuf);
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        // Unmounts lazily, because the agent may still have files open.
-        let _ = std::process::Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ pub fn binaries(name: &str, version: &str) -> Option<PathBuf> {
 }
 
 /// Returns the directory with the binary of a real provider, given by a source address such as `hashicorp/helm`. If this machine cannot
-/// obtain the provider, records why and returns `None`.
+/// obtain the provider, records why and returns `None`, or panics if `CI` is set.
 pub fn provider(engine: Engine, source: &str) -> Option<PathBuf> {
     let (_, name) = source.split_once('/').expect("a source address has a namespace");
     let output = Command::new(paths::script("lab-providers"))
@@ -37,7 +37,7 @@ pub fn provider(engine: Engine, source: &str) -> Option<PathBuf> {
         .expect("the script can be started");
     let why = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(3) {
-        skipped::record(&why);
+        skipped::record_or_fail_in_ci(&why);
         return None;
     }
     assert!(output.status.success(), "no provider {source}: {why}");

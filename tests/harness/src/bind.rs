@@ -45,7 +45,7 @@ pub struct Special<'a> {
     pub is_broken: bool,
 }
 
-/// Returns the path of `named`. If it is not installed, prints that and returns `None`, or panics if `CI` is set.
+/// Returns the path of `named`. If it is not installed, records the skip and returns `None`, or panics if `CI` is set.
 fn named() -> Option<&'static Path> {
     let found = ["/usr/sbin/named", "/usr/local/sbin/named"].map(Path::new);
     let found = found.into_iter().find(|it| it.exists());
@@ -87,24 +87,44 @@ impl Bind {
             Some(_) => IpAddr::from(Ipv6Addr::LOCALHOST),
             None => Ipv4Addr::LOCALHOST.into(),
         };
-        named()?;
-        // Another process may take the port before BIND binds it. BIND then exits at once, and the next port is tried.
-        (0..10).find_map(|_| Self::at(address, free_port(address), special))
+        let program = named()?;
+        // Another process may take the port before BIND binds it.
+        let mut started = Self::launch(program, address, free_port(address), special);
+        for _ in 0..10 {
+            if started.as_ref().is_err_and(|log| log.contains("address in use")) {
+                started = Self::launch(program, address, free_port(address), special);
+            }
+        }
+        Some(started.unwrap_or_else(|log| panic!("BIND has exited:\n{log}")))
     }
 
-    /// Starts a server on the given port. Returns `None` if BIND is not installed or the port is in use.
+    /// Starts a server on the given port. Returns `None` if BIND is not installed.
     pub fn at(address: IpAddr, port: u16, special: Special<'_>) -> Option<Self> {
-        let program = named()?;
+        let started = Self::launch(named()?, address, port, special);
+        Some(started.unwrap_or_else(|log| panic!("BIND has exited:\n{log}")))
+    }
+
+    /// Starts `program` and waits until it answers. Returns its log if it exits.
+    fn launch(
+        program: &Path,
+        address: IpAddr,
+        port: u16,
+        special: Special<'_>,
+    ) -> Result<Self, String> {
         let directory = tempfile::tempdir().unwrap();
         let secret = special.primary.map_or_else(|| keygen("ha"), |it| it.secret.clone());
         let configuration = configuration(address, port, &secret, special);
         fs::write(directory.path().join("named.conf"), configuration).unwrap();
         fs::write(directory.path().join("zone"), zone(special.is_broken)).unwrap();
-        let mut command = Command::new(program);
-        // Run in the foreground, on one thread, and log into the server's directory.
-        command.args(["-f", "-n", "1", "-c", "named.conf", "-L", "log"]);
-        command.current_dir(directory.path()).stdin(Stdio::null());
-        command.stdout(Stdio::null()).stderr(Stdio::null());
+        // The package's AppArmor profile keeps the installed path out of temporary directories. `cp` makes the copy, because a file that
+        // this process has open for writing can leak into a child of another test, and then cannot be executed.
+        let copy = directory.path().join("named");
+        assert!(Command::new("cp").arg(program).arg(&copy).status().unwrap().success());
+        let mut command = Command::new(copy);
+        // Run in the foreground, on one thread, and log to stderr.
+        command.args(["-g", "-n", "1", "-c", "named.conf"]);
+        command.current_dir(directory.path()).stdin(Stdio::null()).stdout(Stdio::null());
+        command.stderr(fs::File::create(directory.path().join("log")).unwrap());
         let child = command.spawn().unwrap_or_else(|err| panic!("{command:?}: {err}"));
         let server = Server { address: address.to_string(), port };
         let raw = BASE64_STANDARD.decode(&secret).unwrap();
@@ -119,12 +139,12 @@ impl Bind {
         let began = Instant::now();
         while !bind.answers(special.is_broken) {
             if bind.child.try_wait().unwrap().is_some() {
-                return None;
+                return Err(bind.log());
             }
             assert!(began.elapsed() < LIMIT, "it does not answer:\n{}", bind.log());
             std::thread::sleep(Duration::from_millis(10));
         }
-        Some(bind)
+        Ok(bind)
     }
 
     fn answers(&self, is_broken: bool) -> bool {
@@ -237,7 +257,7 @@ fn configuration(address: IpAddr, port: u16, secret: &str, special: Special<'_>)
         r#"
         options {{
             directory "."; listen-on port {port} {{ {v4}; }}; listen-on-v6 port {port} {{ {v6}; }};
-            pid-file none; lock-file none; session-keyfile none; recursion no; dnssec-validation no;
+            pid-file none; session-keyfile none; recursion no; dnssec-validation no;
             allow-transfer {{ key "ha"; }}; notify explicit; minimal-responses yes; max-refresh-time 3600;
         }};
         controls {{ }};

@@ -29,5 +29,7 @@ pub mod paths;
 pub mod processes;
 pub mod published;
 pub mod run;
-pub mod skipped;
+pub mod small_disk;
 pub mod workspace;
+
+pub use testkit::skipped;

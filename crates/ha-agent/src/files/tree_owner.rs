@@ -103,7 +103,9 @@ mod tests {
         assert_eq!(misowned("/missing", "4242"), None);
         assert_eq!(misowned("/data", "4242").unwrap(), "/data");
         if !Owner::of_agent().user.is_root() {
-            return;
+            return testkit::skipped::record_or_fail_in_ci(
+                "changing the owner of a file needs root",
+            );
         }
 
         let owner = Owner::named(&root, "4242", "4242").unwrap();

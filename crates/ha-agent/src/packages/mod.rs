@@ -216,8 +216,11 @@ mod tests {
     #[tokio::test]
     async fn queries_this_machine() {
         let root = Root::open(None).unwrap();
-        // Skip the test on an unknown distribution.
-        let Ok(manager) = manager(&root) else { return };
+        let Ok(manager) = manager(&root) else {
+            return testkit::skipped::record_or_fail_in_ci(
+                "the distribution has no known package manager",
+            );
+        };
         let name = match manager {
             Manager::Apt => "dpkg",
             Manager::Dnf | Manager::Zypper => "rpm",

@@ -286,7 +286,10 @@ mod tests {
         let text = run_confined(call, confined).await.unwrap().stdout;
         let text = String::from_utf8(text).unwrap();
         assert!(text.ends_with("\nb c\n"), "{text}");
-        assert!(!is_root || text.starts_with("65534\n65534\n"), "{text}");
+        if !is_root {
+            return testkit::skipped::record_or_fail_in_ci("changing the user needs root");
+        }
+        assert!(text.starts_with("65534\n65534\n"), "{text}");
     }
 
     #[tokio::test]
