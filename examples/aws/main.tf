@@ -60,6 +60,9 @@ module "control_plane" {
     [for rule in aws_vpc_security_group_ingress_rule.api_from_machines : rule.id],
   )
 
+  # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
+  shutdown_delay = "20s"
+
   etcd_defragmentation = { schedule = "0 3 * * 0" }
 
   backup = {

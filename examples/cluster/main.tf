@@ -1,5 +1,5 @@
-# A complete cluster: a control plane with a virtual IP, worker nodes, flannel as the pod network, and an application. All hosts
-# must be on one layer 2 network. The Helm provider installs flannel and the application in the same apply.
+# A complete cluster: a control plane with a virtual IP, worker nodes, flannel as the pod network, and an application. The control
+# plane hosts must be on one layer 2 network. The Helm provider installs flannel and the application in the same apply.
 #
 #     terraform init
 #     terraform apply -var 'hosts={ a = "10.0.0.11", b = "10.0.0.12", c = "10.0.0.13" }' -var virtual_ip=10.0.0.100/24 \

@@ -62,6 +62,9 @@ module "control_plane" {
   endpoint            = local.endpoint
   endpoint_depends_on = [hcloud_load_balancer_service.api.id, hcloud_load_balancer_target.api.id]
 
+  # The load balancer needs two failed health checks, about 10 s, to notice that an API server is stopping. This is twice that time.
+  shutdown_delay = "20s"
+
   etcd_defragmentation = { schedule = "0 3 * * 0" }
 
   backup = {

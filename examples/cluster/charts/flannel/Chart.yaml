@@ -1,4 +1,4 @@
 apiVersion: v2
 name: flannel
 # Raise the version after editing a template, so that Terraform plans an upgrade.
-version: 1.0.0
+version: 1.1.0

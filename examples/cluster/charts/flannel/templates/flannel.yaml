@@ -1,10 +1,10 @@
-# flannel with the host-gw backend: each node has a direct route to the pod range of every other node. `Network` must match
-# `pod_cidrs` of the control plane.
+# flannel with the VXLAN backend, which also works between routed subnets. The nodes must reach each other at UDP port 8472. `Network`
+# must match `pod_cidrs` of the control plane.
 apiVersion: v1
 kind: ConfigMap
 metadata: { name: flannel, namespace: kube-system }
 data:
-  net-conf.json: '{ "Network": "10.244.0.0/16", "Backend": { "Type": "host-gw" } }'
+  net-conf.json: '{ "Network": "10.244.0.0/16", "Backend": { "Type": "vxlan" } }'
   10-flannel.conflist: |
     { "name": "pods", "cniVersion": "0.3.1", "plugins": [
       { "type": "flannel", "delegate": { "hairpinMode": true, "isDefaultGateway": true } },
@@ -51,7 +51,7 @@ spec:
       containers:
         - name: flannel
           image: ghcr.io/flannel-io/flannel:v0.28.4
-          # --iface keeps flannel from mistaking the virtual IP for the node's address.
+          # --iface selects the node's own address, rather than a virtual IP or a public interface.
           command: [/opt/bin/flanneld, --kube-subnet-mgr, --ip-masq, --iface=$(NODE_IP)]
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
