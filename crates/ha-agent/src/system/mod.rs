@@ -10,4 +10,5 @@ pub(crate) mod run;
 pub(crate) mod self_install;
 pub(crate) mod selinux;
 pub(crate) mod services;
+mod systemctl;
 pub(crate) mod users;

@@ -1,21 +1,20 @@
 //! Service control: through `systemctl` on hosts with systemd, and through the agent's own supervisor elsewhere.
 
-use std::ffi::OsString;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_api::service_request::Action;
 use agent_api::{ServiceReply, ServiceRequest, Unit};
-use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::mutex;
 use super::process::{self, Stopped};
-use super::program::{self, Call};
+use super::program;
 use super::selinux;
+use super::systemctl::{run, systemctl};
 use crate::error::AgentError;
 use crate::files::name;
 use crate::files::path_handle::Root;
@@ -238,26 +237,6 @@ pub(crate) async fn logs(root: &Root, unit: &str, lines: u32) -> Result<Vec<u8>,
     let arguments = [options, [&of_unit, "+", &about_unit, "_UID=0"]].concat();
     let reported = run("journalctl", &arguments, LIMIT, None).await?.success("read the journal")?;
     Ok(supervise::tail(&reported.stdout, lines as usize, MAX_TEXT).to_vec())
-}
-
-async fn systemctl(
-    arguments: &[&str],
-    limit: Duration,
-    ending: Option<watch::Receiver<bool>>,
-) -> Result<program::Ended, AgentError> {
-    run("systemctl", arguments, limit, ending).await
-}
-
-async fn run(
-    name: &str,
-    arguments: &[&str],
-    limit: Duration,
-    ending: Option<watch::Receiver<bool>>,
-) -> Result<program::Ended, AgentError> {
-    let program = program::find(name)?;
-    let arguments = arguments.iter().map(OsString::from).collect();
-    let (input, until) = (Bytes::new(), Bytes::new());
-    program::run(Call { program, arguments, input, limit, until, ending }).await
 }
 
 /// Parses the output of `systemctl show`: a block of `name=value` lines for each unit, separated by empty lines.
