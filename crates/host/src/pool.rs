@@ -94,21 +94,31 @@ pub enum WaitPolicy {
 /// The time that a single attempt waits while another task is connecting to the same host.
 const SINGLE_ATTEMPT_WAIT: Duration = Duration::from_secs(10);
 
-/// The slots of one address and login, by the host keys that their targets pin.
-type Slots = HashMap<[Option<String>; 2], Arc<Mutex<Slot>>>;
+/// The host keys that a target pins.
+type Pins = [Option<String>; 2];
+/// The slots of one address and login.
+type Slots = HashMap<Pins, Arc<Mutex<Slot>>>;
+/// The error of each slot whose last attempt has failed, by its route and pins.
+type Failures = HashMap<(String, Pins), Arc<ConnectError>>;
 
 /// A pool of connections to agents, indexed by destination.
 #[derive(Debug)]
 pub struct Hosts {
     opener: Opener,
     slots: std::sync::Mutex<HashMap<String, Slots>>,
+    /// Kept outside the slots, for the callers that give up waiting for one.
+    failures: std::sync::Mutex<Failures>,
 }
 
 impl Hosts {
     /// Creates an empty pool. `caller` is shown to other runs that find a lock held by this one. The agent binaries are read from
     /// `directory`, or located by [`Binaries::find`](crate::Binaries::find) if it is `None`.
     pub fn new(caller: String, directory: Option<PathBuf>) -> Self {
-        Self { opener: Opener::new(caller, directory), slots: std::sync::Mutex::default() }
+        Self {
+            opener: Opener::new(caller, directory),
+            slots: std::sync::Mutex::default(),
+            failures: std::sync::Mutex::default(),
+        }
     }
 
     /// Overrides the transport for some hosts. Each key of `connectors` is the address of an SSH host or the root of a local host.
@@ -149,6 +159,7 @@ impl Hosts {
             source: Box::new(source),
         };
         let shared = self.slot(&target.transport);
+        let key = || (target.transport.route(), target.transport.pins());
         let limit = match wait_policy {
             WaitPolicy::Once => SINGLE_ATTEMPT_WAIT,
             WaitPolicy::Boot(by) => {
@@ -157,7 +168,8 @@ impl Hosts {
         };
         let Ok(mut slot) = timeout(limit, shared.lock()).await else {
             let what = "another connection attempt to this host is still in progress";
-            return Err(unreachable(ConnectError::NoAnswer(what.into())));
+            let last = self.failures().get(&key()).map(again);
+            return Err(unreachable(last.unwrap_or_else(|| ConnectError::NoAnswer(what.into()))));
         };
         if let Some(host) = slot.open_host() {
             return Ok(host);
@@ -185,22 +197,26 @@ impl Hosts {
         loop {
             let since = Instant::now();
             let error = match self.opener.open(target, wait_policy, patience).await {
-                Ok(host) => return Ok(slot.keep(host)),
-                Err(error) => error,
+                Ok(host) => {
+                    self.failures().remove(&key());
+                    return Ok(slot.keep(host));
+                }
+                Err(error) => Arc::new(error),
             };
+            self.failures().insert(key(), Arc::clone(&error));
             tries += 1;
             let pause = pace.pause(&error, began.elapsed());
             let until = Instant::now() + pause.unwrap_or(retry_delay::FIRST_DELAY);
             if pause.is_none() || !may_wait(until) {
-                return Err(unreachable(match error {
+                return Err(unreachable(match *error {
                     ConnectError::Closed(_) | ConnectError::Denied(_) => {
-                        again(&slot.refusal.insert((until, Arc::new(error))).1)
+                        again(&slot.refusal.insert((until, error)).1)
                     }
                     ConnectError::NoAnswer(_) if SLOW_ATTEMPT <= since.elapsed() => {
                         let silence = Silence::begin(error, &shared, &self.opener, target);
                         slot.silence.insert(silence).report()
                     }
-                    ConnectError::NoAnswer(_) | ConnectError::Refused(_) => error,
+                    ConnectError::NoAnswer(_) | ConnectError::Refused(_) => again(&error),
                 }));
             }
             if tries == 1 {
@@ -269,6 +285,10 @@ impl Hosts {
         Arc::clone(all.entry(transport.route()).or_default().entry(transport.pins()).or_default())
     }
 
+    fn failures(&self) -> std::sync::MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn all(&self) -> std::sync::MutexGuard<'_, HashMap<String, Slots>> {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -291,7 +311,7 @@ impl Transport {
         }
     }
 
-    fn pins(&self) -> [Option<String>; 2] {
+    fn pins(&self) -> Pins {
         match self {
             Self::Ssh(it) => [it.host_key.clone(), it.previous_host_key.clone()],
             Self::Local { .. } | Self::Custom(_) => [None, None],
@@ -354,6 +374,35 @@ mod tests {
         assert!((8..20).contains(&tries), "{tries} attempts in the background");
         let needed = wait(&hosts, &target, WaitPolicy::Boot(Instant::now())).await;
         assert!(SLOW_ATTEMPT <= needed, "a step that needs it tries");
+    }
+
+    #[derive(Debug)]
+    struct Booting;
+
+    impl Connector for Booting {
+        fn key(&self) -> String {
+            "booting".to_owned()
+        }
+
+        fn connect(&self) -> Result<Box<dyn Stream>, ConnectError> {
+            Err(ConnectError::Closed("the system is booting up".into()))
+        }
+
+        fn host_key(&self) -> Option<String> {
+            None
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn gives_cause_to_caller_that_waits_for_another() {
+        let (hosts, _, target) = frozen_host();
+        let target = Target { transport: Transport::Custom(Arc::new(Booting)), ..target };
+        let (_, second) = tokio::join!(
+            hosts.connect(&target, WaitPolicy::Boot(Instant::now() + IDLE_LIMIT)),
+            hosts.connect(&target, WaitPolicy::Once)
+        );
+        let cause = std::error::Error::source(&second.unwrap_err()).unwrap().to_string();
+        assert_eq!(cause, "the system is booting up");
     }
 
     #[tokio::test(start_paused = true)]

@@ -45,7 +45,7 @@ pub(crate) struct Silence {
 impl Silence {
     /// Starts the background retries for `target`, which store their results in `slot`.
     pub(crate) fn begin(
-        error: ConnectError,
+        error: Arc<ConnectError>,
         slot: &Arc<Mutex<Slot>>,
         opener: &Opener,
         target: &Target,
@@ -59,7 +59,7 @@ impl Silence {
             Transport::Ssh(it) => it.address.trim_matches(['[', ']']).parse().ok(),
             Transport::Local { .. } | Transport::Custom(_) => None,
         };
-        Self { error: Arc::new(error), asked: Instant::now(), address, _retries: end.drop_guard() }
+        Self { error, asked: Instant::now(), address, _retries: end.drop_guard() }
     }
 
     /// Returns the error of the last attempt, and keeps the retries going.
