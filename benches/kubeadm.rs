@@ -93,7 +93,7 @@ fn by_kubeadm(lab: &Lab) -> [f64; 4] {
     let cluster = Kubeadm::new(lab);
     let install = seconds(|| cluster.install(&THREE));
     let init = seconds(|| {
-        cluster.init(&json!({}));
+        cluster.init(&json!({}), "");
         for host in &THREE[1..] {
             cluster.join_control_plane(*host);
         }

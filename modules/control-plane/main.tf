@@ -70,6 +70,12 @@ resource "ha_preinstall" "control_plane" {
   hosts              = { for name in local.control_plane_nodes : name => var.hosts[name] if var.hosts[name].transport != "local" }
   kubernetes_version = var.kubernetes_version
   lost_hosts         = var.lost_hosts
+
+  # A migration prepares its hosts in an apply of its own. That is the time to learn that their containerd is too old.
+  containerd = (
+    var.migrate_from != null && var.control_plane_as_nodes && var.node_pool.packages == null
+    && try(var.node_pool.container_runtime.version, null) == null
+  ) ? true : null
 }
 
 resource "ha_control_plane" "this" {

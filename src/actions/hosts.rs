@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use host::HostError;
+use planner::health::Unusable;
 use planner::host::MachineId;
 use planner::name::Name;
 
-use crate::engine::{Answers, chain};
+use crate::engine::{Answers, chain, unusable};
 
 /// The facts that the observation of a host provides for every resource type.
 pub trait SeenHost {
@@ -29,6 +30,12 @@ pub fn is_former(key: &str) -> bool {
     key.starts_with(FORMER_PREFIX)
 }
 
+/// Returns the name of a host in messages, given its fleet key.
+pub fn shown_key(key: &str) -> String {
+    key.strip_prefix(FORMER_PREFIX)
+        .map_or_else(|| key.to_owned(), |it| format!("the previous host of {it}"))
+}
+
 /// Returns the successful results by key, and drops the errors. The fleet has already logged the unreachable hosts.
 pub fn seen<T>(answers: Answers<T>) -> BTreeMap<String, T> {
     let observation = |(key, answer): (String, Result<T, HostError>)| match answer {
@@ -42,17 +49,17 @@ pub fn seen<T>(answers: Answers<T>) -> BTreeMap<String, T> {
     answers.into_iter().filter_map(observation).collect()
 }
 
-/// Splits the results into the successful ones and the error messages of the others, both by key.
-pub fn split_answers<T>(answers: Answers<T>) -> (BTreeMap<String, T>, BTreeMap<String, String>) {
+/// Splits the results into the successful ones and the failures of the others, both by key.
+pub fn split_answers<T>(answers: Answers<T>) -> (BTreeMap<String, T>, BTreeMap<String, Unusable>) {
     let unreachable = unreachable(&answers);
     (seen(answers), unreachable)
 }
 
-/// Returns the error message of each host on which the call failed, by key.
-pub fn unreachable<T>(answers: &Answers<T>) -> BTreeMap<String, String> {
+/// Returns the failure of each host on which the call failed, by key.
+pub fn unreachable<T>(answers: &Answers<T>) -> BTreeMap<String, Unusable> {
     let unreachable = answers.iter().filter_map(|(key, it)| {
         let error = it.as_ref().err()?;
-        Some((key.clone(), chain(error)))
+        Some((key.clone(), unusable(error)))
     });
     unreachable.collect()
 }

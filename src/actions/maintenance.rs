@@ -11,6 +11,7 @@ use host::{File, HostError, Locked};
 use planner::Next;
 use planner::maintenance::{Action, Facts, Observed, Phase, Step, Unhealthy, next};
 use planner::name::ClusterName;
+use planner::name::List;
 use planner::node_pool::Cordon;
 use planner::node_pool::node::{Drainer, Node};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,16 @@ use crate::engine::{Fleet, Run, World};
 /// The resource kind in the names of the maintenance lock and journal.
 pub const KIND: &str = "maintenance";
 const UNIT: &str = "ha-maintenance.service";
+/// The end of the command's unit, which keeps package tools from asking a question or interrupting the command.
+///
+/// `DPKG_FORCE` replaces dpkg's defaults, so it repeats them. needrestart restarts a unit that runs a replaced library, including this
+/// one. systemd refuses that if needrestart runs all the same, for example because `sudo` has dropped the variable.
+const UNATTENDED: &str = "\
+Environment=DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none UCF_FORCE_CONFFOLD=1 NEEDRESTART_SUSPEND=1
+Environment=DPKG_FORCE=security-mac,downgrade,confold
+[Unit]
+RefuseManualStop=yes
+";
 /// Maximum wait for a cluster that is unhealthy at the start. An apply may have just repaired it.
 const FIRST_LIMIT: Duration = Duration::from_mins(1);
 /// Maximum wait for a host to boot and serve again.
@@ -258,7 +269,7 @@ async fn fail_with_log(host: &Locked, error: HostError, call: &str) -> Result<()
 
 /// Writes a systemd unit for a command. As a unit, the command survives a lost connection and has a log.
 async fn write_unit(host: &Locked, command: &[String]) -> Result<(), HostError> {
-    let content = render_command(command).into_bytes();
+    let content = (render_command(command) + UNATTENDED).into_bytes();
     host.put(File {
         path: format!("/run/systemd/system/{UNIT}"),
         content,
@@ -300,8 +311,8 @@ impl World for Maintenance<'_> {
                     .as_ref()
                     .is_none_or(|node| node.is_ready() && node.has_reported(&it.boot_id))
         };
-        let trouble = if let Some((key, why)) = unreachable.first_key_value() {
-            Some(format!("{key} does not answer ({why})"))
+        let trouble = if !unreachable.is_empty() {
+            Some(format!("{} cannot be checked", List(&unreachable.keys().collect::<Vec<_>>())))
         } else if let Some((key, _)) = observations.iter().find(|it| !serves(it.1)) {
             Some(format!("a service on {key} is stopped, or its node is not Ready"))
         } else if listed.is_none() {

@@ -19,7 +19,7 @@ use super::binaries::Binaries;
 use super::load_balancer::preinstall as packages;
 use super::ownership::called;
 use super::programs::Programs;
-use super::{control_plane, load_balancer};
+use super::{control_plane, load_balancer, node_pool};
 use crate::engine::record::Record;
 
 /// The time in which a resource that Terraform has started at the same moment begins to wait for a booting host.
@@ -35,6 +35,8 @@ pub enum Software {
         /// The source of the binaries.
         programs: Box<Programs>,
     },
+    /// The distribution's containerd, for a host that becomes a Kubernetes node.
+    Containerd,
     /// The packages of a load balancer node.
     LoadBalancer {
         /// The proxy program.
@@ -44,7 +46,8 @@ pub enum Software {
     },
 }
 
-/// Installs `software` for the control plane or load balancer `name`, unless the host is in use. Starts no service.
+/// Installs `software` for the control plane or load balancer `name`, unless the host is in use. Returns the version of
+/// containerd, if that was installed.
 ///
 /// `cancelled` ends only the wait for the host. An installation that has begun is completed, like a step of a run.
 ///
@@ -56,10 +59,10 @@ pub async fn preinstall(
     name: &ClusterName,
     software: &Software,
     cancelled: &CancellationToken,
-) -> Result<(), HostError> {
+) -> Result<Option<String>, HostError> {
     let host = tokio::select! {
         biased;
-        () = cancelled.cancelled() => return Ok(()),
+        () = cancelled.cancelled() => return Ok(None),
         host = connect(hosts, target) => host?,
     };
     let lease =
@@ -67,12 +70,17 @@ pub async fn preinstall(
     match software {
         // The control plane's lock stays free, because the etcd cluster takes it to restart API servers.
         Software::Kubernetes { version, programs } => {
-            install_kubernetes(&host, lease("preinstall"), version, programs).await
+            install_kubernetes(&host, lease("preinstall"), version, programs).await.map(|()| None)
+        }
+        Software::Containerd => {
+            node_pool::preinstall::install_ahead(&host, lease("preinstall")).await
         }
         // With the load balancer's lock, no run can mistake a half-installed package for an installed one.
         Software::LoadBalancer { engine, has_keepalived } => {
             let lease = lease(load_balancer::KIND);
-            packages::install_ahead(&host, lease, name, *engine, *has_keepalived).await
+            packages::install_ahead(&host, lease, name, *engine, *has_keepalived)
+                .await
+                .map(|()| None)
         }
     }
 }

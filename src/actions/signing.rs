@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use host::messages::{self, SignRequest, Subject, key};
 use host::{Host, HostError};
+use planner::health::Unusable;
 use planner::pki::rotation::{issuers, signer_directory};
 use planner::pki::{Certificate, Digest, Found, Profile, Usage};
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, all_unusable};
 
 /// A client certificate and its private key. It does not implement `Debug`, so that the key cannot be logged.
 #[derive(Clone)]
@@ -84,9 +85,9 @@ impl Issuer<'_> {
         fleet: &Fleet,
         client_subject: (&str, &str),
         lifetime: Duration,
-    ) -> Result<Issued, BTreeMap<String, String>> {
-        let client_key =
-            ClientKey::new().map_err(|it| BTreeMap::from([("this machine".to_owned(), it)]))?;
+    ) -> Result<Issued, BTreeMap<String, Unusable>> {
+        let client_key = ClientKey::new()
+            .map_err(|it| BTreeMap::from([("this machine".to_owned(), it.into())]))?;
         let ours = issuers(self.certificate).into_iter().next();
         let request = client_key.request(
             &signer_directory(self.certificate, self.directory),
@@ -105,9 +106,7 @@ impl Issuer<'_> {
             let call = "sign a client certificate".to_owned();
             Err(HostError::Failed { host: host.name().clone(), call, reason })
         };
-        let certificate = fleet.first(sign).await.map_err(|why| {
-            why.into_iter().map(|(key, it)| (key, chain(&it))).collect::<BTreeMap<_, _>>()
-        })?;
+        let certificate = fleet.first(sign).await.map_err(|it| all_unusable(&it))?;
         Ok(Issued { certificate, key: client_key.key() })
     }
 }

@@ -41,6 +41,9 @@ struct LayerStatus {
     healthy: bool,
     tolerated_failures: usize,
     problems: Vec<String>,
+    /// Findings about services that work. They do not affect `healthy`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    advice: Vec<String>,
     hosts: BTreeMap<String, HostStatus>,
 }
 
@@ -140,6 +143,7 @@ fn summarise(known: &Known, health: &Health) -> LayerStatus {
         healthy: problems.is_empty(),
         tolerated_failures: health.tolerated_failures,
         problems,
+        advice: health.advice.iter().map(ToString::to_string).collect(),
         hosts: hosts.collect(),
     }
 }
@@ -157,7 +161,8 @@ impl LayerStatus {
             1 => "1 failed host".to_owned(),
             more => format!("{more} failed hosts"),
         };
-        let problems = self.problems.iter().map(|it| format!("  {it}"));
+        let advice = self.advice.iter().map(|it| format!("  advice: {it}"));
+        let problems = self.problems.iter().map(|it| format!("  {it}")).chain(advice);
         once(format!("{}: {verdict}, tolerates {tolerance}", self.title())).chain(problems)
     }
 }
@@ -212,7 +217,7 @@ mod tests {
     fn prints_hosts_and_layers() {
         let checked = |hosts: &[&str]| hosts.iter().map(|it| ((*it).to_owned(), Ok(()))).collect();
         let mut etcd = Health { hosts: checked(&["a", "b"]), ..Health::default() };
-        etcd.hosts.insert("c".to_owned(), Err("timed out".to_owned()));
+        etcd.hosts.insert("c".to_owned(), Err("timed out".into()));
         etcd.problems.push(Problem::new("b", "etcd-prod.service", Fault::Disabled));
         let pool =
             Health { hosts: checked(&["a", "w1"]), tolerated_failures: 1, ..Health::default() };

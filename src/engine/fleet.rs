@@ -13,12 +13,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError, Hosts, Lease, Locked, Target, Transport, WaitPolicy};
+use planner::health::Unusable;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::Stopped;
 use super::converge::log_if_slow;
 use super::last_logged::LastLogged;
+use super::{Failures, Stopped, unusable};
 
 /// Time for which a run keeps regarding a host as unreachable before it asks the connection pool again.
 const RECONNECT_DELAY: Duration = Duration::from_secs(10);
@@ -32,16 +33,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 pub struct Fleet {
     hosts: Arc<Hosts>,
     members: BTreeMap<String, Member>,
+    failures: Failures,
 }
 
 #[derive(Debug)]
 struct Member {
+    key: String,
+    failures: Failures,
     lease: Lease,
     /// True if the last attempt to lock the host succeeded. If such a host disappears, it may be rebooting, so the run waits for it for
     /// the boot timeout of its connection.
     is_expected: bool,
-    /// The time and error message of the last connection attempt, if the host was unreachable.
-    unreachable: Mutex<Option<(Instant, String)>>,
+    /// The time and the failure of the last connection attempt, if the host was unreachable.
+    unreachable: Mutex<Option<(Instant, Unusable)>>,
     /// The last logged error of [`Fleet::each`], other than an unreachable host.
     observation_error: LastLogged,
     /// The SSH host key that was verified during a call without a lock.
@@ -54,18 +58,35 @@ pub type Answers<T> = BTreeMap<String, Result<T, HostError>>;
 impl Fleet {
     /// Creates a fleet without contacting any host. `lock` names the lock that prevents concurrent runs on the same resource.
     pub fn new(hosts: Arc<Hosts>, targets: BTreeMap<String, Target>, lock: &str) -> Self {
-        let member = |target| {
-            let lease = Lease::new(Arc::clone(&hosts), target, lock.to_owned());
-            Member {
-                lease,
+        let failures = Failures::default();
+        let member = |(key, target): (String, Target)| {
+            let member = Member {
+                key: key.clone(),
+                failures: failures.clone(),
+                lease: Lease::new(Arc::clone(&hosts), target, lock.to_owned()),
                 is_expected: false,
                 unreachable: Mutex::default(),
                 observation_error: LastLogged::default(),
                 host_key: OnceLock::new(),
-            }
+            };
+            (key, member)
         };
-        let members = targets.into_iter().map(|(key, target)| (key, member(target))).collect();
-        Self { hosts, members }
+        let members = targets.into_iter().map(member).collect();
+        Self { hosts, members, failures }
+    }
+
+    /// Makes the fleet report its unusable hosts to `failures`, so that they appear in the diagnostics of another fleet's run.
+    #[must_use]
+    pub fn reporting_to(mut self, failures: Failures) -> Self {
+        for member in self.members.values_mut() {
+            member.failures = failures.clone();
+        }
+        Self { failures, ..self }
+    }
+
+    /// Returns the hosts whose latest connection attempt, or whose latest observation with [`Fleet::each`], failed.
+    pub fn failures(&self) -> &Failures {
+        &self.failures
     }
 
     /// Returns the keys of the hosts in sorted order.
@@ -130,7 +151,7 @@ impl Fleet {
                 sleep(RETRY_DELAY).await;
                 answer = member.ask(key, ask).await;
             }
-            member.log_observation(answer.as_ref().err());
+            member.note_observation(answer.as_ref().err());
             (key.clone(), answer)
         });
         join_all(asked).await.into_iter().collect()
@@ -283,10 +304,9 @@ impl Member {
 
     /// Stores the outcome of a connection attempt. Logs only changes: the host became unreachable, its error changed, or it answers again.
     fn remember<T>(&self, tried: &Result<T, HostError>) {
-        let error = match tried {
-            Err(HostError::Unreachable { source, .. }) => Some(chain(&**source)),
-            _ => None,
-        };
+        let error = tried.as_ref().err().filter(|it| matches!(it, HostError::Unreachable { .. }));
+        self.failures.note(&self.key, error);
+        let error = error.map(unusable);
         let mut unreachable = self.unreachable();
         if unreachable.as_ref().map(|(_, previous)| previous) != error.as_ref() {
             let host = &self.lease.target().name;
@@ -299,8 +319,10 @@ impl Member {
         *unreachable = error.map(|it| (Instant::now(), it));
     }
 
-    /// Logs the error of an observation, unless the previous observation failed in the same way or the host is unreachable.
-    fn log_observation(&mut self, error: Option<&HostError>) {
+    /// Stores the outcome of an observation. Logs its error, unless the previous observation failed in the same way or the host is
+    /// unreachable.
+    fn note_observation(&mut self, error: Option<&HostError>) {
+        self.failures.note(&self.key, error);
         match error {
             None => self.observation_error.clear(),
             Some(HostError::Unreachable { .. }) => {}
@@ -313,7 +335,7 @@ impl Member {
         }
     }
 
-    fn unreachable(&self) -> MutexGuard<'_, Option<(Instant, String)>> {
+    fn unreachable(&self) -> MutexGuard<'_, Option<(Instant, Unusable)>> {
         self.unreachable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -401,6 +423,32 @@ mod tests {
         });
         fleet.lock(&BTreeSet::from(["b".to_owned()]), by + Duration::from_mins(5)).await.unwrap();
         assert_eq!(most_severe(fleet.each(async |_, _| Ok(())).await).unwrap().len(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn keeps_failures_until_hosts_answer() {
+        let fakes = three();
+        fakes[1].set_unreachable(true);
+        let mut own = fleet("anna", &fakes);
+        let other = fleet("anna", &fakes).reporting_to(own.failures().of("the other"));
+        let failed = |it: &Fleet| it.failures().all().into_keys().collect::<Vec<_>>();
+        let observe = async |key: String, host: Locked| {
+            let (host, call) = (host.name().clone(), "report".to_owned());
+            if key == "c" {
+                Err(HostError::Failed { host, call, reason: "no".to_owned() })
+            } else {
+                Ok(())
+            }
+        };
+        own.each(observe).await;
+        other.observe(async |_, _| Ok(())).await;
+        assert_eq!(failed(&own), ["b", "b of the other", "c"]);
+        assert_eq!(own.failures().all()["c"].to_string(), "cannot report: no");
+
+        fakes[1].set_unreachable(false);
+        tokio::time::advance(RECONNECT_DELAY).await;
+        own.each(async |_, _| Ok(())).await;
+        assert_eq!(failed(&own), ["b of the other"]);
     }
 
     /// Each attempt can take the whole connection timeout, and a run makes many observations.

@@ -7,6 +7,7 @@
 mod approved;
 mod backoff;
 mod converge;
+mod failures;
 mod fleet;
 mod last_logged;
 pub mod preflight;
@@ -25,6 +26,7 @@ mod tests;
 pub use self::approved::ApprovedChanges;
 pub use self::backoff::Backoff;
 pub use self::converge::{Converged, Performed, Run, converge};
+pub use self::failures::{Failures, all_unusable, causes, unusable};
 pub use self::fleet::{Answers, Fleet, chain, most_severe};
 pub use self::step_plan::{End, StepPlan, plan_lines, steps_of};
 pub use self::stopped::Stopped;

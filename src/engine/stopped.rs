@@ -4,6 +4,7 @@ use std::error::Error;
 
 use host::HostError;
 use planner::Kind;
+use planner::name::List;
 
 use super::preflight::{BlockedRoutes, PreflightError};
 
@@ -33,6 +34,9 @@ pub enum Stopped {
     /// The state of the hosts could not be observed.
     #[error("cannot check the hosts")]
     StateUnknown(#[source] HostError),
+    /// The machines that replace those of these hosts did not become usable. Nothing was changed.
+    #[error("cannot check the hosts {}, whose machines were replaced", List(.0))]
+    NewMachinesUnusable(Vec<String>),
     /// A step succeeded, but the planner keeps requesting it. Repeating the step would not help.
     #[error("the step \"{step}\" succeeded{} but had no lasting effect", how_often(*times))]
     NoEffect {

@@ -14,6 +14,7 @@ use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::control_plane_access::{ControlPlaneAccessModel, open};
 use crate::shared::health::{attributes, deadline};
 use crate::shared::timestamp::timestamp;
+use crate::shared::unusable_hosts;
 
 model! {
     /// Current state of a control plane, as reported by its API servers.
@@ -92,11 +93,11 @@ impl DataSource for ControlPlaneStatus {
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
-        let unreachable = report.nodes.iter().filter_map(|(key, it)| {
-            let summary = format!("Node {key} is unreachable or not ready");
-            Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
-        });
-        let diags = unreachable.collect();
+        let failures =
+            report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
+        let title =
+            |hosts: &str| format!("The control plane on {hosts} is unreachable or not ready");
+        let diags = unusable_hosts::warnings(failures, title).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

@@ -66,7 +66,7 @@ impl Ephemeral for EtcdClient {
         let issued = tokio::time::timeout(context.remaining(), signing).await;
         let Issued { certificate, key } = issued
             .unwrap_or_else(|_| Err(BTreeMap::new()))
-            .map_err(|why| unsigned(("cluster", "host"), &Path::root("cluster"), why))?;
+            .map_err(|why| unsigned(("cluster", "host"), &Path::root("cluster"), &why))?;
         let cluster = model.cluster.known().cloned().unwrap_or_default();
         model.user = Value::Known(user);
         model.ttl = Value::Known(ttl);

@@ -18,6 +18,7 @@ use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::etcd_access::{EtcdAccessModel, open};
 use crate::shared::host::{HostModel, known, target};
 use crate::shared::timestamp::timestamp;
+use crate::shared::unusable_hosts;
 
 model! {
     /// Snapshots of an `ha_etcd_backup`, as listed in their manifests.
@@ -142,17 +143,12 @@ impl DataSource for EtcdSnapshots {
             Some(store) => stored_in(&fleet, &store, of).await,
             None => stored(&fleet, &directory, of).await,
         };
-        let reported = |(key, why): (&String, &String)| {
-            if model.store.is_null() {
-                Diagnostic::warning(
-                    format!("Cannot list the snapshots on {key}"),
-                    format!("{why}."),
-                )
-            } else {
-                unreadable_store(key, why)
-            }
+        let diags = if model.store.is_null() {
+            let title = |hosts: &str| format!("Cannot list the snapshots on {hosts}");
+            unusable_hosts::warnings(&found.unreachable, title).collect()
+        } else {
+            found.unreachable.iter().map(|(name, why)| unreadable_store(name, &why.cause)).collect()
         };
-        let diags = found.unreachable.iter().map(reported).collect();
         update_state(&mut model, found);
         Ok(api::Answer { value: model, diags })
     }

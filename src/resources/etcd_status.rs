@@ -14,6 +14,7 @@ use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::etcd_access::{EtcdAccessModel, open};
 use crate::shared::health::{attributes, deadline};
 use crate::shared::timestamp::timestamp;
+use crate::shared::unusable_hosts;
 
 model! {
     /// Current state of an etcd cluster, as reported by its members.
@@ -96,11 +97,10 @@ impl DataSource for EtcdStatus {
             }
             Err(Unresolved::Invalid(error)) => return Err(error.into()),
         };
-        let unreachable = report.members.iter().filter_map(|(key, it)| {
-            let summary = format!("The status of the etcd member {key} is missing or incomplete");
-            Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
-        });
-        let diags = unreachable.collect();
+        let failures =
+            report.members.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
+        let title = |hosts: &str| format!("The status of etcd on {hosts} is missing or incomplete");
+        let diags = unusable_hosts::warnings(failures, title).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

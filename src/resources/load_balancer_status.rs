@@ -17,6 +17,7 @@ use crate::engine::Fleet;
 use crate::provider::{Client, Ha, Unresolved};
 use crate::shared::health::{attributes, deadline};
 use crate::shared::host::{known, target};
+use crate::shared::unusable_hosts;
 
 model! {
     /// Current state of a load balancer, as reported by its nodes.
@@ -93,11 +94,10 @@ impl DataSource for LoadBalancerStatus {
         let (report, health) =
             tokio::join!(status(&fleet, &name, &id, limit), layer.check(&fleet, deadline(context)));
         (model.tolerated_failures, model.problems) = attributes(&health);
-        let unreachable = report.nodes.iter().filter_map(|(key, it)| {
-            let summary = format!("Load balancer node {key} is unreachable");
-            Some(Diagnostic::warning(summary, format!("{}.", it.trouble.as_ref()?)))
-        });
-        let diags = unreachable.collect();
+        let failures =
+            report.nodes.iter().filter_map(|(key, it)| Some((key, it.trouble.as_ref()?)));
+        let title = |hosts: &str| format!("The load balancer on {hosts} is unreachable");
+        let diags = unusable_hosts::warnings(failures, title).collect();
         update_state(&mut model, report);
         Ok(api::Answer { value: model, diags })
     }

@@ -25,6 +25,7 @@ use crate::shared::explain::explain;
 use crate::shared::explain::refused;
 use crate::shared::explain::run;
 use crate::shared::host::{HostModel, target};
+use crate::shared::unusable_hosts::UnusableHosts;
 
 const SUMMARY: &str = "The maintenance did not finish";
 
@@ -41,7 +42,8 @@ model! {
         id: Value<String> = computed(),
         /// Arbitrary values. Any change starts a maintenance.
         triggers: Value<BTreeMap<String, String>> = required().changes("all hosts are maintained, one at a time"),
-        /// A binary and its arguments, run as root without a shell, such as `["apt-get", "-y", "upgrade"]`.
+        /// A binary and its arguments, run as root without a shell, such as `["apt-get", "-y", "upgrade"]`. Its environment keeps apt
+        /// and dpkg from asking questions, and needrestart from restarting services.
         command: Value<Vec<String>> = optional().records_change().check(not_empty()),
         /// If `true`, each host reboots after the command.
         reboot: Value<bool> = optional().default(false).records_change(),
@@ -226,10 +228,14 @@ async fn maintain(
 ) -> Result<(), Diagnostic> {
     let (config, mut fleet) = prepare_run(client, model).map_err(Unresolved::into_error)?;
     let run = run(context, ApprovedChanges::default());
-    fleet.lock(&BTreeSet::new(), run.by).await.map_err(|it| unfinished(&it, &[]))?;
+    fleet
+        .lock(&BTreeSet::new(), run.by)
+        .await
+        .map_err(|it| unfinished(&it, &UnusableHosts::new(), &[]))?;
+    let failures = fleet.failures().clone();
     let mut world = Maintenance::new(&mut fleet, config, &run);
     let result = match converge(&mut world, &run).await.stopped {
-        Some(stopped) => Err(unfinished(&stopped, &world.resume_services().await)),
+        Some(stopped) => Err(unfinished(&stopped, &failures.all(), &world.resume_services().await)),
         None => Ok(()),
     };
     fleet.release().await;
@@ -237,8 +243,13 @@ async fn maintain(
 }
 
 /// Builds the error for a maintenance that has stopped. `down` lists the hosts whose services could not be started again.
-pub(crate) fn unfinished(stopped: &crate::engine::Stopped, down: &[String]) -> Diagnostic {
-    let error = explain(SUMMARY, stopped, "The next apply skips the hosts that are done.");
+pub(crate) fn unfinished(
+    stopped: &crate::engine::Stopped,
+    unusable: &UnusableHosts,
+    down: &[String],
+) -> Diagnostic {
+    let error =
+        explain(SUMMARY, stopped, unusable, "The next apply skips the hosts that are done.");
     if down.is_empty() {
         return error;
     }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use planner::Kind;
 use planner::artifacts::Project;
+use planner::health::Unusable;
 use planner::name::Name;
 use planner::node_pool::{Files, Health, HostSettings, Observed, Refusal};
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,7 @@ use crate::engine::preflight::Needs;
 use crate::engine::{ApprovedChanges, Fleet, Stopped, chain, converge, plan_lines};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
-use crate::shared::fleet::{HostSet, RunInputs, unobserved};
+use crate::shared::fleet::{HostSet, RunInputs};
 use crate::shared::health::Refreshed;
 use crate::shared::host_key_pins::HostKeyPins;
 use crate::shared::host_resource::{
@@ -168,7 +169,7 @@ impl HostResource for NodePool {
             Err(error) => {
                 // Report no drift, because an apply could not repair any node without the API.
                 state.drift = Value::Known(Vec::new());
-                let reason = chain(&error);
+                let reason = Unusable::from(chain(&error));
                 let unchecked =
                     inputs.layouts.into_keys().map(|key| (key, reason.clone())).collect();
                 return Refreshed { unchecked, ..Refreshed::default() };
@@ -274,18 +275,15 @@ impl HostResource for NodePool {
             warnings.extend(warn_of_unsupported_runtime(version, world.result().1));
         }
         if let (Some(observed), None) = (&converged.observed, &converged.stopped) {
-            let skipped = unreachable(&observed.hosts).map(|it| {
-                (
-                    it.to_string(),
-                    "The host did not answer, so the apply left it unchanged".to_owned(),
-                )
-            });
-            warnings.extend(unobserved(&skipped.collect()));
             warnings.extend(uncleaned_host_warnings::<Self>(
                 unreachable(&observed.former).map(leftover_kubelet),
             ));
         }
         Ok(ResultOf::<Self>::ended(world.result(), converged, warnings))
+    }
+
+    fn is_set_up(observation: &Self::HostObservation) -> bool {
+        observation.facts.owner.is_us()
     }
 
     fn update_state(_: &ResultOf<Self>, _: &mut NodePoolModel) {}

@@ -18,6 +18,7 @@ use crate::actions::preinstall::{Software, preinstall};
 use crate::engine::chain;
 use crate::provider::{Client, Ha};
 use crate::shared::host::{HostModel, target};
+use crate::shared::node_hosts::unsupported_runtime;
 use crate::shared::programs::programs;
 
 model! {
@@ -25,7 +26,7 @@ model! {
     /// or the load balancer's packages while the control plane is. Name this resource in `depends_on` of the `ha_control_plane` or
     /// `ha_load_balancer` that needs the software. It is optional, because those resources install whatever is missing.
     ///
-    /// Only an apply contacts hosts, and only those that are new in `hosts`. It starts no service, and skips a host that is in use,
+    /// Only an apply contacts hosts, and only those that are new in `hosts`. It starts no service of the cluster, and skips a host that is in use,
     /// already has such software, is unreachable or is local. A failure is only written to the apply log: the resource that needs the
     /// software tries again and reports the error. Destroying this resource removes nothing from the hosts.
     pub(crate) struct PreinstallModel {
@@ -35,6 +36,9 @@ model! {
         hosts: Value<BTreeMap<String, HostModel>> = required().changes("the software is installed on the new hosts"),
         /// Version of the API server, controller manager and scheduler to install. Default: they are not installed.
         kubernetes_version: Value<String> = optional().records_change().check(text("a version such as `1.34.4`", |it| it.parse::<Version>().is_ok())),
+        /// If `true`, the distribution's containerd is installed for hosts that become nodes later, and the package may start it. If it is
+        /// too old for `kubernetes_version`, the warning comes from this resource instead of the new `ha_node_pool`.
+        containerd: Value<bool> = optional().records_change(),
         /// Packages of a load balancer to install. Hosts on which SELinux is enforcing are skipped. Default: no packages are installed.
         load_balancer: Value<PackagesModel> = optional().records_change(),
         /// Names of hosts whose machines are permanently lost. The creation of this resource does not contact them.
@@ -67,8 +71,8 @@ impl Resource for Preinstall {
         wanted: Wanted<Self>,
         context: &Context,
     ) -> Created<Self> {
-        Box::pin(install(client, None, &wanted.planned, context)).await;
-        Created::Made(applied(wanted.planned))
+        let diags = Box::pin(install(client, None, &wanted.planned, context)).await;
+        Created::Made(Applied { diags, ..applied(wanted.planned) })
     }
 
     async fn read(&self, _: &Client, object: Object<Self>, _: &Context) -> Read<Self> {
@@ -82,8 +86,8 @@ impl Resource for Preinstall {
         wanted: Wanted<Self>,
         context: &Context,
     ) -> Applied<Self> {
-        Box::pin(install(client, Some(&prior.state), &wanted.planned, context)).await;
-        applied(wanted.planned)
+        let diags = Box::pin(install(client, Some(&prior.state), &wanted.planned, context)).await;
+        Applied { diags, ..applied(wanted.planned) }
     }
 
     async fn delete(&self, _: &Client, _: Object<Self>, _: &Context) -> Deleted<Self> {
@@ -125,31 +129,47 @@ fn software(client: &Client, model: &PreinstallModel) -> Vec<Software> {
         engine: if it.engine.or_default() == "nginx" { Engine::Nginx } else { Engine::Haproxy },
         has_keepalived: it.keepalived.or_default(),
     });
-    kubernetes.into_iter().chain(load_balancer).collect()
+    let containerd = model.containerd.or_default().then_some(Software::Containerd);
+    kubernetes.into_iter().chain(containerd).chain(load_balancer).collect()
 }
 
 /// Installs the software on all new hosts concurrently. Invalid settings are ignored, because the resource that needs the software has
-/// the same settings and reports them.
+/// the same settings and reports them. Returns the warning about an old containerd.
 async fn install(
     client: &Client,
     prior: Option<&PreinstallModel>,
     planned: &PreinstallModel,
     context: &Context,
-) {
-    let Ok(name) = planned.name.or_default().parse::<ClusterName>() else { return };
+) -> Diagnostics {
+    let Ok(name) = planned.name.or_default().parse::<ClusterName>() else {
+        return Diagnostics::new();
+    };
     let mut targets = Vec::new();
     for (key, host) in new_hosts(prior, planned) {
         targets.extend(target(&host, &key, &Path::default(), client, None).ok());
     }
+    let mut runtimes = Vec::new();
     for software in software(client, planned) {
         let mut running = Vec::new();
         for target in &targets {
             running.push(preinstall(&client.hosts, target, &name, &software, context.cancelled()));
         }
-        for error in join_all(running).await.into_iter().filter_map(Result::err) {
-            tracing::warn!(host = %error.host(), error = %chain(&error), "could not install the software in advance");
+        for (target, result) in targets.iter().zip(join_all(running).await) {
+            match result {
+                Ok(version) => runtimes.extend(version.map(|it| (target.name.as_str(), it))),
+                Err(error) => {
+                    tracing::warn!(host = %error.host(), error = %chain(&error), "could not install the software in advance");
+                }
+            }
         }
     }
+    let kubernetes = planned.kubernetes_version.or_default().parse().ok();
+    let runtimes = runtimes.iter().map(|it| (it.0, it.1.as_str()));
+    kubernetes
+        .and_then(|it| unsupported_runtime(it, runtimes))
+        .map(|it| it.at(Path::root("containerd")))
+        .into_iter()
+        .collect()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use tfplugin::model::parse_duration;
 use tfplugin::path::Path;
 use tfplugin::schema::{Check, text};
 
+use planner::health::{CommonCause, Unusable};
 use planner::pki::{Profile, Usage};
 
 const MIN_TTL: Duration = Duration::from_mins(10);
@@ -34,10 +35,9 @@ pub(crate) fn is_common_name(text: &str) -> bool {
 pub(crate) fn unsigned(
     (resource, host): (&str, &str),
     at: &Path,
-    reasons: BTreeMap<String, String>,
+    reasons: &BTreeMap<String, Unusable>,
 ) -> Diagnostics {
-    // The error of a host begins with its name.
-    let each: Vec<_> = reasons.into_values().map(|why| format!("{why}.")).collect();
+    let each: Vec<_> = CommonCause::group(reasons).iter().map(|it| format!("{it}.")).collect();
     let detail = if each.is_empty() {
         format!("No {host} answered before the timeout.")
     } else {

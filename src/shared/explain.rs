@@ -5,6 +5,7 @@ use tfplugin::diagnostics::{Diagnostic, Explain};
 use tfplugin::path::Path;
 use tokio::time::Instant;
 
+use super::unusable_hosts::{UnusableHosts, with_causes};
 use crate::engine::{ApprovedChanges, Backoff, Run, Stopped};
 
 /// Maximum number of consecutive retries when a host is unreachable or its response is lost.
@@ -22,12 +23,17 @@ pub(crate) fn run(context: &Context, approved: ApprovedChanges) -> Run {
 }
 
 /// Returns the error for a run that stopped early. `summary` is its title. `saved` is a sentence that tells the user which progress was
-/// saved.
-pub(crate) fn explain(summary: &str, stopped: &Stopped, saved: &str) -> Diagnostic {
-    let diag = Diagnostic::error(summary, stopped);
+/// saved. `unusable` has the hosts that the run could not use: a planner knows only that it has not seen them, but not why.
+pub(crate) fn explain(
+    summary: &str,
+    stopped: &Stopped,
+    unusable: &UnusableHosts,
+    saved: &str,
+) -> Diagnostic {
+    let diag = with_causes(Diagnostic::error(summary, stopped), unusable);
     match stopped {
         Stopped::Refused(_) => diag.hint(saved),
-        Stopped::PreflightFailed(_) | Stopped::Disconnected(_) => {
+        Stopped::PreflightFailed(_) | Stopped::Disconnected(_) | Stopped::NewMachinesUnusable(_) => {
             diag.hint("Nothing was changed. Fix the problem above, then apply again.")
         }
         Stopped::Locked(_) => diag.hint(
@@ -71,7 +77,12 @@ mod tests {
         };
         let step = || "start x on b".to_owned();
         let check = |stopped: &Stopped, hint: &str| {
-            let diag = explain("The service was not created", stopped, "The state has it all.");
+            let diag = explain(
+                "The service was not created",
+                stopped,
+                &UnusableHosts::new(),
+                "The state has it all.",
+            );
             assert_eq!(diag.summary(), "The service was not created");
             assert!(diag.detail().ends_with(hint), "{}", diag.detail());
         };

@@ -6,8 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use host::{Target, Transport, WaitPolicy};
-use planner::name::{List, Name, TextError};
+use planner::name::{Name, TextError};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::path::Path;
 use tfplugin::value::Value;
@@ -17,8 +18,9 @@ use super::host::{HostModel, target};
 use super::host_key_pins::{HostKeyPins, Locations, location_of};
 use super::host_resource::instances::reused_locations;
 use super::hosts::HostConfig;
+use super::unusable_hosts::{UnusableHosts, with_causes};
 use crate::actions::{OwnedResource, former_key, record_name};
-use crate::engine::{Converged, Fleet, Run, Stopped};
+use crate::engine::{Converged, Fleet, Run, Stopped, unusable};
 use crate::provider::{Client, Unresolved};
 
 /// Timeout for writing state-only changes to the records on the hosts. It is short because nothing depends on the write.
@@ -115,11 +117,15 @@ pub(crate) struct RunResult<Observed, HostObservation> {
     pub(crate) locations: Locations,
     /// The SSH host keys that the hosts presented.
     pub(crate) shown: BTreeMap<String, String>,
+    /// The hosts that the run could not use when it ended.
+    pub(crate) unusable: UnusableHosts,
+    /// True if the run has performed a step, or has failed in one.
+    pub(crate) has_acted: bool,
     pub(crate) warnings: Diagnostics,
 }
 
 impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
-    /// Builds the result from the outcome of the convergence loop. The caller fills in `locations` and `shown` later.
+    /// Builds the result from the outcome of the convergence loop. The caller fills in `locations`, `shown` and `unusable` later.
     pub(crate) fn ended<Step>(
         (id, observations): (&str, &BTreeMap<String, HostObservation>),
         converged: Converged<Observed, Step>,
@@ -128,7 +134,8 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
     where
         HostObservation: Clone,
     {
-        let Converged { observed, stopped, .. } = converged;
+        let Converged { observed, stopped, steps } = converged;
+        let has_acted = !steps.is_empty() || matches!(stopped, Some(Stopped::Host { .. }));
         let (locations, shown) = (Locations::new(), BTreeMap::new());
         Self {
             id: id.to_owned(),
@@ -137,6 +144,8 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
             observations: observations.clone(),
             locations,
             shown,
+            unusable: UnusableHosts::new(),
+            has_acted,
             warnings,
         }
     }
@@ -162,6 +171,8 @@ impl<Observed, HostObservation> RunResult<Observed, HostObservation> {
             observations: BTreeMap::new(),
             locations: Locations::new(),
             shown: BTreeMap::new(),
+            unusable: UnusableHosts::new(),
+            has_acted: false,
             warnings: Diagnostics::new(),
         }
     }
@@ -194,21 +205,20 @@ pub(crate) async fn locked(
 /// Waits for the hosts in `keys`, whose machines were replaced, to boot. A run would skip an unreachable host as dead, and the state
 /// would then show a replacement that never happened.
 ///
-/// # Errors
-/// Fails if one of these hosts is still unreachable after its `boot_wait`, or rejects the connection.
+/// Returns the hosts that are still unreachable after their `boot_wait`, or that reject the connection.
 pub(crate) async fn await_new_machines(
     client: &Client,
     targets: &BTreeMap<String, Target>,
     keys: &BTreeSet<String>,
     run: &Run,
-) -> Result<(), Stopped> {
+) -> UnusableHosts {
     let began = Instant::now();
-    for key in keys {
-        let Some(target) = targets.get(key) else { continue };
+    let failures = targets.iter().filter(|it| keys.contains(it.0)).map(async |(key, target)| {
         let wait_policy = WaitPolicy::Boot(run.by.min(began + target.boot_wait()));
-        client.hosts.connect(target, wait_policy).await.map_err(Stopped::StateUnknown)?;
-    }
-    Ok(())
+        let error = client.hosts.connect(target, wait_policy).await.err()?;
+        Some((key.clone(), unusable(&error)))
+    });
+    join_all(failures).await.into_iter().flatten().collect()
 }
 
 /// Returns the keys that are in `wanted` but not in `before`. A run waits only for these hosts: an existing host that does not answer
@@ -237,20 +247,6 @@ pub(crate) async fn update_host_records(
     fleet.release().await;
 }
 
-/// Returns a warning for the hosts that could not be checked, one for each reason.
-pub(crate) fn unobserved(
-    unreachable: &BTreeMap<String, String>,
-) -> impl Iterator<Item = Diagnostic> {
-    let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (key, reason) in unreachable {
-        by_reason.entry(reason).or_default().push(key);
-    }
-    by_reason.into_iter().map(|(reason, keys)| {
-        let detail = format!("{reason}. The state keeps the last known values. Plan again once this is fixed, or replace the host if it is permanently lost.");
-        Diagnostic::warning(format!("{} cannot be checked", List(&keys)), detail)
-    })
-}
-
 /// Joins all messages into one warning, or returns `None` if there are none. Separate warnings would be hidden: by default
 /// (`-consolidate-warnings`), OpenTofu shows only the first of several warnings with the same summary.
 pub(crate) fn combined_warning(
@@ -262,8 +258,13 @@ pub(crate) fn combined_warning(
 }
 
 /// Returns the warning for an update that saved new connection settings without being able to test them.
-pub(crate) fn untested_connection_warning(stopped: &Stopped) -> Diagnostic {
-    Diagnostic::warning("New connection settings were saved but could not be tested", stopped)
+pub(crate) fn untested_connection_warning(
+    stopped: &Stopped,
+    unusable: &UnusableHosts,
+) -> Diagnostic {
+    let warning =
+        Diagnostic::warning("New connection settings were saved but could not be tested", stopped);
+    with_causes(warning, unusable)
         .hint("Once the hosts are reachable, the next plan shows any remaining changes.")
 }
 

@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use planner::health::{Fault, Health, Problem};
+use planner::health::{Fault, Health, Problem, Unusable};
 use planner::name::List;
 use tfplugin::api::Context;
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Value;
 use tokio::time::Instant;
 
-use super::fleet::unobserved;
+use super::unusable_hosts::unobserved;
 
-/// The environment variable that makes a refresh fail for everything that it would otherwise report as drift or as a warning.
+/// The environment variable that makes a refresh fail for everything that it would otherwise report as drift or as a warning,
+/// except for [`advice`].
 pub(crate) const REQUIRE_HEALTHY: &str = "HA_REQUIRE_HEALTHY";
 
 /// Timeout for a health check outside a refresh. The slowest check watches a unit for 8 s and then probes it for 10 s.
@@ -25,7 +26,7 @@ pub(crate) struct Refreshed {
     /// Warnings, whose titles [`report`] prefixes with the name of the resource.
     pub(crate) warnings: Diagnostics,
     /// The hosts that could not be checked, each with the reason.
-    pub(crate) unchecked: BTreeMap<String, String>,
+    pub(crate) unchecked: BTreeMap<String, Unusable>,
     /// Hosts whose service exits for a reason that `warnings` explains and that no apply repairs.
     pub(crate) explained: BTreeSet<String>,
     /// Drift by host that is reported only if the health check finds no cause on that host.
@@ -75,8 +76,18 @@ pub(crate) fn report(
         health.expiries.iter().map(|it| Diagnostic::warning(it.to_string(), it.advice()));
     let all =
         unobserved(&unchecked).chain(warnings).chain(problem_warnings(&others)).chain(expiries);
-    all.map(|it| retitled(&it, Diagnostic::warning, format!("{object}: {}", it.summary())))
-        .collect()
+    titled(object, all)
+}
+
+/// Returns the warnings for [`Health::advice`]. Unlike those of [`report`], they never make a refresh fail.
+pub(crate) fn advice(object: &str, advice: &[Problem]) -> Diagnostics {
+    titled(object, problem_warnings(&advice.iter().collect::<Vec<_>>()))
+}
+
+fn titled(object: &str, warnings: impl IntoIterator<Item = Diagnostic>) -> Diagnostics {
+    let titled =
+        |it: Diagnostic| retitled(&it, Diagnostic::warning, format!("{object}: {}", it.summary()));
+    warnings.into_iter().map(titled).collect()
 }
 
 /// Returns one warning for each problem, with all hosts that have it.
@@ -121,7 +132,8 @@ pub(crate) fn still_down(health: &Health) -> Option<String> {
         })
     };
     let advice: BTreeSet<_> = down.iter().map(advice).collect();
-    (!down.is_empty()).then(|| format!("{}\n\n{}", lines(&down), lines(&Vec::from_iter(advice))))
+    (!down.is_empty())
+        .then(|| format!("{}\n\n{}", lines(&down), lines(&advice.iter().collect::<Vec<_>>())))
 }
 
 /// Returns the error of an apply whose steps succeeded, with the description from [`still_down`].
@@ -154,7 +166,7 @@ mod tests {
 
     fn reported(refreshed: Refreshed, problems: &[(&str, Fault)]) -> (Vec<String>, Vec<String>) {
         let health = Health {
-            hosts: [("a", Ok(())), ("b", Ok(())), ("c", Err("too slow".to_owned()))]
+            hosts: [("a", Ok(())), ("b", Ok(())), ("c", Err("too slow".into()))]
                 .map(|(host, checked)| (host.to_owned(), checked))
                 .into(),
             problems: problems.iter().map(|it| Problem::new(it.0, UNIT, it.1.clone())).collect(),
@@ -194,7 +206,7 @@ mod tests {
 
     #[test]
     fn plans_no_repair_of_host_without_its_disk() {
-        let unchecked = [("a".to_owned(), "its disk is not mounted".to_owned())].into();
+        let unchecked = [("a".to_owned(), "its disk is not mounted".into())].into();
         let refreshed = Refreshed { unchecked, ..Refreshed::default() };
         let (drift, titles) = reported(refreshed, &[("a", Fault::RestartLoop)]);
         assert!(

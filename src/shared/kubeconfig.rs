@@ -73,7 +73,7 @@ pub(crate) async fn discovered_credentials(
     let found = timeout(context.remaining(), discover(&fleet, &name, &id)).await;
     let found = found
         .unwrap_or_else(|_| Err(BTreeMap::new()))
-        .map_err(|why| unsigned(("control plane", "node"), &at, why))?;
+        .map_err(|why| unsigned(("control plane", "node"), &at, &why))?;
     // Signing needs no addresses of API servers.
     let access = Access { name, ca: found.ca.clone(), nodes: BTreeMap::new() };
     let credentials = sign(&fleet, &access, at, subject, context).await?;
@@ -91,7 +91,7 @@ async fn sign(
     let issued = timeout(context.remaining(), signing).await;
     let Issued { certificate, key } = issued
         .unwrap_or_else(|_| Err(BTreeMap::new()))
-        .map_err(|why| unsigned(("control plane", "node"), &at, why))?;
+        .map_err(|why| unsigned(("control plane", "node"), &at, &why))?;
     let signed = Certificate::parse(certificate.as_bytes()).map_err(|err| {
         let summary = "The certificate from a node cannot be read";
         Diagnostics::from(Diagnostic::error(summary, &err).at(at))

@@ -27,3 +27,4 @@ pub(crate) mod recorded_config;
 pub(crate) mod secret_environment;
 pub(crate) mod timestamp;
 pub(crate) mod unfinished_hosts;
+pub(crate) mod unusable_hosts;

@@ -52,7 +52,8 @@ pub(crate) fn warn_of_unsupported_runtime(
     hosts: &BTreeMap<String, HostObservation>,
 ) -> Option<Diagnostic> {
     let nodes = hosts.iter().filter(|it| !is_former(it.0));
-    let versions = nodes.filter_map(|(key, it)| Some((key.as_str(), it.containerd_version()?)));
+    let versions =
+        nodes.filter_map(|(key, it)| Some((key.as_str(), it.unchecked_containerd_version()?)));
     unsupported_runtime(kubernetes, versions)
 }
 
@@ -73,11 +74,12 @@ pub(crate) fn unsupported_runtime<'a>(
     let found: Vec<_> =
         outdated.iter().map(|(version, nodes)| format!("{version} on {}", List(nodes))).collect();
     let detail = format!(
-        "The pool uses containerd {}. For Kubernetes {kubernetes}, the containerd project recommends {recommended}. Pods usually run, but features that need a newer runtime are missing.",
+        "The nodes have containerd {}. For Kubernetes {kubernetes}, the containerd project recommends {recommended}. Pods usually run, but features that need a newer runtime are missing.",
         found.join("; ")
     );
     let summary = "The containerd version is not supported with this Kubernetes version";
-    let hint = "Set `container_runtime.version` to a current release, such as \"2.3.4\".";
+    let hint =
+        "Set `container_runtime.version` of the node pool to a current release, such as \"2.3.4\".";
     Some(Diagnostic::warning(summary, detail).at(Path::root("container_runtime")).hint(hint))
 }
 

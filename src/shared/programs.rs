@@ -110,7 +110,7 @@ fn source(settings: &Artifacts, project: Project) -> Result<Source, Unresolved> 
         let summary = format!("Invalid `{what}` in the provider block");
         Unresolved::Invalid(Diagnostic::error(summary, format!("{err}.")))
     };
-    let mut source = Source::upstream(project);
+    let mut source = Source { is_local: settings.directory.is_some(), ..Source::upstream(project) };
     let (name, url) = match project {
         Project::Etcd => ("artifacts.etcd_url", &settings.etcd_url),
         Project::Containerd => ("artifacts.containerd_url", &settings.containerd_url),

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may fail")]
 
 mod layering;
+mod links;
 mod module;
 mod module_readme;
 mod sample;
@@ -79,7 +80,8 @@ fn finds_test_of_each_claim() {
         for (name, target) in links {
             let target = target.split(')').next().unwrap();
             let (path, heading) = target.split_once('#').unwrap_or((target, ""));
-            let text = fs::read_to_string(guides.join(path)).unwrap();
+            let text =
+                fs::read_to_string(links::file("guides/features.md", path).unwrap()).unwrap();
             let is_heading = |line: &str| {
                 let title = line.strip_prefix("## ").map(str::to_lowercase);
                 title.is_some_and(|it| it.replace(' ', "-") == heading)

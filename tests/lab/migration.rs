@@ -1,5 +1,7 @@
 //! Migrations of clusters that the real kubeadm has built, by the commands of the guide.
 
+mod variants;
+
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -46,14 +48,7 @@ struct Migration<'a> {
 impl<'a> Migration<'a> {
     /// Builds the control plane on the hosts `old`. `files` has flags of the API server, each with the content of its file.
     fn new(on: &'a EndpointEnv, old: &[usize], new: &[usize], files: &[(&str, &str)]) -> Self {
-        let (lab, on) = (on.lab(), &on.control_plane.on);
-        let it = Self {
-            lab,
-            at: &on.at,
-            cluster: Kubeadm::new(lab),
-            operator: Operator::new(on, old, new),
-        };
-        it.cluster.install(old);
+        let (it, lab) = (Self::installed(on, old, new), on.lab());
         for (host, (flag, text)) in
             old.iter().flat_map(|host| files.iter().map(move |it| (host, it)))
         {
@@ -65,15 +60,25 @@ impl<'a> Migration<'a> {
             .map(|it| json!({ "name": it.0, "value": format!("/settings/{}", it.0) }))
             .collect();
         let volume = json!({ "name": "settings", "hostPath": "/opt", "mountPath": "/settings" });
-        it.cluster.init(&if files.is_empty() {
-            json!({})
-        } else {
-            json!({ "extraArgs": flags, "extraVolumes": [volume] })
-        });
+        let fields = json!({ "apiServer": { "extraArgs": flags, "extraVolumes": [volume] } });
+        it.cluster.init(&if files.is_empty() { json!({}) } else { fields }, "");
         for host in &old[1..] {
             it.cluster.join_control_plane(*host);
         }
         it.cluster.kubectl("create secret generic old --from-literal=key=value");
+        it
+    }
+
+    /// Installs kubeadm on the hosts `old`, without creating the cluster.
+    fn installed(on: &'a EndpointEnv, old: &[usize], new: &[usize]) -> Self {
+        let (lab, on) = (on.lab(), &on.control_plane.on);
+        let it = Self {
+            lab,
+            at: &on.at,
+            cluster: Kubeadm::new(lab),
+            operator: Operator::new(on, old, new),
+        };
+        it.cluster.install(old);
         it
     }
 
@@ -238,7 +243,7 @@ fn refuses_unsafe_cutovers_and_goes_back() {
     let it = Migration::new(&on, &[0], &[1], &[]);
     let operator = &it.operator;
     it.run_application(2);
-    operator.follow("Read the cluster", 0).prints("All flags and mounts");
+    operator.follow("Read the cluster", 0).prints("are not carried over: - dns.imageTag = v1.13.1 in kubeadm's ClusterConfiguration: CoreDNS keeps its image, and you change it with kubectl. Wrote");
     operator.follow("Prepare the new hosts", 0);
     operator.follow("Cut over", 0);
     let containers = it.containers(2);

@@ -1,6 +1,8 @@
 //! Traits and errors that all transports to an agent share.
 
+use std::error::Error;
 use std::fmt;
+use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -48,5 +50,18 @@ impl ConnectError {
     /// Returns true if a retry may succeed, even after [`Hosts::connect`](super::Hosts::connect) has finished its own retries.
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::NoAnswer(_) | Self::Closed(_))
+    }
+
+    /// Splits an SSH error into the login that failed, such as `ops@10.0.0.11`, and the failure. Returns `None` for other errors.
+    pub fn login(&self) -> Option<(&str, &(dyn Error + 'static))> {
+        let (Self::NoAnswer(cause)
+        | Self::Closed(cause)
+        | Self::Denied(cause)
+        | Self::Refused(cause)) = self;
+        // The pool wraps the errors that it repeats from its cache.
+        match cause.downcast_ref::<Arc<Self>>() {
+            Some(cached) => cached.login(),
+            None => super::ssh::hop_of(cause),
+        }
     }
 }

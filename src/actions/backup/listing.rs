@@ -1,12 +1,13 @@
 //! Listing of the existing snapshots.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use formats::backup::{Manifest, ObjectStore, Selection};
 use host::messages::{self, Backup};
+use planner::health::Unusable;
 
 use crate::actions::unreachable;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, causes};
 
 /// The snapshots on the hosts of a fleet, or in an object store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,7 +17,7 @@ pub struct Stored {
     /// Unusable snapshots by name, each with its location and the reason.
     pub unverified: BTreeMap<String, (String, String)>,
     /// The error of each host that did not answer, or of the store if it could not be read.
-    pub unreachable: BTreeMap<String, String>,
+    pub unreachable: BTreeMap<String, Unusable>,
     /// Key of the host through which the store was read.
     pub through: Option<String>,
     /// Hosts with snapshots that still wait for upload, each with the reason.
@@ -72,10 +73,7 @@ pub async fn stored_in(fleet: &Fleet, store: &ObjectStore, of: Selection<'_>) ->
             found.through = Some(key);
         }
         Err(why) => {
-            // Remove duplicates, because hosts often report the same error.
-            let why: BTreeSet<_> = why.values().map(|it| chain(it)).collect();
-            let why = why.into_iter().collect::<Vec<_>>().join("; ");
-            found.unreachable.insert(store.name.clone(), why);
+            found.unreachable.insert(store.name.clone(), causes(&why).into());
         }
     }
     found

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use host::HostError;
 use planner::Next;
 use planner::backup::{Drills, Leave, Observed, Refusal, Step, leave, next};
+use planner::health::Unusable;
 use planner::name::Name;
 
 pub(super) use self::check::check;
@@ -142,7 +143,7 @@ pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
+) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     split_answers(answers.await)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clients::kubernetes::Credentials;
 pub use planner::control_plane::ADMINISTRATORS;
 use planner::control_plane::CaKind;
+use planner::health::Unusable;
 use planner::name::ClusterName;
 use planner::pki::Certificate;
 use planner::pki::rotation::issuers;
@@ -47,7 +48,7 @@ pub async fn issue(
     access: &Access,
     client_subject: (&str, &str),
     lifetime: Duration,
-) -> Result<Issued, BTreeMap<String, String>> {
+) -> Result<Issued, BTreeMap<String, Unusable>> {
     let directory = ca(&access.name, CaKind::Cluster);
     let of = "the control plane";
     let issuer = Issuer { of, certificate: &access.ca, directory: &directory };

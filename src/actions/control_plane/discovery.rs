@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use host::{Host, HostError};
 use planner::control_plane::{CaKind, Endpoint};
+use planner::health::Unusable;
 use planner::name::ClusterName;
 use planner::pki::rotation::{Ca, MAIN, issuers};
 use serde_json::Value as Json;
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 use super::KIND;
 use super::layout::{ca, dir};
 use crate::actions::ca_rotation::{ROTATION_FILE, RotationFile, read_text};
+use crate::actions::unreachable;
 use crate::actions::{Unrecorded, recorded};
 use crate::engine::{Answers, Fleet, chain};
 
@@ -40,7 +42,7 @@ pub async fn discover(
     fleet: &Fleet,
     name: &ClusterName,
     id: &str,
-) -> Result<Discovered, BTreeMap<String, String>> {
+) -> Result<Discovered, BTreeMap<String, Unusable>> {
     let mut pending = FuturesUnordered::new();
     for key in fleet.keys() {
         pending.push(ask(fleet, key.to_owned(), name, id));
@@ -62,10 +64,7 @@ pub async fn discover(
     let found: Vec<_> = answers.values().flatten().collect();
     let votes = |one: &Discovered| found.iter().filter(|it| **it == one).count();
     let best = found.iter().copied().max_by_key(|it| (it.revision, votes(it)));
-    best.cloned().ok_or_else(|| {
-        let failed = answers.iter();
-        failed.filter_map(|(key, it)| Some((key.clone(), chain(it.as_ref().err()?)))).collect()
-    })
+    best.cloned().ok_or_else(|| unreachable(&answers))
 }
 
 async fn ask(fleet: &Fleet, key: String, name: &ClusterName, id: &str) -> Answers<Discovered> {

@@ -7,6 +7,7 @@ use clients::etcd::{Api, CallError, Credentials};
 use host::messages::SignRequest;
 use host::{HostError, Locked};
 use planner::control_plane::{Data, EncryptionKey, Keyring};
+use planner::health::CommonCause;
 use planner::name::Name;
 use serde_json::Value as Json;
 
@@ -16,6 +17,7 @@ use super::{ControlPlane, RunConfig};
 use crate::actions::etcd::{self, Consumer, Consumers, issue};
 use crate::actions::host_state::Journal as _;
 use crate::actions::{Recorded, record_name, write_record};
+use crate::engine::causes;
 use crate::engine::chain;
 use crate::engine::record::{Claim, Record};
 
@@ -56,7 +58,7 @@ impl ControlPlane<'_> {
     {
         let access = &self.run_config.etcd;
         let issued = issue(self.etcd, access, "terraform-provider-ha", CERTIFICATE_LIFETIME).await;
-        let issued = issued.map_err(|why| why.into_values().collect::<Vec<_>>().join("; "))?;
+        let issued = issued.map_err(|why| CommonCause::clauses(&why))?;
         let credentials = Credentials::new(&access.ca, &issued.certificate, &issued.key);
         let (credentials, ask) = (&credentials.map_err(|it| chain(&it))?, &ask);
         let asked = self.etcd.first(async |key, host| {
@@ -74,7 +76,7 @@ impl ControlPlane<'_> {
             let api = Api::open(stream, client.ip(), credentials).await.map_err(unreachable)?;
             ask(api).await.map_err(unreachable)
         });
-        asked.await.map_err(|why| why.values().map(|it| chain(it)).collect::<Vec<_>>().join("; "))
+        asked.await.map_err(|why| causes(&why))
     }
 
     /// Registers the control plane on all etcd hosts, and signs the requests on the first one that can. Releases the locks on the etcd

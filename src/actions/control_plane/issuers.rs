@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::ControlPlane;
 use super::host_facts::HostReply;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, causes};
 
 /// The agent gives up after 3 s. This timeout also covers a node that does not answer.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -49,7 +49,7 @@ async fn compare(fleet: &Fleet, index: usize, jwt: &Jwt) -> Option<IssuerMismatc
         Ok(Ok(published)) => {
             return Some(IssuerMismatch { index, configured, document, published });
         }
-        Ok(Err(errors)) => errors.values().map(|it| chain(it)).collect::<Vec<_>>().join("; "),
+        Ok(Err(errors)) => causes(&errors),
         Err(elapsed) => elapsed.to_string(),
     };
     tracing::warn!(

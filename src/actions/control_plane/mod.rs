@@ -48,6 +48,7 @@ use planner::Next;
 use planner::control_plane::{
     Component, Data, Facts, FailureCause, Node, Observed, Refusal, Rotation, Step, leave, next,
 };
+use planner::health::Unusable;
 use planner::name::Name;
 
 pub use self::access::{ADMINISTRATORS, Access, issue};
@@ -246,7 +247,7 @@ pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
+) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     let (mut observations, unreachable) = split_answers(answers.await);

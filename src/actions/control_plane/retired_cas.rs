@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::access::{Access, credentials};
 use super::health::Server;
 use super::{ControlPlane, HostLayout, HostObservation, RunConfig};
+use crate::engine::causes;
 use crate::engine::{Fleet, Run, Stopped, World, chain, converge};
 
 const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
@@ -128,10 +129,7 @@ impl<'a> ConfigMap<'a> {
                 .ok_or_else(|| unreachable(host.name(), "its API server does not answer"))?
                 .map_err(|it| unconfirmed(host.name(), "its API server", chain(&it)))
         });
-        answer.await.map_err(|errors| {
-            let reasons: Vec<_> = errors.values().map(|it| chain(it)).collect();
-            unconfirmed(self.called, "any API server", reasons.join("; "))
-        })
+        answer.await.map_err(|errors| unconfirmed(self.called, "any API server", causes(&errors)))
     }
 }
 

@@ -1,10 +1,10 @@
 //! An administrator's API session for other resources, through any host that has a ready API server.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clients::kubernetes::{Api, CallError, Credentials, Request};
 use host::{HostError, HostName};
+use planner::health::CommonCause;
 use planner::kubernetes::Status;
 use planner::node_pool::ClusterSettings;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 use super::{ADMINISTRATORS, Access, KIND, issue};
 use crate::actions::recorded;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, causes, chain};
 
 /// The lifetime of a connection's client certificate. Its private key stays in this process.
 const LIFETIME: Duration = Duration::from_hours(1);
@@ -74,7 +74,7 @@ impl Session {
             .await
             .map_err(|it| HostError::Unreachable {
                 host: self.called.clone(),
-                source: reasons(&it).into(),
+                source: causes(&it).into(),
             })?
             .applied;
         let applied: Applied = serde_json::from_value(Value::Object(applied))
@@ -193,7 +193,7 @@ impl Session {
         let issued =
             issue(&self.fleet, &self.access, ("terraform-provider-ha", ADMINISTRATORS), LIFETIME)
                 .await;
-        let issued = issued.map_err(|it| lost(it.into_values().collect::<Vec<_>>().join("; ")))?;
+        let issued = issued.map_err(|it| lost(CommonCause::clauses(&it)))?;
         let credentials = Credentials::new(&self.access.ca, &issued.certificate, &issued.key)?;
         let first = self.fleet.first(async |key, host| {
             let away = |why: String| HostError::Unreachable {
@@ -208,10 +208,6 @@ impl Session {
             let is_ready = api.is_ready().await.map_err(|it| away(chain(&it)))?;
             if is_ready { Ok(api) } else { Err(away("its API server is not ready".to_owned())) }
         });
-        Ok(cached.insert(first.await.map_err(|it| lost(reasons(&it)))?).clone())
+        Ok(cached.insert(first.await.map_err(|it| lost(causes(&it)))?).clone())
     }
-}
-
-fn reasons(errors: &BTreeMap<String, HostError>) -> String {
-    errors.values().map(|it| chain(it)).collect::<Vec<_>>().join("; ")
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clients::kubernetes::{Api, Credentials};
 use host::{Host, HostError};
+use planner::health::Unusable;
 use planner::kubernetes::{ConfigMap, Metadata, Pod};
 use planner::node_pool::node::{Node, STARTED_WITH};
 use planner::pki::rotation::issuers;
@@ -17,7 +18,7 @@ use super::health::holders;
 use super::layout::dir;
 use super::observation::LEAVES;
 use crate::actions::health::first_expiry;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, chain, unusable};
 
 /// The lifetime of the provider's client certificate. Longer than any observation.
 const LIFETIME: Duration = Duration::from_mins(10);
@@ -49,7 +50,7 @@ pub struct NodeReport {
     /// The earliest expiry of the node's certificates.
     pub expires: Option<OffsetDateTime>,
     /// The reason why the node is not ready or its status is incomplete.
-    pub trouble: Option<String>,
+    pub trouble: Option<Unusable>,
 }
 
 /// The results from one host.
@@ -79,12 +80,12 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
             timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
         seen.report.trouble = match observation {
             Ok(Ok(())) => None,
-            Ok(Err(why)) => Some(why),
-            Err(_) => Some("the node did not answer in time".to_owned()),
+            Ok(Err(why)) => Some(why.into()),
+            Err(_) => Some("the node did not answer in time".into()),
         };
         Ok(seen)
     });
-    let late = |key: &String| (key.clone(), trouble("the host did not answer in time".to_owned()));
+    let late = |key: &String| (key.clone(), trouble("the host did not answer in time".into()));
     let seen = match timeout_at(by, answers).await {
         Ok(answers) => {
             answers.into_iter().map(|(key, it)| (key, it.unwrap_or_else(unreachable))).collect()
@@ -94,14 +95,14 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
     conclude(seen)
 }
 
-fn trouble(why: String) -> Seen {
+fn trouble(why: Unusable) -> Seen {
     let report = NodeReport { trouble: Some(why), ..NodeReport::default() };
     Seen { report, ..Seen::default() }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `unwrap_or_else`")]
 fn unreachable(error: HostError) -> Seen {
-    trouble(chain(&error))
+    trouble(unusable(&error))
 }
 
 async fn observe(

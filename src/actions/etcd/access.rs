@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clients::etcd::Credentials;
 use planner::etcd::ClusterName;
+use planner::health::Unusable;
 
 use super::layout::ca;
 use crate::actions::Issued;
@@ -32,7 +33,7 @@ pub async fn issue(
     access: &Access,
     user: &str,
     lifetime: Duration,
-) -> Result<Issued, BTreeMap<String, String>> {
+) -> Result<Issued, BTreeMap<String, Unusable>> {
     let directory = ca(access.name.as_str());
     let issuer = Issuer { of: "the cluster", certificate: &access.ca, directory: &directory };
     issuer.issue(fleet, (user, ""), lifetime).await

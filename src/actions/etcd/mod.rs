@@ -47,6 +47,7 @@ use planner::etcd::restore::unfinished_generation;
 use planner::etcd::{
     ClusterId, Disk, Done, Former, Host, MemberId, Name, Observed, Refusal, Step, Unit, leave, next,
 };
+use planner::health::Unusable;
 
 pub use self::access::{Access, issue};
 pub use self::certificates::ca_statuses;
@@ -267,7 +268,7 @@ pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
+) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
     let answers = fleet.observe(async |key, host| {
         let layout = layouts[&key].as_found(&host).await?;
         Box::pin(observation::observe(&host, &layout, run_config)).await
@@ -275,7 +276,7 @@ pub async fn observe_all(
     let (mut observations, mut unreachable) = split_answers(answers.await);
     let missing = take_missing_disks(&mut observations).into_iter().map(|(key, disk)| {
         let name = layouts[&key].name.clone();
-        (key, Refusal::DiskMissing { name, disk }.to_string())
+        (key, Refusal::DiskMissing { name, disk }.to_string().into())
     });
     unreachable.extend(missing);
     (observations, unreachable)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clients::etcd::{AlarmType, Api, Credentials, Members};
 use host::{Host, HostError};
 use planner::etcd::MemberId;
+use planner::health::Unusable;
 use time::OffsetDateTime;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,7 +15,7 @@ use super::layout::certificates;
 use super::members::{Answer, ask};
 use super::run_config::{PEER, SERVER};
 use crate::actions::health::first_expiry;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, chain, unusable};
 
 /// Lifetime of the client certificate. It is longer than any status query.
 const LIFETIME: Duration = Duration::from_mins(10);
@@ -48,7 +49,7 @@ pub struct MemberReport {
     /// The earliest expiry of the member's server and peer certificates.
     pub expires: Option<OffsetDateTime>,
     /// The reason why the status is missing or incomplete.
-    pub trouble: Option<String>,
+    pub trouble: Option<Unusable>,
 }
 
 /// The status that a member reports about itself.
@@ -80,7 +81,7 @@ struct Listed {
 struct Seen {
     reported: Option<Reported>,
     expires: Option<OffsetDateTime>,
-    trouble: Option<String>,
+    trouble: Option<Unusable>,
 }
 
 /// Queries all members concurrently, each through its own host. Returns by the deadline `by`.
@@ -104,13 +105,13 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
             timeout_at(by, observe(&key, &host, access, credentials, &mut seen)).await;
         seen.trouble = match observation {
             Ok(Ok(())) => None,
-            Ok(Err(why)) => Some(why),
-            Err(_) => Some("the member did not answer in time".to_owned()),
+            Ok(Err(why)) => Some(why.into()),
+            Err(_) => Some("the member did not answer in time".into()),
         };
         Ok(seen)
     });
     let late = |key: &String| {
-        let trouble = Some("the host did not answer in time".to_owned());
+        let trouble = Some("the host did not answer in time".into());
         (key.clone(), Seen { trouble, ..Seen::default() })
     };
     let seen = match timeout_at(by, answers).await {
@@ -124,7 +125,7 @@ pub async fn status(fleet: &Fleet, access: &Access, by: Instant) -> Report {
 
 #[expect(clippy::needless_pass_by_value, reason = "for `unwrap_or_else`")]
 fn unreachable(error: HostError) -> Seen {
-    Seen { trouble: Some(chain(&error)), ..Seen::default() }
+    Seen { trouble: Some(unusable(&error)), ..Seen::default() }
 }
 
 async fn observe(

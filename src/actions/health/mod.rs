@@ -26,7 +26,7 @@ pub(super) use self::services::{Checked, Services, retry_until, service};
 use super::ownership::called;
 use super::{backup, control_plane, etcd, is_former, load_balancer, node_pool};
 use crate::engine::record::Record;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, unusable};
 
 /// A resource that runs services on hosts.
 #[derive(Clone, Debug)]
@@ -88,13 +88,13 @@ where
         let checked =
             fleet.observe_some(&only, async |key, host| match applied(&host, record).await? {
                 Some(applied) => check(key, host, applied).await.map(Ok),
-                None => Ok(Err(format!("the host has no readable record {record}"))),
+                None => Ok(Err(format!("the host has no readable record {record}").into())),
             });
         // Each host has its own limit, which covers the connection too.
         let result = match timeout_at(by, checked).await.ok().and_then(|it| it.into_values().next())
         {
-            Some(answer) => answer.unwrap_or_else(|error| Err(chain(&error))),
-            None => Err("the check did not finish within `timeouts.read`".to_owned()),
+            Some(answer) => answer.unwrap_or_else(|error| Err(unusable(&error))),
+            None => Err("the check did not finish within `timeouts.read`".into()),
         };
         (key, result)
     };
@@ -118,7 +118,7 @@ pub(super) fn without_credentials(mut health: Health) -> Health {
     for checked in health.hosts.values_mut().filter(|it| it.is_ok()) {
         *checked = Err(
             "no host could sign a client certificate with the CA that is in the Terraform state"
-                .to_owned(),
+                .into(),
         );
     }
     Health { tolerated_failures: 0, ..health }

@@ -1,5 +1,6 @@
 //! The check that a kubeadm control plane has stopped, and the connection to its etcd.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,13 +11,15 @@ use futures_util::future::join_all;
 use host::messages::FactsRequest;
 use host::{Host, Hosts, Target};
 use planner::control_plane::Component;
+use planner::health::{CommonCause, Unusable};
 use planner::kubeadm::{Obstacle, StaticPod, still_running};
+use planner::name::List;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::{static_pods, text};
 use crate::actions::local_file::replace_file_with;
-use crate::engine::chain;
+use crate::engine::{chain, unusable};
 
 /// An old host that runs no API server, controller manager or scheduler.
 #[derive(Debug)]
@@ -31,24 +34,31 @@ pub async fn stopped_hosts(
     targets: &[Target],
 ) -> Result<Vec<StoppedHost>, Obstacle> {
     let answers = join_all(targets.iter().map(|it| observe(hosts, it))).await;
-    let (mut stopped, mut running) = (Vec::new(), Vec::new());
+    let (mut stopped, mut running, mut unseen) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (target, answer) in targets.iter().zip(answers) {
         let name = target.name.to_string();
-        let (host, processes) =
-            answer.map_err(|cause| Obstacle::Unseen { host: name.clone(), cause })?;
-        running.extend(still_running(&name, &processes, &host.pods));
-        stopped.push(host);
+        match answer {
+            Ok((host, processes)) => {
+                running.extend(still_running(&name, &processes, &host.pods));
+                stopped.push(host);
+            }
+            Err(reason) => drop(unseen.insert(name, reason)),
+        }
+    }
+    if !unseen.is_empty() {
+        let host = List(&unseen.keys().collect::<Vec<_>>()).to_string();
+        return Err(Obstacle::Unseen { host, cause: CommonCause::clauses(&unseen) });
     }
     if running.is_empty() { Ok(stopped) } else { Err(Obstacle::Running(running)) }
 }
 
 /// Reads the manifests of a host, and then lists the components that have a process.
-async fn observe(hosts: &Hosts, target: &Target) -> Result<(StoppedHost, Vec<String>), String> {
-    let host = hosts.connect_to_read(target).await.map_err(|it| chain(&it))?;
+async fn observe(hosts: &Hosts, target: &Target) -> Result<(StoppedHost, Vec<String>), Unusable> {
+    let host = hosts.connect_to_read(target).await.map_err(|it| unusable(&it))?;
     let pods = static_pods(&host).await?;
     let programs = Component::ALL.iter().map(|it| it.program().to_owned()).collect();
     let facts = host.facts(FactsRequest { programs, ..FactsRequest::default() }).await;
-    Ok((StoppedHost { host, pods }, facts.map_err(|it| chain(&it))?.running.clone()))
+    Ok((StoppedHost { host, pods }, facts.map_err(|it| unusable(&it))?.running.clone()))
 }
 
 /// Connects to the first etcd member on these hosts that has applied all committed writes. Returns `None` if no host has a member.

@@ -10,10 +10,13 @@ use base64::prelude::BASE64_STANDARD;
 use clients::kubernetes::{Api, Credentials};
 use host::Host;
 use planner::control_plane::Component;
-use planner::kubeadm::{EXTENSIONS, Migration, Need, OldHost, Source, StaticPod, parse, translate};
+use planner::kubeadm::{
+    Addons, EXTENSIONS, Migration, Need, OldHost, Source, StaticPod, parse, translate,
+};
 use planner::kubernetes::{ConfigMap, Pod};
 use planner::node_pool::node::Node;
 use planner::yaml;
+use serde::de::IgnoredAny;
 
 use super::{kind, require_regular, static_pods, text};
 use crate::engine::chain;
@@ -30,6 +33,8 @@ pub async fn survey(
     let mut source = Source {
         pods,
         configuration: None,
+        documents: Vec::new(),
+        addons: None,
         extensions: Vec::new(),
         hosts: BTreeMap::new(),
         files: BTreeMap::new(),
@@ -64,17 +69,23 @@ pub async fn survey(
     }
 }
 
-/// Adds kubeadm's configuration and the extensions to the source. Returns the nodes that have the control plane's label or the mirror
-/// pod of an API server.
+/// Adds kubeadm's configuration, the add-ons and the extensions to the source. Returns the nodes that have the control plane's label or
+/// the mirror pod of an API server.
 async fn read_objects(host: &Host, source: &mut Source) -> Result<Vec<Node>, String> {
     let api = open_api(host, &source.pods).await?;
     for path in EXTENSIONS {
         source.extensions.append(&mut api.list(path, "").await.map_err(|it| chain(&it))?);
     }
-    let map: Option<ConfigMap> =
-        api.get(&format!("{SYSTEM}/configmaps/kubeadm-config")).await.map_err(|it| chain(&it))?;
-    let text = map.and_then(|mut it| it.data.remove("ClusterConfiguration"));
-    source.configuration = Some(parse(&text.ok_or("the ConfigMap kubeadm-config is missing")?)?);
+    let cluster = setting(&api, "kubeadm-config", "ClusterConfiguration").await?;
+    let cluster = cluster.ok_or("the ConfigMap kubeadm-config is missing")?;
+    source.configuration = Some(parse(&cluster)?);
+    for text in [cluster].into_iter().chain(setting(&api, "kubelet-config", "kubelet").await?) {
+        source.documents.push(parse(&text)?);
+    }
+    source.addons = Some(Addons {
+        has_kube_proxy: has_workload(&api, "daemonsets/kube-proxy").await?,
+        has_coredns: has_workload(&api, "deployments/coredns").await?,
+    });
     let mirrors: Vec<Pod> = api
         .list(&format!("{SYSTEM}/pods"), "spec.hostNetwork=true")
         .await
@@ -90,6 +101,18 @@ async fn read_objects(host: &Host, source: &mut Source) -> Result<Vec<Node>, Str
         return Err("it lists no control plane node".to_owned());
     }
     Ok(nodes)
+}
+
+/// Returns an entry of a ConfigMap in `kube-system`.
+async fn setting(api: &Api, name: &str, key: &str) -> Result<Option<String>, String> {
+    let map = api.get::<ConfigMap>(&format!("{SYSTEM}/configmaps/{name}")).await;
+    Ok(map.map_err(|it| chain(&it))?.and_then(|mut it| it.data.remove(key)))
+}
+
+async fn has_workload(api: &Api, name: &str) -> Result<bool, String> {
+    let found =
+        api.get::<IgnoredAny>(&format!("/apis/apps/v1/namespaces/kube-system/{name}")).await;
+    Ok(found.map_err(|it| chain(&it))?.is_some())
 }
 
 async fn open_api(host: &Host, pods: &[StaticPod]) -> Result<Api, String> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use clients::haproxy::{Server, Status};
-use host::messages::FactsRequest;
+use host::messages::{FactsRequest, Unit};
 use host::{Host, HostError};
 use planner::health::{Activity, Fault, Health, Problem};
 use planner::load_balancer::{Engine, Files, fault};
@@ -34,6 +34,7 @@ struct VirtualIp {
 /// The results of one host.
 struct Node {
     problems: Vec<Problem>,
+    pending_restarts: Vec<Problem>,
     proxy_unit: String,
     /// The backends as the proxy sees them. Empty if it does not answer.
     backends: BTreeMap<String, Server>,
@@ -54,6 +55,7 @@ pub(in crate::actions) async fn check(fleet: &Fleet, name: &ClusterName, by: Ins
         })
         .await;
     health.problems.extend(nodes.values().flat_map(|it| it.problems.clone()));
+    health.advice.extend(nodes.values().flat_map(|it| it.pending_restarts.clone()));
     if let Some(address) = nodes.values().find_map(|it| it.virtual_ip) {
         let holders =
             retry_until(async || holders(fleet, &health, address).await, |it| it.len() == 1);
@@ -124,7 +126,13 @@ async fn check_node(
     }
     problems.splice(0..0, proxy.problems);
     let backends = proxy.answer.map(|it| it.servers).unwrap_or_default();
-    Ok(Node { problems, proxy_unit, backends, virtual_ip })
+    let is_packaged = |it: &&Unit| it.name == proxy_unit || it.name == keepalived;
+    let outdated =
+        services.facts.units.iter().filter(is_packaged).filter(|it| !it.replaced_file.is_empty());
+    let pending_restarts = outdated
+        .map(|it| Problem::new(key, &it.name, Fault::RestartPending(it.replaced_file.clone())))
+        .collect();
+    Ok(Node { problems, pending_restarts, proxy_unit, backends, virtual_ip })
 }
 
 /// Returns true if a backend is down but may pass its next health checks. A backend on a host that does not answer will not.

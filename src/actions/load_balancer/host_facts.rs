@@ -6,7 +6,7 @@ use host::Host;
 use host::messages::{self, FactsReply, FactsRequest, file};
 use planner::load_balancer::{Desired, Engine, Install, Predecessor, Version, Versions};
 
-use super::layout::HostLayout;
+use super::layout::{HostLayout, NEEDRESTART};
 use super::proxy_status::answer;
 use crate::actions::stamp_path;
 
@@ -44,7 +44,7 @@ pub(super) fn request(layout: &HostLayout) -> FactsRequest {
     let mut paths = [configs(layout, engine), configs(layout, engine.other())].concat();
     paths.extend(layout.unit_paths());
     paths.extend([files.vrrp(), stamp_path(&layout.keepalived_unit()), program(engine)]);
-    paths.push(files.probe());
+    paths.extend([files.probe(), NEEDRESTART.to_owned(), layout.needrestart().path]);
     paths.extend([KEEPALIVED].iter().chain(&MODULES).map(ToString::to_string));
     // A local host has no packages.
     let packages: &[&str] =

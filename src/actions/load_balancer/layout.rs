@@ -14,6 +14,9 @@ use host::{File, HostName};
 
 use crate::actions::stamp;
 
+/// The directory from which needrestart reads additional settings.
+pub(super) const NEEDRESTART: &str = "/etc/needrestart/conf.d";
+
 /// The paths and placement of one load balancer host.
 #[derive(Clone, Debug)]
 pub struct HostLayout {
@@ -47,6 +50,8 @@ pub(super) struct Wanted {
     pub(super) units: Vec<File>,
     /// The unit file that runs `on_change`.
     pub(super) hook: Option<File>,
+    /// The exception for needrestart, if the host has needrestart.
+    pub(super) needrestart: Option<File>,
     /// The interface for the virtual IP.
     pub(super) interface: Option<Interface>,
     /// True if keepalived or Nginx needs the permanently installed agent binary.
@@ -58,7 +63,7 @@ pub(super) struct Wanted {
 impl Wanted {
     pub(super) fn files(&self) -> impl Iterator<Item = &File> {
         let some = self.ca.iter().chain([&self.config]).chain(&self.vrrp);
-        some.chain(&self.units).chain(&self.hook)
+        some.chain(&self.units).chain(&self.hook).chain(&self.needrestart)
     }
 
     /// Returns a digest of keepalived's configuration and the `on_change` unit.
@@ -148,6 +153,20 @@ impl HostLayout {
         hook_unit(&self.name)
     }
 
+    /// Returns the file that keeps needrestart from restarting the load balancer. Hosts install updates at about the same time, so it
+    /// could restart all nodes at once.
+    pub(super) fn needrestart(&self) -> File {
+        let proxies = [Engine::Haproxy, Engine::Nginx].map(|it| self.units(it)).concat();
+        let units = [proxies, vec![self.keepalived_unit(), self.hook_unit()]].concat();
+        let content = format!(
+            "# Written by terraform-provider-ha. A plan reports when these services need a restart.\n\
+             $nrconf{{override_rc}}{{qr(^(?:{})$)}} = 0;\n",
+            units.join("|").replace('.', r"\.")
+        );
+        let path = format!("{NEEDRESTART}/balancer-{}.conf", self.name);
+        File { path, content: content.into_bytes(), mode: 0o644, ..File::default() }
+    }
+
     /// Returns the paths of the unit files of the desired engine, keepalived and `on_change`.
     pub(super) fn unit_paths(&self) -> Vec<String> {
         let others = [self.keepalived_unit(), self.hook_unit()];
@@ -228,6 +247,7 @@ impl HostLayout {
             vrrp,
             units,
             hook,
+            needrestart: None,
             interface,
             needs_probe,
             probe: self.files.probe(),

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use host::HostError;
 use planner::Next;
+use planner::health::Unusable;
 use planner::load_balancer::{
     Facts, NetworkConflicts, Node, Observed, Process, Refusal, Step, fault, leave, next,
 };
@@ -236,7 +237,7 @@ pub async fn observe_all(
     fleet: &Fleet,
     layouts: &BTreeMap<String, HostLayout>,
     run_config: &RunConfig,
-) -> (BTreeMap<String, HostObservation>, BTreeMap<String, String>) {
+) -> (BTreeMap<String, HostObservation>, BTreeMap<String, Unusable>) {
     let answers = fleet
         .observe(async |key, host| observation::observe(&host, &layouts[&key], run_config).await);
     split_answers(answers.await)

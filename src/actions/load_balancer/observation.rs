@@ -11,7 +11,7 @@ use planner::load_balancer::{Backend, Facts, FileState, Keepalived, Process, Rea
 use sha256::Sha256;
 
 use super::host_facts::{HostFacts, State, request, versions};
-use super::layout::{HostLayout, Wanted};
+use super::layout::{HostLayout, NEEDRESTART, Wanted};
 use super::proxy_status::answer;
 use super::run_config::RunConfig;
 use super::status::applied_address;
@@ -134,7 +134,7 @@ pub(super) async fn observe(
     };
     let (desired, versions) = (&run_config.desired, versions(&facts));
     let here = layout.with_selinux(facts.selinux == "enforcing");
-    let Some(wanted) = here.wanted(desired, &facts.addresses, versions) else {
+    let Some(mut wanted) = here.wanted(desired, &facts.addresses, versions) else {
         let reason = "the settings cannot be written into a systemd unit file";
         return Err(incomplete(reason.to_owned()));
     };
@@ -155,6 +155,7 @@ pub(super) async fn observe(
         return Err(incomplete(format!("{path}: {}", it.error)));
     }
     let host_facts = HostFacts { layout, facts: &facts, files: all };
+    wanted.needrestart = host_facts.has(NEEDRESTART).then(|| layout.needrestart());
     let (mut proxy, status) = match host_facts.unit(&layout.proxy_unit()) {
         State::Alive => ask(host, layout, &wanted).await,
         State::Down => (Process::Stopped, None),

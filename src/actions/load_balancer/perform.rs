@@ -206,6 +206,9 @@ impl Balancer<'_> {
             for unit in units {
                 remove_service(&host, &unit).await?;
             }
+            if let Some(file) = found.and_then(|it| it.wanted.needrestart.as_ref()) {
+                host.remove(&file.path, false).await?;
+            }
             remove_own_files(&host, layout.files().directory(), Files::is_own).await?;
             host.remove_record(&record_name(claim)).await.map(drop)
         });

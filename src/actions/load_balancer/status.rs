@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use host::messages::FactsRequest;
 use host::{Host, HostError};
+use planner::health::Unusable;
 use planner::load_balancer::{Engine, Files};
 use planner::name::ClusterName;
 use tokio::time::timeout;
@@ -14,7 +15,7 @@ use super::KIND;
 use super::proxy_status::answer;
 use crate::actions::{Recorded, record_name};
 use crate::engine::record::Claim;
-use crate::engine::{Fleet, chain};
+use crate::engine::{Fleet, unusable};
 use clients::haproxy::{Server, Status};
 
 /// The status of a load balancer.
@@ -36,7 +37,7 @@ pub struct NodeReport {
     /// True if the proxy responds.
     pub serves: bool,
     /// The reason why the host does not respond.
-    pub trouble: Option<String>,
+    pub trouble: Option<Unusable>,
 }
 
 /// The response of one host.
@@ -75,7 +76,7 @@ pub async fn status(fleet: &Fleet, name: &ClusterName, id: &str, limit: Duration
                 }
                 NodeReport { is_reachable: true, serves, trouble: None }
             }
-            Err(error) => NodeReport { trouble: Some(chain(&error)), ..NodeReport::default() },
+            Err(error) => NodeReport { trouble: Some(unusable(&error)), ..NodeReport::default() },
         };
         report.nodes.insert(key, node);
     }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 
+use super::kernel::overridden_settings;
 use super::{KIND, KUBELET, RUNTIME, UNITS};
 use crate::actions::health::{Services, check_hosts, reach};
 use crate::engine::Fleet;
@@ -46,14 +47,15 @@ struct Kubelet {
     healthz_port: Option<u16>,
 }
 
-/// Checks both services on each node, and the connection from the node to the API endpoint.
+/// Checks both services and the kernel settings of each node, and the connection from the node to the API endpoint.
 pub(in crate::actions) async fn check(fleet: &Fleet, name: &str, by: Instant) -> Health {
     let (problems, mut health) =
         check_hosts(fleet, (KIND, name), by, async |key, host, applied| {
-            check_node(&key, &host, &applied).await
+            Box::pin(check_node(&key, &host, &applied)).await
         })
         .await;
-    health.problems = problems.into_values().flatten().collect();
+    let is_advice = |it: &Problem| matches!(&it.fault, Fault::Sysctl(it) if !it.stops_traffic);
+    (health.advice, health.problems) = problems.into_values().flatten().partition(is_advice);
     health.tolerated_failures = health.serving(&UNITS).saturating_sub(1);
     health
 }
@@ -73,10 +75,11 @@ async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Pro
         };
         reach(host, "the Kubernetes API endpoint", (endpoint.host(), endpoint.port())).await
     };
-    let (runtime, kubelet, endpoint) = tokio::try_join!(
+    let (runtime, kubelet, endpoint, settings) = tokio::try_join!(
         services.check(RUNTIME, async || probe_runtime(host).await.ok_or(Fault::NoAnswer)),
         services.check(KUBELET, async || probe_kubelet(host, &config).await),
-        endpoint
+        endpoint,
+        overridden_settings(host)
     )?;
 
     let mut problems = runtime.problems;
@@ -86,6 +89,7 @@ async fn check_node(key: &str, host: &Host, applied: &Applied) -> Result<Vec<Pro
     };
     problems.extend(kubelet.problems.into_iter().filter(|it| !is_consequence(it)));
     problems.extend(endpoint.map(|it| Problem::new(key, KUBELET, it)));
+    problems.extend(settings.into_iter().map(|it| Problem::new(key, KUBELET, Fault::Sysctl(it))));
     // Users who set `packages` may have chosen an OCI runtime other than runc. A release of runc is in another directory, and the
     // refresh reports it if it is missing.
     let has_release = applied.container_runtime.as_ref().is_some_and(|it| it.version.is_some());

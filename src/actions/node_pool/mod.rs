@@ -9,6 +9,7 @@ mod kernel;
 pub mod network;
 mod observation;
 mod perform;
+pub mod preinstall;
 mod registries;
 mod sandbox;
 mod software;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use host::HostError;
 use planner::Next;
 use planner::artifacts::Digest;
+use planner::health::{CommonCause, Unusable};
 use planner::name::Name;
 pub use planner::node_pool::eviction::DrainPolicy;
 use planner::node_pool::node::Registration;
@@ -161,6 +163,18 @@ impl<'a> Pool<'a> {
         }
     }
 
+    /// Extends the reason for a wait by the reasons why the starting nodes do not serve yet.
+    fn with_troubles(&self, reason: String) -> String {
+        let starting = self.observations.iter().filter(|it| it.1.facts.health == Health::Starting);
+        let troubles: BTreeMap<_, Unusable> =
+            starting.filter_map(|(key, it)| Some((key, it.trouble.clone()?.into()))).collect();
+        if troubles.is_empty() {
+            reason
+        } else {
+            format!("{reason} ({})", CommonCause::clauses(&troubles))
+        }
+    }
+
     /// Returns the last lines of a service's log, with an introduction.
     async fn log_excerpt(&mut self, key: &str, unit: &'static str) -> String {
         let log = self.fleet.one(key, async |_, host| host.logs(unit, LOG_LINES).await).await;
@@ -231,7 +245,10 @@ impl World for Pool<'_> {
     }
 
     fn next(&self, observed: &Observed) -> Next<Step, Refusal> {
-        (if self.leaves { leave } else { next })(&self.config.desired, observed)
+        match (if self.leaves { leave } else { next })(&self.config.desired, observed) {
+            Next::Wait(reason) => Next::Wait(self.with_troubles(reason)),
+            decided => decided,
+        }
     }
 
     async fn perform(&mut self, step: &Step) -> Result<(), HostError> {
@@ -245,7 +262,7 @@ pub struct Report {
     /// Observations of the hosts that answered.
     pub observations: BTreeMap<String, HostObservation>,
     /// The error of each host that did not answer, followed by the status of its Node object.
-    pub unreachable: BTreeMap<String, String>,
+    pub unreachable: BTreeMap<String, Unusable>,
     /// A message for each difference that an apply would repair.
     pub drift: Vec<String>,
     /// The reason why a node is not serving, by node name. Nodes that have drift are left out.
@@ -267,7 +284,7 @@ pub async fn read(
     });
     let (observations, mut unreachable) = split_answers(answers.await);
     for (key, why) in &mut unreachable {
-        why.push_str(if cluster.node(key).is_ready() {
+        why.cause.push_str(if cluster.node(key).is_ready() {
             ". Its node is still Ready"
         } else {
             ". Its node is not Ready, so Kubernetes reschedules its pods. To replace the host, change its address in `nodes` or remove it from `nodes`"

@@ -4,6 +4,7 @@ use host::messages::{FactsReply, FactsRequest, file};
 use host::{File, Host, HostError};
 use planner::host::{MachineId, Owner};
 use planner::node_pool::node::Node;
+use planner::node_pool::software::Family;
 use planner::node_pool::{
     Cordon, Facts, Files, Health, HostSettings, NodeFacts, Obstacle, Sandbox, paths,
 };
@@ -85,11 +86,11 @@ pub(super) async fn observe(
     config: &RunConfig,
     cluster: Option<&ClusterView>,
 ) -> Result<HostObservation, HostError> {
-    let files_for = |has_resolved| {
+    let files_for = |has_resolved, family| {
         to_files(
             cluster
                 .into_iter()
-                .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved)),
+                .flat_map(|it| config.settings.files(&it.settings, layout, has_resolved, family)),
         )
     };
     let images: Vec<_> = config
@@ -101,7 +102,7 @@ pub(super) async fn observe(
         [CGROUP_V2, SERVING_CERTIFICATE, paths::RESOLVED, &stamp_path(KUBELET)].map(str::to_owned);
     let request = FactsRequest {
         units: vec![KUBELET.to_owned(), RUNTIME.to_owned()],
-        files: files_for(false)
+        files: files_for(false, Family::default())
             .into_iter()
             .map(|it| it.path)
             .chain(others)
@@ -126,7 +127,7 @@ pub(super) async fn observe(
     }
 
     let has_resolved = exists(&reply, paths::RESOLVED);
-    let files = files_for(has_resolved);
+    let files = files_for(has_resolved, software::family(&reply));
     let stamped =
         cluster.map(|it| config.settings.stamped_files(&it.settings, layout, has_resolved));
     let stamp = stamp(&to_files(stamped.unwrap_or_default()));
@@ -216,7 +217,7 @@ fn obstacle(
     obstacles.into_iter().find_map(|(applies, it)| applies.then_some(it))
 }
 
-fn exists(reply: &FactsReply, path: &str) -> bool {
+pub(super) fn exists(reply: &FactsReply, path: &str) -> bool {
     reply.files.iter().any(|it| it.path == path && it.kind() != file::Kind::Absent)
 }
 

@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use host::messages::service_request::Action as Service;
 use host::messages::{Artifact, Member};
 use host::{File, HostError, Locked, Origin};
+use planner::health::CommonCause;
 use planner::node_pool::node::{Drainer, Node, STARTED_WITH};
 use planner::node_pool::objects::kubeconfig;
 use planner::node_pool::{Action, ClusterSettings, Cordon, Files, HostSettings, Step, paths};
@@ -209,10 +210,7 @@ async fn start(
     )
     .await;
     let issued = issued.map_err(|it| {
-        session.failed(
-            "issue a bootstrap certificate for the kubelet",
-            it.into_values().collect::<Vec<_>>().join("; "),
-        )
+        session.failed("issue a bootstrap certificate for the kubelet", CommonCause::clauses(&it))
     })?;
     let [certificate, key] = [issued.certificate, issued.key].map(|it| BASE64_STANDARD.encode(it));
     let user = json!({ "client-certificate-data": certificate, "client-key-data": key });

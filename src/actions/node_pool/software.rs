@@ -1,6 +1,6 @@
 //! Observation and installation of a node's packages and releases.
 
-use host::messages::{FactsReply, FactsRequest, file};
+use host::messages::{FactsReply, FactsRequest};
 use host::{HostError, Locked};
 use planner::artifacts::{Architecture, Project, Release};
 use planner::name::Name;
@@ -8,6 +8,8 @@ use planner::node_pool::software::{
     Family, KNOWN_PACKAGES, Missing, MissingRelease, Present, Tool, Wanted,
 };
 
+use super::observation::exists;
+use super::preinstall::ANNOUNCED;
 use super::{HostObservation, RunConfig};
 use crate::actions::binaries::Binaries;
 use crate::actions::installed_versions::installed;
@@ -31,6 +33,8 @@ pub(super) struct Software {
     missing: Missing,
     /// The version of the containerd release or package that the node uses.
     containerd: Option<String>,
+    /// True if `ha_preinstall` has already checked the version of the containerd package for the pool that is being created.
+    is_announced: bool,
 }
 
 /// Adds the facts that [`Software::of`] needs to a request.
@@ -40,7 +44,7 @@ pub(super) fn request(config: &RunConfig, mut request: FactsRequest) -> FactsReq
     request.packages = KNOWN_PACKAGES.map(str::to_owned).into();
     let listed = config.packages.iter().flatten();
     request.packages.extend(listed.filter(|it| !KNOWN_PACKAGES.contains(&it.as_str())).cloned());
-    request.files.push(IPTABLES.into());
+    request.files.extend([IPTABLES, ANNOUNCED].map(Into::into));
     request
 }
 
@@ -66,6 +70,9 @@ impl Software {
         Self {
             architecture: Architecture::of_kernel(&reply.architecture),
             containerd: wanted.containerd.or(present.containerd_package()).map(str::to_owned),
+            is_announced: config.own.claim.id.is_none()
+                && wanted.containerd.is_none()
+                && exists(reply, ANNOUNCED),
             present,
             missing,
         }
@@ -78,9 +85,9 @@ impl Software {
 }
 
 impl HostObservation {
-    /// Returns the version of the containerd release or package that the node uses, if it is known.
-    pub fn containerd_version(&self) -> Option<&str> {
-        self.software.containerd.as_deref()
+    /// Returns the version of the containerd release or package that the node uses, if it is known and was not checked in advance.
+    pub fn unchecked_containerd_version(&self) -> Option<&str> {
+        self.software.containerd.as_deref().filter(|_| !self.software.is_announced)
     }
 }
 
@@ -88,7 +95,7 @@ pub(super) fn family(reply: &FactsReply) -> Family {
     reply.os.as_ref().map(|it| Family::of(&it.id, &it.like, &it.version)).unwrap_or_default()
 }
 
-fn present(reply: &FactsReply, is_new: bool) -> Present {
+pub(super) fn present(reply: &FactsReply, is_new: bool) -> Present {
     let packages = reply.packages.iter().filter(|it| !it.version.is_empty());
     let releases = PROJECTS.into_iter().flat_map(|(project, binary)| {
         let found = reply.projects.iter().filter(move |it| it.name == project.name());
@@ -101,10 +108,7 @@ fn present(reply: &FactsReply, is_new: bool) -> Present {
         family: family(reply),
         packages: packages.map(|it| (it.name.clone(), it.version.clone())).collect(),
         releases: releases.collect(),
-        has_iptables: reply
-            .files
-            .iter()
-            .any(|it| it.path == IPTABLES && it.kind() != file::Kind::Absent),
+        has_iptables: exists(reply, IPTABLES),
         is_new,
     }
 }

@@ -2,19 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use host::messages::{CheckNetworkReply, CheckNetworkRequest, Dialled, FactsRequest};
 use host::{Host, HostError, Locked, OpenPorts};
 use planner::host::Firewall;
+use tokio::time::sleep;
 
 use super::differences::{Difference, differences};
-use super::routes::{BlockedRoutes, Route, closed};
+use super::routes::{BlockedRoutes, Route, closed, lacks_address};
 use crate::engine::{Answers, Fleet, chain};
 
 /// Timeout of a probe, in milliseconds. The kernel retransmits a SYN after 1 s and after 3 s, so two lost packets are tolerated.
 const PROBE_TIMEOUT_MS: u32 = 4000;
 /// Maximum number of targets that an agent accepts in one request.
 const MAX_TARGETS_PER_REQUEST: usize = 64;
+
+/// The number of seconds for which a new host may lack its address. A cloud may attach the private network after the boot, and the host
+/// then still has to notice the interface and ask for its address.
+const ADDRESS_WAIT_SECONDS: u32 = 30;
 
 const FIREWALLD: &str = "firewalld.service";
 const UFW: &str = "/etc/ufw/ufw.conf";
@@ -107,8 +113,28 @@ impl Fleet {
         answered(self.some(keys, async |_, host: Locked| firewall(&host).await).await)
     }
 
-    /// Opens the ports on the hosts in `new`, and resolves the names on all hosts. The ports stay open until the guards are dropped.
+    /// Opens the ports on the hosts in `new`, and resolves the names on all hosts. The ports stay open until the guards are dropped. Waits
+    /// for hosts that do not have their address yet.
     async fn open_ports(
+        &mut self,
+        needs: &NetworkNeeds,
+        new: &BTreeSet<String>,
+    ) -> (BTreeMap<String, CheckNetworkReply>, Vec<OpenPorts>) {
+        for waited in 0..ADDRESS_WAIT_SECONDS {
+            let (seen, ports) = self.try_open_ports(needs, new).await;
+            let Some((host, _)) = seen.iter().find(|it| lacks_address(it.1)) else {
+                return (seen, ports);
+            };
+            if waited == 0 {
+                tracing::info!("waiting for {host} to get the address {}", needs.hosts[host]);
+            }
+            drop(ports);
+            sleep(Duration::from_secs(1)).await;
+        }
+        self.try_open_ports(needs, new).await
+    }
+
+    async fn try_open_ports(
         &mut self,
         needs: &NetworkNeeds,
         new: &BTreeSet<String>,
@@ -137,6 +163,7 @@ async fn dial(host: &Host, routes: &[Route]) -> Result<Vec<Dialled>, HostError> 
         let request = CheckNetworkRequest {
             targets,
             limit: PROBE_TIMEOUT_MS,
+            full_packets: true,
             ..CheckNetworkRequest::default()
         };
         dialled.extend(host.check_network(request).await?.0.dialled);

@@ -47,7 +47,25 @@ struct Row {
     from: Vec<String>,
     to: String,
     at: SocketAddr,
-    seen: String,
+    seen: Fault,
+}
+
+/// The way in which a connection fails.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault {
+    /// The connection does not open, for this reason.
+    Blocked(String),
+    /// The connection opens, but packets above this size in bytes are lost.
+    Mtu(u32),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Blocked(reason) => f.write_str(reason),
+            Self::Mtu(size) => write!(f, "packets above {size} bytes are lost"),
+        }
+    }
 }
 
 /// A host that does not have the address that is configured for it.
@@ -114,8 +132,7 @@ impl NetworkNeeds {
 
     fn strays(&self, seen: &BTreeMap<String, CheckNetworkReply>) -> Vec<Stray> {
         let stray = |(key, reply): (&String, &CheckNetworkReply)| {
-            let is_missing = reply.ports.iter().any(|it| it.state() == State::NoAddress);
-            let address = *self.hosts.get(key).filter(|_| is_missing)?;
+            let address = *self.hosts.get(key).filter(|_| lacks_address(reply))?;
             let own = reply.addresses.iter().filter_map(|it| it.address.parse().ok());
             let is_other = |it: &IpAddr| {
                 let is_near = matches!(it, IpAddr::V6(it) if it.is_unicast_link_local());
@@ -125,6 +142,11 @@ impl NetworkNeeds {
         };
         seen.iter().filter_map(stray).collect()
     }
+}
+
+/// Returns true if a host could not open its ports because it does not have their address.
+pub(super) fn lacks_address(reply: &CheckNetworkReply) -> bool {
+    reply.ports.iter().any(|it| it.state() == State::NoAddress)
 }
 
 /// Returns the blocked connections among `routes`, given the opened ports (`seen`) and the probe results (`dialled`). Returns `None` if
@@ -137,7 +159,7 @@ pub(super) fn closed(
 ) -> Option<BlockedRoutes> {
     let (opened, strays) = (needs.opened(seen), needs.strays(seen));
     let mut is_vital = !strays.is_empty();
-    let mut rows: BTreeMap<(&str, SocketAddr, String), Vec<String>> = BTreeMap::new();
+    let mut rows: BTreeMap<(&str, SocketAddr, Fault), Vec<String>> = BTreeMap::new();
     for (from, found) in dialled {
         let (mut servers, mut closed_servers) = (0, 0);
         for (route, found) in routes.get(from).into_iter().flatten().zip(found) {
@@ -168,13 +190,14 @@ pub(super) fn closed(
 
 /// Describes why a probe failed, or returns `None` if the connection is not blocked. A refusal is normal when nothing listens on the
 /// port. If the port is known to be open, the refusal came from a firewall.
-fn fault(found: &Dialled, is_open: bool) -> Option<String> {
+fn fault(found: &Dialled, is_open: bool) -> Option<Fault> {
     match found.outcome() {
         Outcome::NoAnswer => {
             let reason = found.error.split(" (os error").next().unwrap_or_default();
-            Some(reason.to_lowercase())
+            Some(Fault::Blocked(reason.to_lowercase()))
         }
-        Outcome::Refused if is_open => Some("refused".to_owned()),
+        Outcome::Refused if is_open => Some(Fault::Blocked("refused".to_owned())),
+        Outcome::Open if found.path_mtu != 0 => Some(Fault::Mtu(found.path_mtu)),
         Outcome::Open | Outcome::Refused | Outcome::Unproven => None,
     }
 }
@@ -188,7 +211,7 @@ impl BlockedRoutes {
     fn table(&self) -> String {
         let head = ["from", "to", "address", "result"].map(str::to_owned);
         let row = |it: &Row| {
-            [List(&it.from).to_string(), it.to.clone(), it.at.to_string(), it.seen.clone()]
+            [List(&it.from).to_string(), it.to.clone(), it.at.to_string(), it.seen.to_string()]
         };
         let rows: Vec<_> = std::iter::once(head).chain(self.rows.iter().map(row)).collect();
         let width = |at: usize| rows.iter().map(|it| it[at].chars().count()).max();
@@ -198,12 +221,22 @@ impl BlockedRoutes {
         rows.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    /// Returns instructions for opening the ports, one for each group of hosts with the same firewall and ports.
+    /// Returns instructions for opening the ports, one for each group of hosts with the same firewall and ports, and for lowering the
+    /// MTU.
     fn remedies(&self) -> Vec<String> {
         let mut ports: BTreeMap<&String, BTreeSet<u16>> = BTreeMap::new();
+        let mut mtus = BTreeSet::new();
         for row in &self.rows {
-            ports.entry(&row.to).or_default().insert(row.at.port());
+            match row.seen {
+                Fault::Blocked(_) => ports.entry(&row.to).or_default().insert(row.at.port()),
+                Fault::Mtu(size) => mtus.insert(size),
+            };
         }
+        let mtu = mtus.first().map(|mtu| {
+            format!(
+                "The network has an MTU of {mtu}, and drops larger packets without reporting it. Raise its MTU, or run `ip link set dev INTERFACE mtu {mtu}` on these hosts and persist that in their network configuration."
+            )
+        });
         let mut hosts: BTreeMap<_, Vec<&String>> = BTreeMap::new();
         for (host, ports) in ports {
             hosts.entry((self.firewalls.get(host), ports)).or_default().push(host);
@@ -232,7 +265,7 @@ impl BlockedRoutes {
                 ),
             }
         });
-        remedies.collect()
+        remedies.chain(mtu).collect()
     }
 }
 
@@ -305,6 +338,10 @@ mod tests {
             let one = |route: &Route| {
                 let begin = format!("{from} {} ", route.at);
                 let fault = faults.iter().find_map(|it| it.strip_prefix(&begin));
+                if let Some(mtu) = fault.and_then(|it| it.strip_prefix("mtu ")) {
+                    let (outcome, path_mtu) = (Outcome::Open.into(), mtu.parse().unwrap());
+                    return Dialled { outcome, path_mtu, ..Dialled::default() };
+                }
                 let outcome = match fault {
                     None => Outcome::Open,
                     Some("refused") => Outcome::Refused,
@@ -384,6 +421,16 @@ firewalld is active on b: run `firewall-cmd --permanent --add-port=2380/tcp --ad
 ufw is active on c: run `ufw allow 2380/tcp` there.
 Neither firewalld nor ufw is active on a: allow TCP port 2380 in the security group, or in the rules of nftables.";
         assert_eq!(closed.to_string(), expected);
+    }
+
+    #[test]
+    fn names_mtu_instead_of_firewall() {
+        let closed =
+            find(&NEW, "", &["a 10.0.0.2:2380 mtu 1400", "a 10.0.0.3:2380 mtu 1450"]).unwrap();
+        let text = closed.to_string();
+        assert!(closed.is_vital && !text.contains("firewall"), "{text}");
+        assert!(text.contains("10.0.0.3:2380  packets above 1450 bytes are lost\n"), "{text}");
+        assert!(text.contains("`ip link set dev INTERFACE mtu 1400`"), "{text}");
     }
 
     #[test]

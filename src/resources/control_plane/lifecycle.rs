@@ -328,6 +328,10 @@ impl HostResource for ControlPlane {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
+    fn is_set_up(observation: &HostObservation) -> bool {
+        observation.is_ours()
+    }
+
     fn update_state(run_result: &RunResult, state: &mut ControlPlaneModel) {
         state.ca_signing_request =
             run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();

@@ -75,7 +75,7 @@ mod tests {
         let mut model = EtcdBackupModel::default();
         (model.schedule, model.time_zone) = ("0 * * * *".into(), "UTC".into());
         let snapshot = |slot| ("a".to_owned(), Manifest { slot: Some(slot), ..Manifest::empty() });
-        let unreachable = || BTreeMap::from([("b".to_owned(), "no".to_owned())]);
+        let unreachable = || BTreeMap::from([("b".to_owned(), "no".into())]);
         let check = |stored: &Stored, now, expected: &[&str]| {
             let found = drift(&model, stored, now);
             assert_eq!(found, expected);

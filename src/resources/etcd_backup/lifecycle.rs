@@ -152,7 +152,10 @@ impl HostResource for EtcdBackup {
         let mut warnings = Diagnostics::new();
         if let Destination::Store(store) = &run_config.into {
             warnings.extend(
-                stored.unreachable.get(&store.name).map(|why| unreadable_store(&store.name, why)),
+                stored
+                    .unreachable
+                    .get(&store.name)
+                    .map(|why| unreadable_store(&store.name, &why.cause)),
             );
         }
         Refreshed { warnings, unchecked: unreachable, ..Refreshed::default() }
@@ -219,6 +222,10 @@ impl HostResource for EtcdBackup {
         let reported = converged.observed.iter().filter(|_| !is_leaving);
         let warnings = reported.flat_map(|it| notices(it, &lost_hosts)).collect();
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
+    }
+
+    fn is_set_up(observation: &HostObservation) -> bool {
+        observation.is_ours()
     }
 
     fn update_state(_: &RunResult, _: &mut EtcdBackupModel) {}

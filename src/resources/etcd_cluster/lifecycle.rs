@@ -292,7 +292,8 @@ impl HostResource for EtcdCluster {
             network = check_network(fleet, &needs, of, awaited).await?;
         }
         let desired = run_config.desired.clone();
-        let reach = |it: &Consumer| restore::consumer_fleet(it, client);
+        let failures = fleet.failures().clone();
+        let reach = |it: &Consumer| restore::consumer_fleet(it, client, &failures);
         let mut world = World::new(fleet, run_config, layouts, destroyed).with_clients(&reach);
         let mut notices = Diagnostics::new();
         if !destroyed
@@ -324,15 +325,12 @@ impl HostResource for EtcdCluster {
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
     }
 
+    fn is_set_up(observation: &HostObservation) -> bool {
+        observation.is_ours()
+    }
+
     fn update_state(run_result: &RunResult, state: &mut EtcdClusterModel) {
-        state.ca_signing_request =
-            run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
-        if let Some(ca) = run_result.observations.values().find_map(HostObservation::ca) {
-            state.ca_certificate = Value::Known(ca);
-        }
-        if let Some(cluster) = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref()) {
-            state.cluster_id = Value::Known(cluster.id.to_string());
-        }
+        outcome::update_computed(run_result, state);
     }
 
     fn private_state(

@@ -1,12 +1,26 @@
-//! The members to store after an interrupted apply, and the warnings after a destroy.
+//! The values and members to store after an apply, and the warnings after a destroy.
 
 use planner::etcd::{Host, Observed, Warning};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+use tfplugin::value::Value;
 
 use super::model::{EtcdClusterModel, name};
 use super::{EtcdCluster, spec};
+use crate::actions::etcd::HostObservation;
 use crate::shared::host_resource::instances::record_instance;
-use crate::shared::host_resource::{join, uncleaned_host_warnings};
+use crate::shared::host_resource::{ResultOf, join, uncleaned_host_warnings};
+
+/// Copies the computed attributes from what the run has observed.
+pub(super) fn update_computed(run_result: &ResultOf<EtcdCluster>, state: &mut EtcdClusterModel) {
+    state.ca_signing_request =
+        run_result.observations.values().find_map(|it| it.ca_rotation.request()).into();
+    if let Some(ca) = run_result.observations.values().find_map(HostObservation::ca) {
+        state.ca_certificate = Value::Known(ca);
+    }
+    if let Some(cluster) = run_result.observed.as_ref().and_then(|it| it.cluster.as_ref()) {
+        state.cluster_id = Value::Known(cluster.id.to_string());
+    }
+}
 
 /// Adds the members that have joined to the state. Keeps each departing member until it is removed and its host is cleaned.
 pub(super) fn update_members(

@@ -22,7 +22,7 @@ use super::model::{EtcdClusterModel, members};
 use super::{EtcdCluster, PrivateState, moves, step_plan};
 use crate::actions::control_plane;
 use crate::actions::etcd::{Consumer, RestoreRequest};
-use crate::engine::{ApprovedChanges, Fleet, Stopped, plan_lines, steps_of};
+use crate::engine::{ApprovedChanges, Failures, Fleet, Stopped, plan_lines, steps_of};
 use crate::provider::{Client, Unresolved};
 use crate::shared::explain::refused;
 use crate::shared::host::{HostModel, target};
@@ -321,8 +321,12 @@ fn step_plan(
 }
 
 /// Returns the fleet of a control plane's hosts, as recorded on the etcd hosts. Returns `None` if the provider configuration cannot
-/// resolve one of them.
-pub(super) fn consumer_fleet(consumer: &Consumer, client: &Client) -> Option<Fleet> {
+/// resolve one of them. Hosts that cannot be used are reported to `failures`.
+pub(super) fn consumer_fleet(
+    consumer: &Consumer,
+    client: &Client,
+    failures: &Failures,
+) -> Option<Fleet> {
     let transport = |(key, transport): (&String, &serde_json::Value)| {
         let model = configured::<HostModel>(transport).ok()?;
         let transport = target(&model, key, &Path::root("restore"), client, None).ok()?;
@@ -330,7 +334,8 @@ pub(super) fn consumer_fleet(consumer: &Consumer, client: &Client) -> Option<Fle
     };
     let targets = consumer.hosts.iter().map(transport).collect::<Option<BTreeMap<_, _>>>()?;
     let lock = format!("{}-{}", control_plane::KIND, consumer.name);
-    Some(Fleet::new(std::sync::Arc::clone(&client.hosts), targets, &lock))
+    let failures = failures.of(&format!("the control plane {:?}", consumer.name));
+    Some(Fleet::new(std::sync::Arc::clone(&client.hosts), targets, &lock).reporting_to(failures))
 }
 
 /// Converts a refusal into an error at the attribute that it concerns.

@@ -12,6 +12,7 @@ use tfplugin::value::Value;
 
 use super::model::{BalancerNodeModel, LoadBalancerModel, complete, nodes, with_recorded};
 use super::{LoadBalancer, PrivateState, imported, spec, step_plan};
+use crate::actions::SeenHost as _;
 use crate::actions::health::Layer;
 use crate::actions::load_balancer::{
     Balancer, HostLayout, HostObservation, KIND, RunConfig, needs, network_needs, observe_all,
@@ -193,10 +194,13 @@ impl HostResource for LoadBalancer {
             warnings.extend(
                 world.nodes_without_healthy_backend().into_iter().map(no_healthy_backend_warning),
             );
-            warnings.extend(converged.observed.iter().flat_map(unreachable));
             warnings.extend(multiple_holders(world.observations()));
         }
         Ok(RunResult::ended((world.id(), world.observations()), converged, warnings))
+    }
+
+    fn is_set_up(observation: &HostObservation) -> bool {
+        observation.is_ours()
     }
 
     fn update_state(_: &RunResult, state: &mut LoadBalancerModel) {
@@ -282,14 +286,4 @@ pub(super) fn multiple_holders_warning(holders: &[&String]) -> Diagnostic {
     let detail = format!("Nodes {} hold the virtual IP at the same time.", List(holders));
     Diagnostic::warning("The virtual IP is on more than one node", detail)
         .hint("The nodes do not receive each other's VRRP advertisements. Allow IP protocol 112 between their addresses; all nodes but one then release the virtual IP automatically.")
-}
-
-pub(super) fn unreachable(observed: &Observed) -> impl Iterator<Item = Diagnostic> {
-    let unreachable =
-        observed.nodes.iter().filter(|(_, it)| matches!(it, Node::Unreachable { .. }));
-    unreachable.map(|(key, _)| {
-        let detail = format!("{key} is unreachable and was left unchanged.");
-        Diagnostic::warning("A load balancer node is unreachable", detail)
-            .hint("Wait for the node to come back, or remove it from `nodes`.")
-    })
 }

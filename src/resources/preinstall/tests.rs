@@ -150,7 +150,7 @@ async fn waits_for_booting_host_while_another_resource_does() {
         sleep(Duration::from_secs(40)).await;
         machines.0[0].set_unreachable(false);
     };
-    let ((), other, ()) = tokio::join!(
+    let (_, other, ()) = tokio::join!(
         Box::pin(install(&client, None, &planned, &context)),
         Box::pin(client.hosts.connect(&target, WaitPolicy::Boot(Instant::now() + limit))),
         boot,

@@ -29,6 +29,7 @@ use crate::shared::fleet::{
 };
 use crate::shared::health::{stays_down, still_down};
 use crate::shared::import::{HostResourceIdentity, import_command};
+use crate::shared::unusable_hosts::{skipped, with_causes};
 
 /// The adapter that implements Terraform's [`Resource`] for a [`HostResource`].
 pub(crate) struct OnHosts<R>(pub(crate) R);
@@ -84,14 +85,13 @@ impl<R: HostResource> Resource for OnHosts<R> {
             Err(unresolved) => return Created::Nothing(unresolved.into_error().into()),
         };
         if let Some(stopped) = &run_result.stopped {
-            let saved = alternative::<R>(stopped, &wanted.planned).unwrap_or_else(|| {
-                format!(
-                    "The resource is not in the Terraform state. Any progress is recorded on the hosts, and the next apply continues from there. To abandon it instead, stop and remove {}.",
-                    R::CREATE_LEFTOVERS
-                )
-            });
-            let mut diags = run_result.warnings;
-            diags.push(explain(&summary, stopped, &saved));
+            let saved = alternative::<R>(stopped, &wanted.planned)
+                .unwrap_or_else(|| leftovers::<R>(&run_result));
+            let error = explain(&summary, stopped, &run_result.unusable, &saved);
+            // The warnings would name the same hosts again, as if they had a part of the resource.
+            let is_repeated = is_untouched::<R>(&run_result) && !run_result.unusable.is_empty();
+            let mut diags = if is_repeated { Diagnostics::new() } else { run_result.warnings };
+            diags.push(error);
             return Created::Nothing(diags);
         }
         let mut state = wanted.planned;
@@ -101,7 +101,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
         R::fill_computed(&mut state);
         update_inventory::<R>(client, &run_result.id, &state, &run_result.shown);
         let private = R::private_state(&run_result, wanted.private, &[&state]);
-        Created::Made(Applied { state, private, diags: run_result.warnings })
+        let mut diags = run_result.warnings;
+        diags.extend(skipped(&display_name::<R>(&state), &run_result.unusable));
+        Created::Made(Applied { state, private, diags })
     }
 
     async fn update(
@@ -162,11 +164,14 @@ impl<R: HostResource> Resource for OnHosts<R> {
             Health::default()
         };
         let summary = format!("The update of the {} did not complete", R::DISPLAY_NAME);
-        let mut diags = run_result.warnings;
+        let (mut diags, unusable) = (run_result.warnings, &run_result.unusable);
+        if run_result.stopped.is_none() {
+            diags.extend(skipped(&display_name::<R>(&state), unusable));
+        }
         diags.extend(match (&run_result.stopped, still_down(&health)) {
             // With drift, the update must fail instead, because the drift was not repaired.
             (Some(stopped), _) if is_recorded && !had_drift => {
-                Some(untested_connection_warning(stopped))
+                Some(untested_connection_warning(stopped, unusable))
             }
             (None, Some(down)) if has_failed_process(&health) => {
                 Some(stays_down(&display_name::<R>(&state), down))
@@ -175,11 +180,15 @@ impl<R: HostResource> Resource for OnHosts<R> {
             (Some(Stopped::NoEffect { step, .. }), Some(down)) if has_failed_process(&health) => {
                 let hint =
                     format!("The apply ended because this step had no lasting effect: {step}.");
-                Some(stays_down(&display_name::<R>(&state), down).hint(&hint))
+                Some(
+                    with_causes(stays_down(&display_name::<R>(&state), down), unusable).hint(&hint),
+                )
             }
-            (Some(stopped), None) => Some(explain(&summary, stopped, R::PARTIAL_STATE_HINT)),
+            (Some(stopped), None) => {
+                Some(explain(&summary, stopped, unusable, R::PARTIAL_STATE_HINT))
+            }
             (Some(stopped), Some(down)) => {
-                Some(explain(&summary, stopped, R::PARTIAL_STATE_HINT).hint(&down))
+                Some(explain(&summary, stopped, unusable, R::PARTIAL_STATE_HINT).hint(&down))
             }
             (None, _) => None,
         });
@@ -208,6 +217,7 @@ impl<R: HostResource> Resource for OnHosts<R> {
             let diag = explain(
                 &summary,
                 stopped,
+                &run_result.unusable,
                 "The resource remains in the state, so you can destroy it again.",
             );
             return remains(state, private, diag.into());
@@ -215,7 +225,9 @@ impl<R: HostResource> Resource for OnHosts<R> {
         if let Some(inventory) = &client.inventory {
             inventory.forget(R::NAME, &id);
         }
-        Deleted::Gone(R::destroy_warnings(&state, run_result.observed.as_ref()))
+        let mut diags = skipped(&display_name::<R>(&state), &run_result.unusable);
+        diags.extend(R::destroy_warnings(&state, run_result.observed.as_ref()));
+        Deleted::Gone(diags)
     }
 
     fn identify(
@@ -260,8 +272,10 @@ async fn apply_plan<R: HostResource>(
         client.hosts.expect_lost(target);
     }
     let replaced = new_machines::<R>(prior, planned);
-    if let Err(stopped) = await_new_machines(client, &inputs.targets, &replaced, &run).await {
-        return Ok(ResultOf::<R>::nothing(id.to_owned(), stopped));
+    let unusable = await_new_machines(client, &inputs.targets, &replaced, &run).await;
+    if !unusable.is_empty() {
+        let stopped = Stopped::NewMachinesUnusable(unusable.keys().cloned().collect());
+        return Ok(RunResult { unusable, ..ResultOf::<R>::nothing(id.to_owned(), stopped) });
     }
     awaited.extend(replaced);
     let repairs = prior.filter(|it| has_drift::<R>(it)).and_then(|it| R::health_layer(client, it));
@@ -318,11 +332,11 @@ async fn run_locked<R: HostResource>(
     }
     let job = Job { client, run_config, layouts, extra, destroyed, awaited, run };
     let done = R::converge(&mut fleet, job).await;
-    let shown = fleet.host_keys();
+    let (shown, unusable) = (fleet.host_keys(), fleet.failures().all());
     fleet.release().await;
     match done {
-        Ok(run_result) => RunResult { locations, shown, ..run_result },
-        Err(stopped) => ResultOf::<R>::nothing(id, stopped),
+        Ok(run_result) => RunResult { locations, shown, unusable, ..run_result },
+        Err(stopped) => RunResult { unusable, ..ResultOf::<R>::nothing(id, stopped) },
     }
 }
 
@@ -336,6 +350,22 @@ async fn update_records<R: HostResource>(
     if let Ok(inputs) = R::resolve(client, state, None, private, id) {
         update_host_records(client, inputs.targets, R::owner(&inputs.run_config)).await;
     }
+}
+
+/// Returns true if no host has a part of the resource, as far as the run has seen.
+fn is_untouched<R: HostResource>(run_result: &ResultOf<R>) -> bool {
+    !run_result.has_acted && !run_result.observations.values().any(R::is_set_up)
+}
+
+/// Tells the user what a create that stopped early has left on the hosts.
+fn leftovers<R: HostResource>(run_result: &ResultOf<R>) -> String {
+    if is_untouched::<R>(run_result) {
+        return "This apply has not set up anything on the hosts.".to_owned();
+    }
+    format!(
+        "The resource is not in the Terraform state. Its progress is recorded on the hosts, and the next apply continues from there. To abandon it instead, stop and remove {}.",
+        R::CREATE_LEFTOVERS
+    )
 }
 
 /// Returns a hint with the import command, if a create stopped because the resource already exists on a host.

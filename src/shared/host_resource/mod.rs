@@ -173,6 +173,8 @@ pub(crate) trait HostResource: Send + Sync + Sized + 'static {
         job: Job<'_, Self>,
     ) -> impl Future<Output = Result<ResultOf<Self>, Stopped>> + Send;
 
+    /// Returns true if the observed host holds any part of this resource.
+    fn is_set_up(observation: &Self::HostObservation) -> bool;
     /// Copies the values that only the hosts know, such as the CA certificate, from the result of a run into `state`.
     fn update_state(run_result: &ResultOf<Self>, state: &mut Self::Model);
     /// Returns the private state to save after a run. `states` holds the new state and, if the run stopped early, the planned state as a

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use planner::health::{Fault, Health};
 use serde_json::{Map, json};
 use tfplugin::api::{Applied, Context, Read};
+use tfplugin::diagnostics::Diagnostics;
 use tfplugin::model::Model as _;
 use tfplugin::value::Value;
 
 use super::{HostResource, OnHosts};
 use crate::provider::{Client, Unresolved};
 use crate::shared::fleet::fleet;
-use crate::shared::health::{deadline, report, soon, unhealthy};
+use crate::shared::health::{advice, deadline, report, soon, unhealthy};
 use crate::shared::hosts::HostConfig;
 use crate::shared::recorded_config::{self, value_of};
 
@@ -24,7 +25,7 @@ pub(super) async fn refresh<R: HostResource>(
 ) -> Read<OnHosts<R>> {
     let (id, object, by) =
         (R::id(&mut state).or_default(), display_name::<R>(&state), deadline(context));
-    let diags = match R::resolve(client, &state, None, &private, &id) {
+    let (mut diags, advice) = match R::resolve(client, &state, None, &private, &id) {
         Ok(mut inputs) => {
             let targets = std::mem::take(&mut inputs.targets);
             let fleet = fleet(client, targets, R::owner(&inputs.run_config));
@@ -39,12 +40,14 @@ pub(super) async fn refresh<R: HostResource>(
                 health = Some(layer.check(&fleet, by).await);
             }
             let mut drift = R::drift(&mut state).or_default();
-            let warnings = report(&object, refreshed, health.unwrap_or_default(), &mut drift);
+            let health = health.unwrap_or_default();
+            let advice = advice(&object, &health.advice);
+            let warnings = report(&object, refreshed, health, &mut drift);
             *R::drift(&mut state) = Value::Known(drift);
             update_inventory::<R>(client, &id, &state, &fleet.host_keys());
-            warnings
+            (warnings, advice)
         }
-        Err(Unresolved::Unknown(unknown)) => unknown.warning().into(),
+        Err(Unresolved::Unknown(unknown)) => (unknown.warning().into(), Diagnostics::new()),
         Err(Unresolved::Invalid(error)) => return Read::Failed(error.into()),
     };
     if client.requires_health
@@ -52,6 +55,7 @@ pub(super) async fn refresh<R: HostResource>(
     {
         return Read::Failed(errors);
     }
+    diags.extend(advice);
     Read::Present(Applied { state, private, diags })
 }
 

@@ -2,6 +2,7 @@
 
 use planner::etcd::{HealthIssue, Obstacle, Refusal};
 use planner::health::{Expiring, Expiry, Fault, Health, Problem};
+use planner::node_pool::sysctl::{self, Overridden};
 use rcgen::{CertificateParams, DnType, KeyPair, date_time_ymd};
 use tfplugin::diagnostics::Diagnostics;
 
@@ -38,6 +39,9 @@ pub(super) fn all() -> Vec<String> {
         ("etcd", Fault::QuotaNearlyFull(89)),
         ("etcd", Fault::DiskNearlyFull { path: s("/var/lib/etcd/prod"), percent: 93 }),
         ("kube-apiserver", Fault::LoopbackExpires(1010)),
+        ("haproxy", Fault::RestartPending(s("/usr/lib/x86_64-linux-gnu/libc.so.6"))),
+        ("kubelet", sysctl("0", Some("/etc/sysctl.d/99-cis.conf"))),
+        ("kubelet", sysctl("1", Some("/etc/sysctl.d/99-cis.conf"))),
     ];
     let mut problems: Vec<_> = faults
         .into_iter()
@@ -54,6 +58,12 @@ pub(super) fn all() -> Vec<String> {
     found.push(stays_down(OBJECT, still_down(&looping).unwrap()));
     let exits = Refusal::KeepsExiting { name: "c".parse().unwrap(), line: s("unknown flag: -x") };
     [listed(found), vec![exits.to_string()]].concat()
+}
+
+fn sysctl(live: &str, file: Option<&str>) -> Fault {
+    let needed = sysctl::parse("net.ipv4.ip_forward = 1").remove(0);
+    let files = Vec::from_iter(file.map(|it| (s(it), s("net.ipv4.ip_forward = 0"))));
+    Fault::Sysctl(Overridden::find(needed, live, &files).unwrap())
 }
 
 fn expiries() -> Vec<Expiry> {

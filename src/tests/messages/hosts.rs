@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use host::HostError;
+use planner::health::Unusable;
 use planner::{Kind, backup, etcd};
 use serde_json::{Value as Json, json};
 use tfplugin::api::{
@@ -34,13 +35,12 @@ use crate::resources::kubeconfig_file::{self, KubeconfigFile, KubeconfigFileMode
 use crate::resources::load_balancer;
 use crate::resources::load_balancer_status::LoadBalancerStatus;
 use crate::shared::explain::explain;
-use crate::shared::fleet::{
-    ResolvedHost, combined_warning, unobserved, untested_connection_warning,
-};
+use crate::shared::fleet::{ResolvedHost, combined_warning, untested_connection_warning};
 use crate::shared::host::{HostModel, target};
 use crate::shared::host_resource::{HostResource, OnHosts};
 use crate::shared::import::{ImportTarget, unrecorded};
 use crate::shared::network;
+use crate::shared::unusable_hosts::{skipped, unobserved};
 use crate::tests::fake_engine::Terraform;
 
 fn unreachable_error() -> HostError {
@@ -88,6 +88,7 @@ pub(super) fn stops() -> Vec<String> {
         Stopped::PreflightFailed(vec![(s("etcd-2"), PreflightError::NotRoot)]),
         Stopped::Host { step: step(), source: unreachable_error() },
         Stopped::StateUnknown(unreachable_error()),
+        Stopped::NewMachinesUnusable(vec![s("etcd-2")]),
         Stopped::NoEffect { step: step(), times: 3 },
         Stopped::TimedOut { waiting_for: s("etcd-2 to become healthy") },
         Stopped::Cancelled { after: Some(step()) },
@@ -97,9 +98,20 @@ pub(super) fn stops() -> Vec<String> {
         },
     ];
     let title = "The update of the etcd cluster did not complete";
-    let mut found: Vec<_> =
-        all.iter().map(|it| explain(title, it, EtcdCluster::PARTIAL_STATE_HINT)).collect();
-    found.push(untested_connection_warning(&Stopped::StateUnknown(unreachable_error())));
+    let mut found: Vec<_> = all
+        .iter()
+        .map(|it| explain(title, it, &BTreeMap::new(), EtcdCluster::PARTIAL_STATE_HINT))
+        .collect();
+    let denied = |login: &str| Unusable {
+        login: Some(s(login)),
+        cause: s("sudo does not accept `sudo_password`"),
+    };
+    let unusable = BTreeMap::from([
+        (s("etcd-1"), denied("ops@10.0.0.11")),
+        (s("etcd-2"), denied("ops@10.0.0.12")),
+    ]);
+    found.push(untested_connection_warning(&Stopped::StateUnknown(unreachable_error()), &unusable));
+    found.extend(skipped("etcd cluster \"prod\"", &unusable));
     listed(found)
 }
 
@@ -195,7 +207,7 @@ pub(super) async fn unreachable() -> Vec<String> {
     found.extend(EtcdClient.open(&client, read(&cluster), &context).await.err().unwrap());
     let nodes = read(&control_plane("prod"));
     found.extend(Kubeconfig.open(&client, nodes, &context).await.err().unwrap());
-    found.extend(unobserved(&BTreeMap::from([(s("etcd-2"), s("connection timed out"))])));
+    found.extend(unobserved(&BTreeMap::from([(s("etcd-2"), "connection timed out".into())])));
     found.extend(load_balancer::tests::notices());
     found.extend(etcd_backup::tests::notices());
     listed(found)

@@ -18,6 +18,7 @@ use crate::resources::node_pool::NodePool;
 use crate::resources::{maintenance, node_join};
 use crate::shared::explain::{explain, refused};
 use crate::shared::host_resource::{HostResource, OnHosts};
+use crate::shared::unusable_hosts::UnusableHosts;
 use crate::tests::plans::{edited, planned};
 
 pub(super) async fn all() -> Vec<String> {
@@ -60,7 +61,7 @@ pub(super) async fn all() -> Vec<String> {
 
     found.extend(failed_applies());
     let unhealthy = Stopped::Refused(Unhealthy(s("no API server answers")).into());
-    found.push(maintenance::unfinished(&unhealthy, &[s("a")]));
+    found.push(maintenance::unfinished(&unhealthy, &std::collections::BTreeMap::new(), &[s("a")]));
     found.push(node_join::no_token(&HostError::Unreachable {
         host: "kubernetes-prod".parse().unwrap(),
         source: "its API server is not ready".into(),
@@ -114,6 +115,7 @@ fn failed_applies() -> Vec<Diagnostic> {
         explain(
             "The update of the node pool did not complete",
             &Stopped::Refused(it.into()),
+            &UnusableHosts::new(),
             NodePool::PARTIAL_STATE_HINT,
         )
     }));
@@ -135,6 +137,7 @@ fn failed_applies() -> Vec<Diagnostic> {
         explain(
             "The update of the node pool did not complete",
             &Stopped::Host { step: s("drain w1"), source },
+            &UnusableHosts::new(),
             NodePool::PARTIAL_STATE_HINT,
         )
     }));

@@ -23,6 +23,7 @@ fn runs_cluster_example() {
     eprintln!("from bare hosts: {:?}", began.elapsed());
     env.run_client("w1");
     asks_webhook_in_pod(&env);
+    names_file_that_stops_forwarding(&mut env);
 
     // Another stamp needs a drain, which a pod without a controller blocks.
     lab.ssh(1, "echo >>/var/lib/ha/kubelet.service");
@@ -46,6 +47,20 @@ fn runs_cluster_example() {
     // Docker's shim must survive the destroy. On such a host, the shims of pods may remain too.
     lab.ssh(1, "pkill -x shim-of-docker && (pkill -KILL -x containerd-shim || true)");
     is_clean(&env, 1);
+}
+
+fn names_file_that_stops_forwarding(env: &mut NodesEnv<'_>) {
+    let (lab, file) = (env.on.lab(), "/etc/sysctl.d/99-cis.conf");
+    lab.ssh(1, &format!("echo net.ipv4.ip_forward=0 >{file} && sysctl -p {file}"));
+    env.example()
+        .run_on_state("plan", &[])
+        .succeeds()
+        .prints("kubelet.service on w1 cannot route pod traffic without net.ipv4.ip_forward = 1")
+        .prints(&format!(
+            "Remove the setting from {file}. Then run `sysctl -p /etc/sysctl.d/90-kubelet.conf`"
+        ));
+    lab.ssh(1, &format!("rm {file} && sysctl -p /etc/sysctl.d/90-kubelet.conf"));
+    env.example().run_on_state("plan", &[]).succeeds().never_prints("ip_forward");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::{fs, thread};
 
 use harness::engine::Engine;
 use harness::lab::cluster::{ABC, Cluster, UNPROTECTED, VERSION, Written, written};
+use harness::lab::network::End;
 use harness::processes::until;
 
 const DATA: &str = "/var/lib/etcd/prod";
@@ -168,4 +169,40 @@ fn restores_from_rebooted_survivor() {
     on.spec(VERSION, &ABC[2..], &arguments(restore));
     on.at.apply_until_clean();
     assert_eq!(on.etcdctl(2, &["get", "fruit"]), "fruit\napple");
+}
+
+#[test]
+fn names_mtu_of_path_that_drops_large_packets() {
+    let Some(on) = configured(3, "") else { return };
+    // Only one direction is affected, so one host loses its probe and the other one the echo.
+    on.lab.limit_mtu(1400, End::Host(0), End::Host(1));
+    let mut refused = on.at.apply_fails().prints("`ip link set dev INTERFACE mtu 1400`");
+    for (from, to, host) in [("a", "b", 1), ("b", "a", 0)] {
+        let address = on.lab.address(host);
+        refused = refused
+            .prints(&format!("{from} {to} {address}:2380 packets above 1400 bytes are lost"));
+    }
+    for host in 0..3 {
+        // The bridge sees a packet before it is segmented, unless segmentation offload is off.
+        on.lab.ssh(
+            host,
+            &format!("test ! -e {DATA} && ip link set dev host0 mtu 1400 gso_max_segs 1"),
+        );
+    }
+    on.at.apply().never_prints("Network problems");
+}
+
+#[test]
+fn waits_for_address_that_arrives_after_boot() {
+    let Some(on) = configured(1, "") else { return };
+    let member = Written { of_member: "address = \"192.0.2.10\"", ..written("a", 0) };
+    on.spec_of(VERSION, &[member], &arguments(""));
+    let (mut apply, log) = (on.at.command(&["apply", "-auto-approve"]), on.at.path("apply.log"));
+    apply.env("TF_LOG_PROVIDER", "INFO").env("TF_LOG_PATH", &log);
+    thread::scope(|scope| {
+        scope.spawn(|| on.at.output("apply", apply).succeeds());
+        let waits = |text: &String| text.contains("waiting for a to get the address 192.0.2.10");
+        until("the apply waits", || fs::read_to_string(&log).ok().filter(waits));
+        on.lab.ssh(0, "ip address add 192.0.2.10/24 dev host0");
+    });
 }

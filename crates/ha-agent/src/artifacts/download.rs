@@ -1,5 +1,6 @@
 //! Download of an artifact over HTTP or HTTPS.
 
+use std::io;
 use std::time::Duration;
 
 use agent_api::{FetchArtifactReply, FetchChecksumsReply, FetchChecksumsRequest, Progress};
@@ -16,6 +17,9 @@ use crate::error::{AgentError, chain};
 
 /// The interval between progress reports to the client.
 const PROGRESS: Duration = Duration::from_millis(300);
+
+/// The next action after a failure that may affect only this host.
+const FETCH_ELSEWHERE: &str = "If only the machine that runs Terraform can download it, set `artifacts.fetch_from = \"provider\"` in the provider block";
 
 /// The URL of an artifact and the HTTP client that fetches it.
 #[derive(Debug)]
@@ -81,12 +85,20 @@ impl Source {
         let shown = http::shown(&self.url);
         let failed = |error: reqwest::Error| Failure {
             is_transient: !error.is_redirect(),
-            error: AgentError::failed(format!("fetch {shown}"))(http::failure(error)),
+            error: AgentError::failed(format!("fetch {shown}"))(io::Error::other(format!(
+                "{}. {FETCH_ELSEWHERE}",
+                chain(&http::failure(error))
+            ))),
         };
         let mut response = self.client.get(self.url.clone()).send().await.map_err(failed)?;
         let status = response.status();
         if status != StatusCode::OK {
-            let error = AgentError::Refused(format!("{shown} answered with status {status}"));
+            let mut text = format!("{shown} answered with status {status}");
+            // A proxy or a firewall may answer in place of the server.
+            if matches!(status, StatusCode::FORBIDDEN | StatusCode::PROXY_AUTHENTICATION_REQUIRED) {
+                text = format!("{text}. {FETCH_ELSEWHERE}");
+            }
+            let error = AgentError::Refused(text);
             return Err(Failure { error, is_transient: fetch::is_transient_status(status) });
         }
         let total = response.content_length().unwrap_or_default();
@@ -166,6 +178,7 @@ mod tests {
             let text = tonic::Status::from(error).message().to_owned();
             assert!(text.starts_with(&format!("cannot fetch http://{address}/x: ")), "{text}");
             assert!(text.contains("timed out") && !text.contains("secret"), "{text}");
+            assert!(text.contains("`artifacts.fetch_from = \"provider\"`"), "{text}");
             assert_eq!(received.recv().await.is_some(), !head.is_empty());
             drop(source);
             server.await.unwrap();

@@ -90,6 +90,8 @@ pub(super) async fn observe(
     reply.units = units?;
     for unit in &mut reply.units {
         unit.arguments = crate::system::process::arguments(unit.process);
+        unit.replaced_file =
+            crate::system::process::replaced_file(unit.process).unwrap_or_default();
     }
     if are_versions_asked {
         // This runs after the projects were observed, which has cached the versions of most running binaries.

@@ -4,4 +4,5 @@ pub(crate) mod address_conflicts;
 pub(crate) mod dial;
 pub(crate) mod forward;
 pub(crate) mod oidc;
+mod path_mtu;
 pub(crate) mod port_check;

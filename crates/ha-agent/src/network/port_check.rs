@@ -1,22 +1,27 @@
 //! Network checks that run before a service is installed: opening its ports for other hosts to test, connecting to its peers, resolving
-//! names, and reading the MTU of each interface.
+//! names, and finding the MTU of each interface and path.
 #![expect(clippy::disallowed_methods, reason = "opens sockets")]
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::pin::pin;
 use std::time::Duration;
 
+use agent_api::dialled::Outcome;
 use agent_api::opened_port::State;
 use agent_api::{
-    CheckNetworkReply, CheckNetworkRequest, InterfaceAddress, OpenedPort, ResolvedName,
+    CheckNetworkReply, CheckNetworkRequest, Dialled, InterfaceAddress, OpenedPort, ResolvedName,
 };
+use futures_util::future::{join_all, select};
 use tokio::net::lookup_host;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use super::dial::reach_all;
+use super::path_mtu;
 use crate::error::AgentError;
 use crate::facts::{network, system};
 
@@ -30,7 +35,7 @@ const MAX_ITEMS: usize = 64;
 pub(crate) type Replies = ReceiverStream<Result<CheckNetworkReply, Status>>;
 
 pub(crate) async fn check(request: CheckNetworkRequest) -> Result<Replies, AgentError> {
-    let CheckNetworkRequest { ports, targets, names, limit } = request;
+    let CheckNetworkRequest { ports, targets, names, limit, full_packets } = request;
     if MAX_ITEMS < ports.len().max(names.len()) {
         return Err(AgentError::Invalid(format!(
             "a request may have at most {MAX_ITEMS} ports and as many names"
@@ -44,7 +49,10 @@ pub(crate) async fn check(request: CheckNetworkRequest) -> Result<Replies, Agent
     let limit = Duration::from_millis(limit.into());
     let mut listeners = Vec::new();
     let ports = ports.iter().map(|it| open(it, &mut listeners)).collect::<Result<Vec<_>, _>>()?;
-    let dialled = reach_all(targets, None, limit).await?.dialled;
+    let mut dialled = reach_all(targets, None, limit).await?.dialled;
+    if full_packets {
+        join_all(dialled.iter_mut().map(|it| measure(it, limit))).await;
+    }
     let mut resolved = Vec::new();
     for name in names {
         resolved.push(resolve(name, limit).await);
@@ -55,14 +63,33 @@ pub(crate) async fn check(request: CheckNetworkRequest) -> Result<Replies, Agent
     let _ = sender.try_send(Ok(reply));
     if !listeners.is_empty() {
         tokio::spawn(async move {
-            let _ = timeout(OPEN, sender.closed()).await;
-            drop(listeners);
+            let serving = join_all(listeners.into_iter().map(serve));
+            let _ = timeout(OPEN, select(pin!(sender.closed()), pin!(serving))).await;
         });
     }
     Ok(ReceiverStream::new(replies))
 }
 
-/// Listens on `port` and adds the socket to `listeners`. The kernel completes incoming connections, so nothing needs to accept them.
+async fn measure(dialled: &mut Dialled, limit: Duration) {
+    if let (Outcome::Open, Ok(target)) = (dialled.outcome(), dialled.target.parse()) {
+        dialled.path_mtu = path_mtu::find(target, limit).await.unwrap_or_default();
+    }
+}
+
+/// Answers the probes of other hosts. Dropping the future closes the port and its connections.
+async fn serve(listener: TcpListener) -> io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let (listener, mut echoes) = (tokio::net::TcpListener::from_std(listener)?, JoinSet::new());
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => drop(echoes.spawn(path_mtu::echo(stream))),
+            // The port must stay open, for example until file descriptors are free again.
+            Err(_) => sleep(Duration::from_millis(50)).await,
+        }
+    }
+}
+
+/// Listens on `port` and adds the socket to `listeners`.
 fn open(port: &str, listeners: &mut Vec<TcpListener>) -> Result<OpenedPort, AgentError> {
     let address: SocketAddr = port
         .parse()
@@ -111,7 +138,7 @@ fn addresses() -> Result<Vec<InterfaceAddress>, AgentError> {
 
 #[cfg(test)]
 mod tests {
-    use agent_api::dialled::Outcome;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tonic::codegen::tokio_stream::StreamExt as _;
 
     use super::*;
@@ -140,6 +167,9 @@ mod tests {
 
         let dial = || CheckNetworkRequest { targets: vec![free.clone()], ..Default::default() };
         assert_eq!(ask(dial()).await.0.dialled[0].outcome(), Outcome::Open);
+        let mut stream = tokio::net::TcpStream::connect(&free).await.unwrap();
+        stream.write_u32(7).await.unwrap();
+        assert_eq!(stream.read_u32().await.unwrap(), 7);
         drop(open);
         let closed = async {
             while ask(dial()).await.0.dialled[0].outcome() != Outcome::Refused {

@@ -43,6 +43,8 @@ impl Manager {
             Self::Apt => &[
                 "env",
                 "DEBIAN_FRONTEND=noninteractive",
+                // needrestart would restart every service that runs an outdated library, on all hosts at once.
+                "NEEDRESTART_SUSPEND=1",
                 "apt-get",
                 "--quiet",
                 "--yes",

@@ -62,6 +62,20 @@ pub(crate) fn arguments(id: u32) -> Vec<String> {
     String::from_utf8_lossy(&line).split_terminator('\0').skip(1).map(str::to_owned).collect()
 }
 
+/// Returns the path of a program or library that a process runs, and that was replaced or removed since it started.
+pub(crate) fn replaced_file(id: u32) -> Option<String> {
+    first_replaced(&fs::read_to_string(format!("/proc/{id}/maps")).ok()?).map(str::to_owned)
+}
+
+/// Searches the text of `/proc/PID/maps`. Code outside the directories of packages is ignored, because a JIT compiler keeps its code in
+/// deleted files too.
+fn first_replaced(maps: &str) -> Option<&str> {
+    maps.lines().filter(|it| it.contains(" r-xp ")).find_map(|line| {
+        let path = line[line.find('/')?..].strip_suffix(" (deleted)")?;
+        ["/usr/", "/lib", "/sbin/"].iter().any(|it| path.starts_with(it)).then_some(path)
+    })
+}
+
 /// The processes that are stopped by a signal.
 pub(crate) struct Stopped(Vec<Stat>);
 
@@ -92,6 +106,18 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn finds_replaced_code() {
+        let current = "55d0-55d1 r-xp 00000000 fe:00 12    /usr/sbin/haproxy\n\
+                       7f00-7f01 r-xp 00000000 00:01 13    /memfd:sljit (deleted)\n\
+                       7f02-7f03 r--p 00000000 fe:00 14    /usr/lib/locale/locale-archive (deleted)\n\
+                       7ffd-7ffe r-xp 00000000 00:00 0     [vdso]\n";
+        assert_eq!(first_replaced(current), None);
+        let updated =
+            format!("{current}7f04-7f05 r-xp 00026000 fe:00 15    /usr/lib/libc.so.6 (deleted)\n");
+        assert_eq!(first_replaced(&updated), Some("/usr/lib/libc.so.6"));
+    }
 
     #[test]
     fn parses_process_with_any_name() {

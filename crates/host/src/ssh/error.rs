@@ -157,6 +157,11 @@ pub(super) enum SshError {
         printed(text)
     )]
     Sudo { status: Status, text: String },
+    #[error(
+        "sudo requires a terminal, which the provider does not use: add the line `Defaults:{user} !requiretty` to sudoers with \
+         `visudo`"
+    )]
+    SudoTerminal { user: String },
     #[error("sudo does not accept `sudo_password`")]
     SudoPassword,
     #[error("the provider includes no agent for the architecture `{machine}`")]
@@ -187,6 +192,16 @@ impl SshError {
     /// Creates the error for an unsupported key format. `FILE` in the conversion `command` stands for the key's path.
     pub(super) fn key_format(what: impl Into<String>, command: &str) -> Self {
         Self::KeyFormat { what: what.into(), command: command.to_owned() }
+    }
+
+    /// Creates the error for a sudo that has exited after printing `text`.
+    pub(super) fn sudo(user: &str, status: Status, text: String) -> Self {
+        // Translations of "you must have a tty to run sudo" keep the word "tty". The message that mentions askpass is about a password.
+        let mut words = text.split(|it: char| !it.is_ascii_alphanumeric());
+        if words.any(|it| it.eq_ignore_ascii_case("tty")) && !text.contains("askpass") {
+            return Self::SudoTerminal { user: user.to_owned() };
+        }
+        Self::Sudo { status, text }
     }
 
     /// Replaces `FILE` in a conversion command with `path`, quoted for a shell. Returns other errors unchanged.
@@ -253,6 +268,12 @@ impl From<At> for ConnectError {
     fn from(at: At) -> Self {
         at.error.kind()(Box::new(at))
     }
+}
+
+/// Splits an SSH error into the hop at which it occurred and the failure there. Returns `None` for any other error.
+pub(crate) fn hop_of(error: &Cause) -> Option<(&str, &(dyn Error + 'static))> {
+    let at = error.downcast_ref::<At>()?;
+    Some((&at.hop, &*at.error))
 }
 
 impl fmt::Display for At {
@@ -335,6 +356,21 @@ mod tests {
         );
         check(SshError::Noisy(Noisy), false, "too much output");
         check(AddressError::User("-l".to_owned()).into(), false, "is not a valid user name");
+    }
+
+    #[test]
+    fn recognises_requiretty() {
+        for (text, expected) in [
+            ("sudo: sorry, you must have a tty to run sudo", "`Defaults:ops !requiretty`"),
+            ("sudo: Sie müssen ein TTY haben, um sudo zu verwenden", "`Defaults:ops !requiretty`"),
+            ("sudo: no tty present and no askpass program specified", "set `sudo_password`"),
+            (
+                "sudo: unable to resolve host betty\nsudo: a password is required",
+                "set `sudo_password`",
+            ),
+        ] {
+            check(SshError::sudo("ops", Status::Exit(1), text.to_owned()), false, expected);
+        }
     }
 
     fn broken_ssh(error: io::Error) -> SshError {

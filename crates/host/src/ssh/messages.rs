@@ -137,6 +137,7 @@ fn on_the_host() -> Vec<SshError> {
         E::Noisy(Noisy),
         E::Shell { status: Status::Exit(1), text: s("This account is not available.") },
         E::Sudo { status: Status::Exit(1), text: s("sudo: a password is required") },
+        E::SudoTerminal { user: s("ops") },
         E::SudoPassword,
         E::Machine { machine: s("riscv64") },
         E::Install { what: "the binary cannot be written", text: text() },

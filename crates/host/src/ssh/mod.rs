@@ -36,6 +36,7 @@ mod text;
 mod wire;
 
 pub use self::config::{ConfigError, ConfigFile, Keyword, locate};
+pub(crate) use self::error::hop_of;
 pub use self::proxy_command::ProxyCommand;
 
 /// The path of the system-wide known_hosts file.

@@ -77,7 +77,8 @@ pub(super) async fn start(
     };
     let command = script::command(elevation, &nonce, agents, directory);
     let mut talk = Talk::begin(&session, &nonce, &command).await?;
-    let begun = timeout(FIRST_OUTPUT_TIMEOUT, talk.until_here(&session, password, &nonce)).await;
+    let begun =
+        timeout(FIRST_OUTPUT_TIMEOUT, talk.until_here(&session, user, password, &nonce)).await;
     match begun {
         Ok(begun) => begun?,
         Err(_) => return Err(talk.mute()),
@@ -114,6 +115,7 @@ impl Talk {
     async fn until_here(
         &mut self,
         session: &Session,
+        user: &str,
         password: Option<&SecretString>,
         nonce: &Nonce,
     ) -> Result<(), SshError> {
@@ -145,7 +147,7 @@ impl Talk {
                 Event::End => {
                     let status = self.printed.status();
                     if self.is_in {
-                        return Err(SshError::Sudo { status, text: self.text() });
+                        return Err(SshError::sudo(user, status, self.text()));
                     }
                     let text = [self.noise.text(), self.text()].concat();
                     return Err(SshError::Shell { status, text });

@@ -17,6 +17,8 @@ pub struct Source {
     /// Checksums that the user gave, by file name or by a longer URL suffix where the name is ambiguous. They take precedence over
     /// published checksums.
     pub checksums: BTreeMap<String, Digest>,
+    /// True if the files are not downloaded, but taken from a directory in which the user has put them under the names of the URLs.
+    pub is_local: bool,
 }
 
 /// Download location and checksum source of one release file.
@@ -84,15 +86,15 @@ impl Source {
             ),
         };
         let (url, checksums_url) = (Template::upstream(url), Template::upstream(checksums_url));
-        Self { url, checksums_url, checksums: BTreeMap::new() }
+        Self { url, checksums_url, checksums: BTreeMap::new(), is_local: false }
     }
 
     /// Returns the download location and checksum source of a release.
     pub fn locate(&self, release: &Release) -> Located {
-        let url = self.url.render(release);
+        let url = self.render(&self.url, release);
         let checksum = match self.given(&url) {
             Some((_, digest)) => Checksum::Given(*digest),
-            None => Checksum::Published(self.checksums_url.render(release)),
+            None => Checksum::Published(self.render(&self.checksums_url, release)),
         };
         Located { file: file(&url).to_owned(), checksum, url }
     }
@@ -101,8 +103,19 @@ impl Source {
     ///
     /// A key without the version, such as `kubelet`, does not count: it may be meant for hosts that run another version.
     pub fn pinned(&self, release: &Release) -> Option<Digest> {
-        let (key, digest) = self.given(&self.url.render(release))?;
+        let (key, digest) = self.given(&self.render(&self.url, release))?;
         key.contains(release.version().as_str()).then_some(*digest)
+    }
+
+    /// Returns the URL of a release. containerd publishes static archives since 1.7, so 1.6 comes as the archive that needs glibc.
+    fn render(&self, template: &Template, release: &Release) -> String {
+        let (url, upstream) = (template.render(release), Self::upstream(Project::Containerd));
+        let is_upstream =
+            !self.is_local && [upstream.url, upstream.checksums_url].contains(template);
+        if is_upstream && release.version().as_str().starts_with("1.6.") {
+            return url.replace("/containerd-static-", "/containerd-");
+        }
+        url
     }
 
     /// Returns the entry of `checksums` for a URL. The longest key is the most specific.
@@ -124,6 +137,22 @@ mod tests {
 
     fn kubelet() -> Release {
         Release::kubernetes("1.35.0".parse().unwrap(), Architecture::Arm64, "kubelet")
+    }
+
+    #[test]
+    fn downloads_containerd_1_6_without_static_archive() {
+        let upstream = Source::upstream(Project::Containerd);
+        let local = Source { is_local: true, ..upstream.clone() };
+        for (source, version, expected) in [
+            (&upstream, "1.6.39", "containerd-1.6.39-linux-amd64.tar.gz"),
+            (&upstream, "1.7.0", "containerd-static-1.7.0-linux-amd64.tar.gz"),
+            (&local, "1.6.39", "containerd-static-1.6.39-linux-amd64.tar.gz"),
+        ] {
+            let found =
+                source.locate(&Release::containerd(version.parse().unwrap(), Architecture::Amd64));
+            assert_eq!(found.file, expected);
+            assert_eq!(found.checksum, Checksum::Published(format!("{}.sha256sum", found.url)));
+        }
     }
 
     #[test]

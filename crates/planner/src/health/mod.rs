@@ -6,20 +6,24 @@ mod expiry;
 mod problem;
 pub mod repair;
 mod service;
+mod unusable;
 
 use std::collections::BTreeMap;
 
 pub use self::expiry::{Expiring, Expiry};
 pub use self::problem::{Fault, Problem};
 pub use self::service::{Activity, Service, Verdict};
+pub use self::unusable::{CommonCause, Unusable};
 
 /// The result of checking all hosts of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// All hosts by name. An error is the reason why the host could not be checked.
-    pub hosts: BTreeMap<String, Result<(), String>>,
+    pub hosts: BTreeMap<String, Result<(), Unusable>>,
     /// Problems of services on the hosts that were checked.
     pub problems: Vec<Problem>,
+    /// Problems of services that work. They are reported, but do not make the resource unhealthy.
+    pub advice: Vec<Problem>,
     /// Certificates that only the user can replace.
     pub expiries: Vec<Expiry>,
     /// Active alarms of etcd, such as "b: NOSPACE".
@@ -31,10 +35,10 @@ pub struct Health {
 impl Health {
     /// Lists all problems, one sentence each. The list is empty if the resource is healthy.
     pub fn sentences(&self) -> Vec<String> {
-        let unchecked = self.hosts.iter().filter_map(|(host, checked)| {
-            Some(format!("{host} cannot be checked: {}", checked.as_ref().err()?))
-        });
-        unchecked
+        let unchecked = self.hosts.iter().filter_map(|(host, it)| Some((host, it.as_ref().err()?)));
+        CommonCause::group(unchecked)
+            .into_iter()
+            .map(|it| format!("{} cannot be checked: {}", it.names(), it.reason))
             .chain(self.problems.iter().map(ToString::to_string))
             .chain(self.alarms.iter().map(|alarm| format!("etcd has the alarm {alarm}")))
             .chain(self.expiries.iter().map(ToString::to_string))
@@ -57,7 +61,7 @@ mod tests {
 
     #[test]
     fn counts_hosts_without_outage() {
-        let off = ("d".to_owned(), Err("timed out".to_owned()));
+        let off = ("d".to_owned(), Err("timed out".into()));
         let health = Health {
             hosts: ["a", "b", "c"]
                 .map(|it| (it.to_owned(), Ok(())))

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::log::{Run, decisive_line};
 use crate::name::List;
+use crate::node_pool::sysctl::Overridden;
 
 /// The usage in percent at which etcd's quota or its data disk is reported as nearly full.
 const NEARLY_FULL_PERCENT: u128 = 80;
@@ -74,6 +75,10 @@ pub enum Fault {
     },
     /// An API server has run for this many days.
     LoopbackExpires(u64),
+    /// The process still runs this program or library, which an update has replaced.
+    RestartPending(String),
+    /// A kernel setting of a node does not have the value that pods need, or will lose it.
+    Sysctl(Overridden),
 }
 
 impl Problem {
@@ -134,6 +139,8 @@ impl Fault {
                 | Self::QuotaNearlyFull(_)
                 | Self::DiskNearlyFull { .. }
                 | Self::LoopbackExpires(_)
+                | Self::RestartPending(_)
+                | Self::Sysctl(Overridden { stops_traffic: false, .. })
         )
     }
 
@@ -157,6 +164,11 @@ impl Fault {
             Self::QuotaNearlyFull(_) => "is close to its quota",
             Self::DiskNearlyFull { .. } => "is running out of disk space",
             Self::LoopbackExpires(_) => "needs a restart before its loopback certificate expires",
+            Self::RestartPending(_) => "needs a restart to use updated packages",
+            Self::Sysctl(it) if it.stops_traffic => {
+                return format!("cannot route pod traffic without {}", it.needed);
+            }
+            Self::Sysctl(it) => return format!("needs {}, which is overridden", it.needed),
         }
         .to_owned()
     }
@@ -193,6 +205,10 @@ impl Fault {
             Self::LoopbackExpires(_) => {
                 format!("Run `systemctl restart {service}` on one host at a time. An upgrade or a reboot also renews the certificate.")
             }
+            Self::RestartPending(_) => {
+                format!("Run `systemctl restart {service}` on one host at a time, or a round of `ha_maintenance`. Clients of the restarted host have to connect again.")
+            }
+            Self::Sysctl(it) => it.advice(),
         })
     }
 
@@ -206,6 +222,8 @@ impl Fault {
             Self::QuotaNearlyFull(percent) => format!("{percent} % used"),
             Self::DiskNearlyFull { path, percent } => format!("{percent} % used at {path}"),
             Self::LoopbackExpires(days) => format!("running for {days} of {LOOPBACK_DAYS} days"),
+            Self::RestartPending(path) => format!("{path} was replaced"),
+            Self::Sysctl(it) => it.measurement(),
             _ => return None,
         })
     }

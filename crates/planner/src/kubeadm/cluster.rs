@@ -14,11 +14,13 @@ api_types! {
     /// The fields of kubeadm's `ClusterConfiguration` that no manifest shows.
     pub struct ClusterConfiguration {
         control_plane_endpoint: String,
-        networking: Networking,
+        pub(super) image_repository: String,
+        pub(super) networking: Networking,
     }
 
-    struct Networking {
+    pub(super) struct Networking {
         dns_domain: String,
+        pub(super) service_subnet: String,
     }
 }
 

@@ -46,7 +46,7 @@ impl Translation<'_> {
                 continue;
             };
             self.omit(format!(
-                "The route to the {kind} {}: the new hosts reach pods only once they are nodes. Add `control_plane_as_nodes = true`{more}.",
+                "The route to the {kind} {}: the new hosts reach pods only once they are nodes, and the pod network reaches them. Add `control_plane_as_nodes = true`{more}.",
                 metadata.name
             ));
         }

@@ -2,13 +2,16 @@
 //!
 //! [`translate`] turns the static pods of a control plane host into arguments of the module. `cluster`, `keys`, `login`, `policies` and
 //! `etcd` each take the flags that they understand. `extras` passes on or reports the remaining ones, so no flag is lost silently.
-//! `output` renders the files, and `cutover` has the conditions under which the new API servers may start.
+//! `addons` and `fields` do the same for the cluster's add-ons and kubeadm's own configuration. `output` renders the files, and
+//! `cutover` has the conditions under which the new API servers may start.
 
+mod addons;
 mod cluster;
 mod cutover;
 mod etcd;
 mod extensions;
 mod extras;
+mod fields;
 mod keys;
 mod login;
 mod output;
@@ -22,6 +25,7 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use time::OffsetDateTime;
 
+pub use self::addons::Addons;
 pub use self::cluster::ClusterConfiguration;
 pub use self::cutover::{Obstacle, check_snapshot, still_running};
 pub use self::extensions::{EXTENSIONS, Extension};
@@ -37,6 +41,10 @@ pub struct Source {
     pub pods: Vec<StaticPod>,
     /// The content of the ConfigMap `kubeadm-config`. `None` if the API cannot be read, which the caller reports.
     pub configuration: Option<ClusterConfiguration>,
+    /// The complete `ClusterConfiguration` and `KubeletConfiguration`, to report their other fields.
+    pub documents: Vec<serde_json::Value>,
+    /// The add-ons that the cluster has. `None` if the API cannot be read.
+    pub addons: Option<Addons>,
     /// The webhook configurations and the APIServices.
     pub extensions: Vec<Extension>,
     /// All control plane hosts, by node name.
@@ -117,6 +125,8 @@ pub fn translate(source: &Source) -> Migration {
     it.admission(server);
     it.audit(server);
     it.extras([server, manager, scheduler]);
+    it.addons();
+    it.other_fields();
     it.other_pods();
     it.extensions();
     it.other_hosts();

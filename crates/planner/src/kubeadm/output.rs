@@ -105,7 +105,7 @@ output "recovery_bundle" {{
             text.extend(lines.iter().flat_map(|it| ["- ", it, "\n"]));
         }
         if self.blockers.is_empty() && self.omissions.is_empty() {
-            text.push_str("\nAll flags and mounts of the static pods are carried over.\n");
+            text.push_str("\nAll flags and mounts of the static pods, and all of kubeadm's configuration, are carried over.\n");
         }
         text
     }

@@ -13,6 +13,12 @@ const SERVER: &str = "--advertise-address=10.0.0.1 --allow-privileged=true --aut
     --service-cluster-ip-range=10.96.0.0/12 --tls-cert-file=/pki/api.crt";
 const MANAGER: &str = "--allocate-node-cidrs=true --bind-address=127.0.0.1 --cluster-cidr=10.244.0.0/16 --root-ca-file=/pki/ca.crt";
 
+const CLUSTER: &str = "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, controlPlaneEndpoint: API.test, dns: {}, proxy: {},
+    apiServer: {extraEnvs: [{name: A, value: hunter2}]}, encryptionAlgorithm: RSA-2048, etcd: {local: {dataDir: /var/lib/etcd}},
+    imageRepository: registry.k8s.io, networking: {serviceSubnet: 10.96.0.0/12}}";
+const KUBELET: &str = "{kind: KubeletConfiguration, authentication: {anonymous: {enabled: false}, webhook: {cacheTTL: 0s, enabled: true}},
+    cgroupDriver: systemd, clusterDNS: [10.96.0.10], containerRuntimeEndpoint: '', logging: {flushFrequency: 0}, memorySwap: {}}";
+
 fn pod(program: &str, tag: &str, flags: &str) -> StaticPod {
     let container = json!({
         "name": program, "image": format!("registry.test:5000/{program}:{tag}"), "command": [program],
@@ -51,7 +57,9 @@ fn cluster(flags: &str, files: &[(&str, &str)]) -> Source {
         pods,
         extensions: parse("[{spec: {service: null}}, {webhooks: [{clientConfig: {url: u}}]}]")
             .unwrap(),
-        configuration: parse("controlPlaneEndpoint: API.test").ok(),
+        configuration: parse(CLUSTER).ok(),
+        documents: [CLUSTER, KUBELET].map(|it| parse(it).unwrap()).into(),
+        addons: Some(Addons { has_kube_proxy: true, has_coredns: true }),
         files: files.map(|it| (format!("/host/{}", it.0), Ok(it.1.to_owned()))).collect(),
         now: rcgen::date_time_ymd(2027, 1, 1),
     }
@@ -88,6 +96,38 @@ fn keeps_behaviour_of_kubeadm() {
     );
     assert_eq!(migration.omissions, [""; 0]);
     assert_eq!(migration.key_files["front-proxy-ca/ca.key"], "/host/proxy.key");
+}
+
+#[test]
+fn carries_over_addons_and_registry() {
+    let mut source = cluster("", &[]);
+    assert!(!format!("{:?}", translate(&source).arguments).contains("node_pool"));
+    source.addons = Some(Addons { has_kube_proxy: false, has_coredns: true });
+    configures(&source, &["node_pool = { kube_proxy = false }"]);
+    source.addons = Some(Addons { has_kube_proxy: true, has_coredns: false });
+    source.configuration = parse(&CLUSTER.replace("registry.k8s.io", "images.test/k8s/")).ok();
+    configures(
+        &source,
+        &[r#"node_pool = { network_addons = false registry = "images.test/k8s" }"#],
+    );
+}
+
+#[test]
+fn reports_other_fields_of_kubeadm() {
+    let documents = [
+        "{kind: ClusterConfiguration, encryptionAlgorithm: RSA-4096, featureGates: {RootlessControlPlane: true}, future: {field: 1},
+          etcd: {local: {dataDir: /data, serverCertSANs: [a, b]}}}",
+        "{kind: KubeletConfiguration, clusterDNS: [169.254.20.10], failSwapOn: false, maxPods: 200}",
+    ];
+    let source =
+        Source { documents: documents.map(|it| parse(it).unwrap()).into(), ..cluster("", &[]) };
+    let omissions = translate(&source).omissions;
+    let fields: Vec<_> =
+        omissions.iter().map(|it| it.split_once(" in kubeadm's ").unwrap().0).collect();
+    let expected = "clusterDNS = 169.254.20.10; encryptionAlgorithm = RSA-4096; etcd.local.dataDir = /data; etcd.local.serverCertSANs = a, b; \
+                    failSwapOn = false; featureGates.RootlessControlPlane = true; future.field = 1; maxPods = 200";
+    let fields: std::collections::BTreeSet<_> = fields.into_iter().collect();
+    assert_eq!(fields, expected.split("; ").collect());
 }
 
 #[test]

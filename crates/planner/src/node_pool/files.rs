@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 pub use self::proxy::Proxy;
 use self::registries::Registry;
 pub use self::units::{RESERVED_FLAGS, release_of_client, with_shims_killed_on_stop};
-use super::software::ToolVersions;
+use super::software::{Family, ToolVersions};
 use crate::control_plane::{Cidr, Version};
 use crate::name::Name;
 
@@ -194,13 +194,14 @@ impl Settings {
         cluster: &ClusterSettings,
         host: &HostSettings,
         has_resolved: bool,
+        family: Family,
     ) -> [(&'static str, String); 6] {
         [
             (paths::CA, cluster.ca.clone()),
             (paths::SYSCTL, sysctl(cluster)),
             (paths::KUBELET_CONFIG, self.kubelet_config(cluster, has_resolved)),
             (paths::RUNTIME_CONFIG, self.runtime_config()),
-            (paths::RUNTIME_UNIT, units::runtime(&self.runtime, cluster, host)),
+            (paths::RUNTIME_UNIT, units::runtime(&self.runtime, cluster, host, family)),
             (paths::KUBELET_UNIT, units::kubelet(self, cluster, host)),
         ]
     }

@@ -20,6 +20,7 @@ pub mod runtime_support;
 mod simulate;
 pub mod software;
 mod steps;
+pub mod sysctl;
 #[cfg(test)]
 mod tests;
 

@@ -24,8 +24,10 @@ pub enum Family {
     Debian,
     /// Ubuntu and its derivatives.
     Ubuntu,
-    /// Fedora, and RHEL 9 or later with its rebuilds.
+    /// Fedora, and RHEL 9 with its rebuilds.
     RedHat,
+    /// RHEL 10 or later, and its rebuilds. They have no package of the CNI plugins.
+    RedHat10,
     /// RHEL 8 and its rebuilds.
     RedHat8,
     /// SLES and openSUSE.
@@ -38,16 +40,26 @@ pub enum Family {
 impl Family {
     /// Returns the family for `ID`, `ID_LIKE` and `VERSION_ID` of `/etc/os-release`.
     pub fn of(id: &str, like: &[String], version: &str) -> Self {
-        let is_8 = version.split('.').next() == Some("8");
+        let red_hat = match version.split('.').next().and_then(|it| it.parse::<u32>().ok()) {
+            Some(8) => Self::RedHat8,
+            // Fedora and Amazon Linux have higher numbers.
+            Some(10..20) => Self::RedHat10,
+            _ => Self::RedHat,
+        };
         let mut names = std::iter::once(id).chain(like.iter().map(String::as_str));
         let family = names.find_map(|name| match name {
             "debian" => Some(Self::Debian),
             "ubuntu" => Some(Self::Ubuntu),
-            "rhel" | "centos" | "fedora" => Some(if is_8 { Self::RedHat8 } else { Self::RedHat }),
+            "rhel" | "centos" | "fedora" => Some(red_hat),
             "suse" | "opensuse" | "sles" => Some(Self::Suse),
             _ => None,
         });
         family.unwrap_or_default()
+    }
+
+    /// Returns true if the distribution has a package of the tool.
+    pub fn offers(self, tool: Tool) -> bool {
+        (self, tool) != (Self::RedHat10, Tool::CniPlugins)
     }
 }
 
@@ -187,15 +199,18 @@ impl Wanted<'_> {
     ///
     /// The tools are installed together with a containerd release. A host that already has that release and a tool's package keeps the
     /// package, so that a running node needs no download. containerd comes last, so an interrupted installation continues with the tools.
+    /// A tool that the distribution has no package of also comes from its release.
     pub fn missing(&self, present: &Present) -> Missing {
         let mut packages = self.packages.map_or_else(|| self.default_packages(present), Vec::from);
         packages.retain(|it| !present.has_package(it));
-        let Some(containerd) = self.containerd else {
-            return Missing { packages, releases: Vec::new() };
-        };
-        let has_containerd = present.has_release(Project::Containerd, containerd);
+        let has_containerd =
+            self.containerd.is_none_or(|it| present.has_release(Project::Containerd, it));
         let mut releases = Vec::new();
         for tool in Tool::ALL {
+            let is_offered = present.family.offers(tool);
+            if is_offered && self.containerd.is_none() {
+                continue;
+            }
             let (project, version) = (tool.project(), self.tools.version(tool));
             let package = tool.package(present.family);
             let is_default = self.tools.configured(tool).is_none();
@@ -204,10 +219,10 @@ impl Wanted<'_> {
             if present.has_release(project, version) || is_default && uses_package {
                 continue;
             }
-            let alternative = is_default.then_some(package);
+            let alternative = (is_default && is_offered).then_some(package);
             releases.push(MissingRelease { project, version: version.to_owned(), alternative });
         }
-        if !has_containerd {
+        if let Some(containerd) = self.containerd.filter(|_| !has_containerd) {
             let (project, version) = (Project::Containerd, containerd.to_owned());
             releases.push(MissingRelease { project, version, alternative: None });
         }
@@ -217,12 +232,19 @@ impl Wanted<'_> {
     fn default_packages(&self, present: &Present) -> Vec<String> {
         let mut names = Vec::new();
         if self.containerd.is_none() {
-            names.extend(["containerd", Tool::CniPlugins.package(present.family)]);
+            let plugins = Tool::CniPlugins.package(present.family);
+            names.push("containerd");
+            names.extend(present.family.offers(Tool::CniPlugins).then_some(plugins));
         }
         // The kubelet and the CNI plugins call iptables. Elsewhere than on Red Hat's distributions, the plugins' package depends on it.
-        let is_red_hat = matches!(present.family, Family::RedHat | Family::RedHat8);
+        let is_red_hat =
+            matches!(present.family, Family::RedHat | Family::RedHat8 | Family::RedHat10);
         if present.is_new && !present.has_iptables && (is_red_hat || self.containerd.is_some()) {
-            names.push(if present.family == Family::RedHat { "iptables-nft" } else { "iptables" });
+            names.push(if is_red_hat && present.family != Family::RedHat8 {
+                "iptables-nft"
+            } else {
+                "iptables"
+            });
         }
         names.into_iter().map(str::to_owned).collect()
     }
@@ -267,6 +289,9 @@ mod tests {
             (Family::RedHat, "new containerd", "containernetworking-plugins iptables-nft"),
             (Family::RedHat8, "new containerd containernetworking-plugins", "iptables"),
             (Family::RedHat, "containerd containernetworking-plugins", ""),
+            (Family::RedHat10, "new containerd.io", "iptables-nft cni-plugins@1.9.1"),
+            (Family::RedHat10, "containerd.io cni-plugins@1.9.1", ""),
+            (Family::RedHat10, "containerd.io containernetworking-plugins", ""),
         ] {
             assert_eq!(missing(wanted, &host(family, has)), expected, "{family:?}: {has}");
         }
@@ -312,7 +337,9 @@ mod tests {
             ("debian", "", "12", Family::Debian),
             ("linuxmint", "ubuntu debian", "22", Family::Ubuntu),
             ("rocky", "rhel centos fedora", "8.10", Family::RedHat8),
-            ("rocky", "rhel centos fedora", "10.0", Family::RedHat),
+            ("rocky", "rhel centos fedora", "9.6", Family::RedHat),
+            ("rocky", "rhel centos fedora", "10.0", Family::RedHat10),
+            ("fedora", "", "43", Family::RedHat),
             ("opensuse-leap", "suse opensuse", "15.6", Family::Suse),
             ("flatcar", "coreos", "4230.2.0", Family::Other),
         ] {

@@ -283,6 +283,7 @@ impl State {
         let unit = self.units.get(name).cloned().unwrap_or_default();
         let word = |is: bool, yes: &str, no: &str| if is { yes } else { no }.to_owned();
         let state = agent_api::Unit {
+            replaced_file: String::new(),
             name: name.to_owned(),
             load: word(text.is_some(), "loaded", "not-found"),
             active: word(unit.is_active, "active", "inactive"),

@@ -1,9 +1,12 @@
 //! Selection of a snapshot from the listing of a backup directory or an object store.
 
+use std::collections::BTreeMap;
+
 use formats::backup::{
     Compression, Manifest, ObjectStore, Selection, UnixSeconds, is_of, object, time_in,
 };
 use planner::etcd::restore::are_related;
+use planner::health::{CommonCause, Unusable};
 
 use crate::actions::backup::{Stored, stored, stored_in};
 use crate::engine::Fleet;
@@ -37,7 +40,7 @@ impl Location<'_> {
         let found = stored_in(fleet, store, Selection { cluster, ..Selection::default() }).await;
         match found.through {
             Some(_) => Ok(found),
-            None => Err(found.unreachable.into_values().collect::<Vec<_>>().join("; ")),
+            None => Err(found.unreachable.into_values().map(|it| it.cause).collect()),
         }
     }
 
@@ -76,7 +79,7 @@ pub(super) struct Candidates {
     /// The snapshots that the listing already shows to be unusable, each with its name and the reason.
     unusable: Vec<(String, String)>,
     /// The hosts that did not answer.
-    unreachable: Vec<String>,
+    unreachable: BTreeMap<String, Unusable>,
 }
 
 impl Candidates {
@@ -116,8 +119,7 @@ impl Candidates {
             ));
         }
         found.snapshots.reverse();
-        let unreachable = found.unreachable.into_keys().collect();
-        Ok(Self { verified: found.snapshots, unusable, unreachable })
+        Ok(Self { verified: found.snapshots, unusable, unreachable: found.unreachable })
     }
 
     /// Returns the sentences that name `chosen` as the meaning of `latest`, and each reason why a newer snapshot is not used.
@@ -137,7 +139,7 @@ impl Candidates {
             skipped.map(|(name, why)| format!("The newer snapshot {name} is skipped: {why}")),
         );
         if !self.unreachable.is_empty() {
-            let hosts = self.unreachable.join(", ");
+            let hosts = CommonCause::clauses(&self.unreachable);
             lines.push(format!("A newer snapshot may be on a host that did not answer: {hosts}"));
         }
         lines

@@ -3,9 +3,7 @@
 
 mod refusals;
 
-use std::collections::BTreeSet;
-
-use planner::load_balancer::{Node, Observed, Refusal};
+use planner::load_balancer::Refusal;
 use serde_json::{Value as Json, json};
 use tfplugin::diagnostics::{Diagnostic, Diagnostics};
 use tfplugin::value::Datum;
@@ -57,23 +55,10 @@ pub(crate) fn refused(refusal: &Refusal) -> Diagnostic {
 /// Returns one sample of each warning that an apply gives about degraded nodes.
 pub(crate) fn notices() -> Vec<Diagnostic> {
     let (one, other) = ("lb-1".to_owned(), "lb-2".to_owned());
-    let unreachable = Observed {
-        nodes: BTreeMap::from([(one.parse().unwrap(), Node::Unreachable { is_current: true })]),
-        former: BTreeMap::new(),
-        is_known: true,
-        tried: BTreeSet::new(),
-        failed: BTreeMap::new(),
-        in_grace_period: false,
-        before: None,
-        after: None,
-        faults: BTreeMap::new(),
-    };
-    let mut found = vec![
+    vec![
         lifecycle::no_healthy_backend_warning(&one),
         lifecycle::multiple_holders_warning(&[&one, &other]),
-    ];
-    found.extend(lifecycle::unreachable(&unreachable));
-    found
+    ]
 }
 
 #[test]

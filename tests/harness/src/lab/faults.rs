@@ -103,7 +103,12 @@ impl Lab {
         network::drop_port(self.name(), port, from, to);
     }
 
-    /// Undoes `isolate`, `partition`, `block`, `block_port` and `lose`.
+    /// Silently drops the packets from `from` to `to` that are longer than `mtu` bytes, as a misconfigured tunnel does.
+    pub fn limit_mtu(&self, mtu: u16, from: End, to: End) {
+        network::drop_large(self.name(), mtu, from, to);
+    }
+
+    /// Undoes `isolate`, `partition`, `block`, `block_port`, `limit_mtu` and `lose`.
     pub fn heal(&self) {
         network::heal(self.name());
     }

@@ -76,27 +76,31 @@ impl<'a> Kubeadm<'a> {
         });
     }
 
-    /// Runs `kubeadm init` on `h0`. `api_server` is that field of the `ClusterConfiguration`.
-    pub fn init(&self, api_server: &Value) {
+    /// Runs `kubeadm init` on `h0`. `fields` are further fields of the `ClusterConfiguration`, and `options` further options.
+    pub fn init(&self, fields: &Value, options: &str) {
         let (lab, version) = (self.lab, "kubeadm.k8s.io/v1beta4");
-        let documents = [
+        let mut documents = [
             json!({
                 "apiVersion": version, "kind": "InitConfiguration",
                 "bootstrapTokens": [{ "token": TOKEN }], "certificateKey": certificate_key(),
             }),
             json!({
-                "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": VERSION, "apiServer": api_server,
+                "apiVersion": version, "kind": "ClusterConfiguration", "kubernetesVersion": VERSION,
                 "controlPlaneEndpoint": lab.virtual_ip(), "networking": { "podSubnet": "10.244.0.0/16" }, "dns": { "imageTag": "v1.13.1" },
             }),
             json!({ "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "conntrack": { "maxPerCore": 0 } }),
         ];
+        documents[1].as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         fs::write(
             lab.hosts[0].root().join("kubeadm.yaml"),
             documents.map(|it| it.to_string()).join("\n---\n"),
         )
         .unwrap();
         self.endpoint("add");
-        lab.ssh(0, &format!("kubeadm init --config /kubeadm.yaml --upload-certs {UNCHECKED}"));
+        lab.ssh(
+            0,
+            &format!("kubeadm init --config /kubeadm.yaml --upload-certs {UNCHECKED} {options}"),
+        );
         fs::copy(lab.hosts[0].root().join("etc/kubernetes/admin.conf"), self.kubeconfig()).unwrap();
     }
 

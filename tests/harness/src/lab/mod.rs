@@ -75,9 +75,19 @@ impl Lab {
 
     /// Like [`Self::with_nodes`], with `docker-registry`, `tinyproxy` and `ufw` installed but not enabled.
     pub fn with_services(count: usize) -> Option<Self> {
-        or_skip(run(&paths::script("lab-services"), &[]).and_then(|path| {
+        Self::with_layer_of("lab-services", "nodes", count)
+    }
+
+    /// Like [`Self::with_packages`], with needrestart in automatic mode, and the installed libc as a package in `/srv/libc6.deb`.
+    pub fn with_needrestart(count: usize) -> Option<Self> {
+        Self::with_layer_of("lab-needrestart", "packages", count)
+    }
+
+    /// Starts hosts with the layer whose path a script prints, on top of the layer `below`.
+    fn with_layer_of(script: &str, below: &str, count: usize) -> Option<Self> {
+        or_skip(run(&paths::script(script), &[]).and_then(|path| {
             let layer = path.trim().rsplit('/').next().unwrap();
-            Self::new(SUITE, count, &[layer, "nodes", "base"])
+            Self::new(SUITE, count, &[layer, below, "base"])
         }))
     }
 

@@ -56,6 +56,14 @@ pub fn drop_port(lab: &str, port: u16, from: End, to: End) {
     }
 }
 
+/// Drops the packets from `from` to `to` that are longer than `mtu` bytes.
+pub fn drop_large(lab: &str, mtu: u16, from: End, to: End) {
+    for (chain, ports) in rules(lab, from, to) {
+        let rule = format!("{chain} {ports} ether type ip ip length > {mtu} drop");
+        run("nft", &[&format!("add rule bridge {lab} {rule}")]).unwrap();
+    }
+}
+
 /// Returns the chains that packets from `from` to `to` pass, each with the match for these packets.
 fn rules(lab: &str, from: End, to: End) -> Vec<(&'static str, String)> {
     let port = |host| port(&format!("{lab}-h{host}"));

@@ -77,7 +77,7 @@ impl Node {
     }
 
     fn file(&self, path: &str) -> String {
-        let files = self.settings.files(&self.cluster, &self.host, false);
+        let files = self.settings.files(&self.cluster, &self.host, false, Family::Debian);
         files.into_iter().find(|it| it.0 == path).unwrap().1
     }
 }
@@ -89,6 +89,16 @@ fn set_proxy(node: &mut Node) {
 
 fn set_release(node: &mut Node) {
     node.settings.runtime.version = Some("2.3.4".to_owned());
+}
+
+#[test]
+fn copies_release_of_plugins_where_no_package_has_them() {
+    let (node, release) =
+        (Node::with(|_| {}), "/usr/local/lib/ha/cni-plugins/1.9.1/.\" /opt/cni/bin");
+    for (family, is_copied) in [(Family::RedHat, false), (Family::RedHat10, true)] {
+        let unit = units::runtime(&node.settings.runtime, &node.cluster, &node.host, family);
+        assert_eq!(unit.contains(release), is_copied, "{unit}");
+    }
 }
 
 #[test]

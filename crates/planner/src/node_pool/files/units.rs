@@ -4,7 +4,7 @@ use formats::service::{render_arguments, render_variable};
 
 use super::{ClusterSettings, HEADER, HostSettings, Runtime, Settings, paths};
 use crate::node_pool::kernel::MODULES;
-use crate::node_pool::software::Tool;
+use crate::node_pool::software::{Family, Tool};
 
 /// Kubelet flags that the user cannot pass, because they override a setting of the pool or have no effect on a Node object that the
 /// pool has created. Each has the attribute to use instead, if there is one.
@@ -44,7 +44,12 @@ const NETWORK_MODULES: [(&str, &str); 2] = [
 
 /// Renders the containerd unit. It copies the CNI reference plugins to `/opt/cni/bin`, where network add-ons expect them.
 /// `KillMode=process` lets containers survive a restart.
-pub(super) fn runtime(runtime: &Runtime, cluster: &ClusterSettings, host: &HostSettings) -> String {
+pub(super) fn runtime(
+    runtime: &Runtime,
+    cluster: &ClusterSettings,
+    host: &HostSettings,
+    family: Family,
+) -> String {
     let release = runtime.version.as_ref().map(|it| format!("{}/containerd/{it}", host.binaries));
     let mut lines = vec!["Type=notify".to_owned()];
     if let Some(release) = &release {
@@ -59,7 +64,7 @@ pub(super) fn runtime(runtime: &Runtime, cluster: &ClusterSettings, host: &HostS
     lines.push(format!("ExecStartPre=-/lib/systemd/systemd-sysctl {}", paths::SYSCTL));
     lines.push("ExecStartPre=mkdir -p /opt/cni/bin".to_owned());
     lines.push("ExecStartPre=-cp -ru /usr/lib/cni/. /usr/libexec/cni/. /opt/cni/bin".to_owned());
-    if release.is_some() {
+    if release.is_some() || !family.offers(Tool::CniPlugins) {
         // The release comes last and ignores the age of the files, so it wins over a package, also after a downgrade.
         let plugins = runtime.tools.directory(Tool::CniPlugins, &host.binaries) + "/.";
         lines.push(format!("ExecStartPre=-cp -rfL {} /opt/cni/bin", render_arguments(&[plugins])));

@@ -1,0 +1,74 @@
+//! The reasons why a run could not use hosts, collected for its diagnostics.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use host::{ConnectError, HostError};
+use planner::health::{CommonCause, Unusable};
+
+use super::chain;
+
+/// The latest failure of each host that is currently unusable. Clones share their entries.
+#[derive(Clone, Debug, Default)]
+pub struct Failures {
+    /// The text that follows a host's key in the entries, if the host belongs to another resource.
+    suffix: String,
+    entries: Arc<Mutex<BTreeMap<String, Unusable>>>,
+}
+
+impl Failures {
+    /// Returns a clone for the hosts of another resource, such as `the control plane "prod"`, whose keys may repeat those of this one.
+    #[must_use]
+    pub fn of(&self, resource: &str) -> Self {
+        Self { suffix: format!(" of {resource}"), entries: Arc::clone(&self.entries) }
+    }
+
+    /// Returns the failures by host.
+    pub fn all(&self) -> BTreeMap<String, Unusable> {
+        self.entries().clone()
+    }
+
+    /// Stores the error of the latest attempt to use a host, or forgets the host's failure if there was no error.
+    pub(super) fn note(&self, key: &str, error: Option<&HostError>) {
+        let key = format!("{key}{}", self.suffix);
+        match error {
+            Some(error) => self.entries().insert(key, unusable(error)),
+            None => self.entries().remove(&key),
+        };
+    }
+
+    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Unusable>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Describes the error of a call without naming its host.
+pub fn unusable(error: &HostError) -> Unusable {
+    match error {
+        HostError::Unreachable { source, .. } => {
+            if let Some(remembered) = source.downcast_ref::<Unusable>() {
+                return remembered.clone();
+            }
+            match source.downcast_ref().and_then(ConnectError::login) {
+                Some((login, cause)) => {
+                    Unusable { login: Some(login.to_owned()), cause: chain(cause) }
+                }
+                None => chain(&**source).into(),
+            }
+        }
+        HostError::Failed { call, reason, .. } => format!("cannot {call}: {reason}").into(),
+        HostError::Interrupted { call, source, .. } => {
+            format!("could not confirm the request to {call}: {}", chain(&**source)).into()
+        }
+    }
+}
+
+/// Converts the errors of several hosts with [`unusable`].
+pub fn all_unusable(errors: &BTreeMap<String, HostError>) -> BTreeMap<String, Unusable> {
+    errors.iter().map(|(key, error)| (key.clone(), unusable(error))).collect()
+}
+
+/// Describes the errors of several hosts on one line, with each distinct cause once.
+pub fn causes(errors: &BTreeMap<String, HostError>) -> String {
+    CommonCause::clauses(&all_unusable(errors))
+}

@@ -1,0 +1,62 @@
+//! Diagnostics about hosts that cannot be used. Each distinct cause is stated once, with all hosts that have it.
+
+use std::collections::BTreeMap;
+
+use planner::health::{CommonCause, Unusable};
+use tfplugin::diagnostics::{Diagnostic, Diagnostics};
+
+use crate::actions::shown_key;
+
+/// The failures of hosts, by fleet key.
+pub(crate) type UnusableHosts = BTreeMap<String, Unusable>;
+
+/// Returns one warning for each distinct cause. `title` gets the names of the hosts, separated by commas.
+pub(crate) fn warnings<'a>(
+    failures: impl IntoIterator<Item = (&'a String, &'a Unusable)>,
+    title: impl Fn(&str) -> String,
+) -> impl Iterator<Item = Diagnostic> {
+    let warning =
+        move |it: CommonCause| Diagnostic::warning(title(&it.names()), format!("{}.", it.reason));
+    group(failures).into_iter().map(warning)
+}
+
+/// Returns the warnings for the hosts that a refresh could not check.
+pub(crate) fn unobserved(failures: &UnusableHosts) -> impl Iterator<Item = Diagnostic> {
+    warnings(failures, |hosts| format!("{hosts} cannot be checked")).map(|it| {
+        it.hint("The state keeps the last known values. Plan again once this is fixed, or replace the host if it is permanently lost.")
+    })
+}
+
+/// Returns the warnings for the hosts without which a run has finished. `object` names the resource, as in `etcd cluster "prod"`.
+pub(crate) fn skipped(object: &str, failures: &UnusableHosts) -> Diagnostics {
+    warnings(failures, |hosts| format!("{object}: the apply could not use {hosts}")).collect()
+}
+
+/// Appends the causes that the error of a run does not state yet.
+pub(crate) fn with_causes(error: Diagnostic, failures: &UnusableHosts) -> Diagnostic {
+    let mut causes = group(failures);
+    causes.retain(|it| !error.detail().contains(&it.reason.cause));
+    let paragraph = |it: &CommonCause| format!("{} cannot be used: {}.", it.names(), it.reason);
+    causes.iter().fold(error, |error, it| error.hint(&paragraph(it)))
+}
+
+fn group<'a>(failures: impl IntoIterator<Item = (&'a String, &'a Unusable)>) -> Vec<CommonCause> {
+    CommonCause::group(failures.into_iter().map(|(key, it)| (shown_key(key), it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn appends_each_missing_cause_once() {
+        let failures =
+            [("a", "no key"), ("b", "no route"), ("c", "no key"), ("former/d", "no sudo")];
+        let failures = failures.map(|(key, cause)| (key.to_owned(), cause.into())).into();
+        let error = with_causes(Diagnostic::error("Failed", "b: no route"), &failures);
+        assert_eq!(
+            error.detail(),
+            "b: no route\n\na, c cannot be used: no key.\n\nthe previous host of d cannot be used: no sudo."
+        );
+    }
+}
