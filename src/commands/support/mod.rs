@@ -15,12 +15,14 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
+use planner::health::CommonCause;
 use serde_json::Value as Json;
 use tfplugin::diagnostics::Diagnostics;
 use tfplugin::serve::apply_logs;
 
 use self::report::{report, without_secrets};
 use crate::actions::local_file::create_file;
+use crate::engine::Failures;
 use crate::provider::{Client, from_saved_settings};
 use crate::shared::inventory::{self, Known, PROVIDER, explained};
 
@@ -36,7 +38,12 @@ pub fn run() -> ExitCode {
 fn write_archive() -> io::Result<String> {
     let known = inventory::known()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut files = runtime.block_on(collect(&known, from_saved_settings));
+    let failures = Failures::default();
+    let mut files = runtime.block_on(collect(&known, from_saved_settings, &failures));
+    // The archive omits a cause that mentions a password, as those of a refused login do.
+    for cause in CommonCause::group(&failures.all()) {
+        writeln!(io::stderr(), "warning: cannot report on {cause}")?;
+    }
     // A hung agent must not keep the process from exiting.
     runtime.shutdown_background();
     files.extend(logs(apply_logs(PROVIDER)?));
@@ -52,15 +59,16 @@ fn write_archive() -> io::Result<String> {
 async fn collect(
     known: &[Known],
     client: impl Fn(&Json) -> Result<Client, Diagnostics>,
+    failures: &Failures,
 ) -> BTreeMap<String, String> {
     let reports = known.iter().map(|it| {
         let client = client(&it.provider);
         async move {
+            let directory = directory_of(it);
             let files = match client {
-                Ok(client) => report(it, &client).await,
+                Ok(client) => report(it, &client, failures.of(&directory)).await,
                 Err(errors) => BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
             };
-            let directory = directory_of(it);
             files.into_iter().map(move |(name, text)| (format!("{directory}/{name}"), text))
         }
     });
@@ -110,9 +118,11 @@ mod tests {
             provider: json!({}),
             access: json!({"name": "prod"}),
         };
-        let files = collect(&[known], |_| {
-            Err(Diagnostic::error("No key", "Set HA_SSH_PRIVATE_KEY.").into())
-        })
+        let files = collect(
+            &[known],
+            |_| Err(Diagnostic::error("No key", "Set HA_SSH_PRIVATE_KEY.").into()),
+            &Failures::default(),
+        )
         .await;
         let expected = ("ha_etcd_cluster-prod/status.txt", "No key: Set HA_SSH_PRIVATE_KEY.\n");
         assert!(files.iter().map(|(name, it)| (name.as_str(), it.as_str())).eq([expected]));

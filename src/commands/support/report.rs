@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::actions::health::Layer;
 use crate::actions::{control_plane, etcd, load_balancer};
-use crate::engine::{Fleet, chain};
+use crate::engine::{Failures, Fleet, chain};
 use crate::provider::Client;
 use crate::shared::inventory::{Known, explained};
 
@@ -25,10 +25,15 @@ const LOG_LINES: u32 = 1000;
 /// The directory of a node's pod network configuration. The report lists only its file names, because the files may hold credentials.
 const CNI_CONFIGS: &str = "/etc/cni/net.d";
 
-/// Returns the report of a resource by file name: one status file, and one file for each host.
-pub(super) async fn report(known: &Known, client: &Client) -> BTreeMap<String, String> {
+/// Returns the report of a resource by file name: one status file, and one file for each host. Hosts that cannot be used are
+/// reported to `failures`.
+pub(super) async fn report(
+    known: &Known,
+    client: &Client,
+    failures: Failures,
+) -> BTreeMap<String, String> {
     let (layer, fleet) = match known.open(client) {
-        Ok(found) => found,
+        Ok((layer, fleet)) => (layer, fleet.reporting_to(failures)),
         Err(errors) => return BTreeMap::from([("status.txt".to_owned(), explained(&errors))]),
     };
     let status = status(known, &layer, &fleet).await;
@@ -167,7 +172,7 @@ mod tests {
         let mut client = client(json!({"ssh": {"agent": true}}), USUAL);
         client.hosts =
             Arc::new(Hosts::new("anna@desk".to_owned(), None).with_connectors(connectors(fakes)));
-        let files = report(&known, &client).await;
+        let files = report(&known, &client, Failures::default()).await;
         assert!(files["host-a.txt"].contains("moving the address"), "{files:?}");
         let lines = files.values().flat_map(|it| it.lines());
         assert_eq!(lines.filter(|it| it.contains("hunter")).collect::<Vec<_>>(), [""; 0]);
@@ -194,7 +199,7 @@ mod tests {
         let mut client = client(json!({"ssh": {"agent": true}}), USUAL);
         client.hosts =
             Arc::new(Hosts::new("anna@desk".to_owned(), None).with_connectors(connectors(fakes)));
-        let files = report(&known, &client).await;
+        let files = report(&known, &client, Failures::default()).await;
         let text = &files["host-w1.txt"];
         for expected in [
             "== kubelet.service",
@@ -225,7 +230,7 @@ mod tests {
         let mut client = client(json!({"ssh": {"agent": true}}), USUAL);
         client.hosts =
             Arc::new(Hosts::new("anna@desk".to_owned(), None).with_connectors(connectors(fakes)));
-        let files = report(&known, &client).await;
+        let files = report(&known, &client, Failures::default()).await;
         assert!(files.keys().eq(["host-a.txt", "host-b.txt", "status.txt"]), "{files:?}");
         let a = &files["host-a.txt"];
         assert!(a.contains("machine-a") && a.contains("== haproxy-api.service"), "{a}");

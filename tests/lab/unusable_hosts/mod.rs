@@ -192,9 +192,7 @@ impl Cause {
                 &[],
             );
         }
-        let archive = provider(&["support"]).succeeds().text;
-        let archive = fs::read(at.path(archive.split_whitespace().last().unwrap())).unwrap();
-        assert!(String::from_utf8_lossy(&archive).contains(self.text), "support: {}", self.text);
+        self.check("support", &provider(&["support"]).succeeds().text, &[]);
         let [key, known_hosts] =
             self.files.map(|it| lab.directory().join(it).display().to_string());
         let login =
