@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use harness::bind::{ALGORITHMS, Bind};
+use harness::engine::Engine;
 use harness::run::Run;
 use serde_json::json;
 
@@ -28,6 +29,16 @@ fn signs_like_bind() {
         let address = format!("10.0.0.{at}");
         bind.put_signed(algorithm, "api", "A", &[&address]);
         assert_eq!(bind.shows("api", "A"), format!("30: {address}"), "{algorithm}");
+    }
+}
+
+#[test]
+fn changes_target_and_ttl_of_cname() {
+    let Some((at, bind)) = Workspace::with_bind(Engine::Terraform) else { return };
+    for (target, ttl) in [("old.test", 30), ("new.test", 30), ("new.test", 60)] {
+        at.record(&format!("type = \"CNAME\"\nrecords = [\"{target}\"]\nttl = {ttl}"));
+        at.apply_until_clean();
+        assert_eq!(bind.shows("api", "CNAME"), format!("{ttl}: {target}."));
     }
 }
 

@@ -236,7 +236,10 @@ impl<'a> RecordReconciler<'a> {
     fn update(&self, step: Step, desired: &Desired, seen: &Observation) -> Update {
         let (name, ty) = (in_message(&self.key.name), type_in_message(self.key.ty));
         let mut changes = Vec::new();
-        if step != Step::Create {
+        // A new CNAME replaces the old one (RFC 2136, section 3.4.2.2). In a signed zone, Knot 3.2 would ignore it after a removal, because
+        // the name then has only its DNSSEC records.
+        let is_replaced = step == Step::Replace && self.key.ty == Type::Cname;
+        if step != Step::Create && !is_replaced {
             changes.push(Change::Remove(name.clone(), ty));
         }
         if let Some(records) = &desired.records {
