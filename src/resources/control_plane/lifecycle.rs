@@ -107,6 +107,7 @@ impl HostResource for ControlPlane {
 
     fn check(config: &ControlPlaneModel) -> Diagnostics {
         let mut found = options::check(config);
+        found.extend(super::documents::unknown_fields(config));
         found.extend(webhooks::check(config));
         found.extend(super::serving::check(config));
         found.extend(migration::check(config));
@@ -130,6 +131,7 @@ impl HostResource for ControlPlane {
         found
             .extend(prior.map(|it| check_change(it, planned, &change.private)).unwrap_or_default());
         found.extend(prior.and_then(|it| recovery::refuse_key_loss(it, planned, &change.private)));
+        found.extend(super::ranges::check_new(planned).filter(|_| prior.is_none()));
         found.extend(std::mem::take(&mut cas.errors));
         found.extend(planned.verify_ca(prior, &cas));
         found.extend(check_create_timeout::<Self>(prior, &planned.timeouts));

@@ -70,7 +70,8 @@ model! {
         port: Value<u16> = optional().default(6443).refuses_change(),
         /// Address ranges for services: one range, or one IPv4 and one IPv6 range. They must not overlap `pod_cidrs` or node addresses.
         service_cidrs: Value<Vec<String>> = optional().default(texts(&["10.96.0.0/12"])).changes(APPENDED),
-        /// Address ranges for pods: one range, or one IPv4 and one IPv6 range.
+        /// Address ranges for pods: one range, or one IPv4 and one IPv6 range. A new cluster needs one of the family of the first range in
+        /// `service_cidrs`.
         pod_cidrs: Value<Vec<String>> = optional().default(texts(&["10.244.0.0/16"])).changes(APPENDED),
         /// DNS domain of services.
         cluster_domain: Value<String> = optional().default("cluster.local").refuses_change().check(text("labels of lower-case letters, digits and `-`, such as `cluster.local`", |it| it.parse::<Domain>().is_ok())),

@@ -189,6 +189,8 @@ pub(super) async fn of_control_planes() -> Vec<String> {
         (None, json!({"feature_gates": {"KubeletTracing": false}})),
         (None, json!({"scheduler": {"extra_args": ["--kube-api-qbs=1"]}})),
         (None, json!({"audit": {"policy": "apiVersion: audit.k8s.io/v1beta1\nkind: Policy\n"}})),
+        (None, rule("\u{a0}users: [system:kube-proxy]")),
+        (None, json!({"pod_cidrs": ["fd01::/56"]})),
         (None, policy("rules: [")),
         (None, policy("rules:\n\t- level: Metadata\n")),
         (None, policy("")),

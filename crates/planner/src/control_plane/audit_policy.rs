@@ -1,10 +1,11 @@
 //! Validation of audit policies. It refuses only what an API server refuses at start: see `pkg/audit/policy/reader.go` and
-//! `pkg/apis/audit/validation` in `k8s.io/apiserver`. Unknown fields are accepted, because the API server only logs them.
+//! `pkg/apis/audit/validation` in `k8s.io/apiserver`. Unknown fields are listed separately, because the API server only logs them.
 
 use serde_json::Value;
 
-use super::shape::Shape::{self, Bool, List, Object, Text};
+use super::shape::Shape::{self, Any, Bool, List, Object, Text};
 use super::shape::{Content, DocumentError, field, read};
+use super::unknown_fields::{Case, UnknownField, find};
 
 /// The reason why an API server would not start with a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,8 +51,12 @@ pub enum PolicyError {
 const LEVELS: &[&str] = &["None", "Metadata", "Request", "RequestResponse"];
 const STAGES: &[&str] = &["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic"];
 
-const POLICY: Shape =
-    Object(&[("rules", List(&RULE)), ("omitStages", List(&Text)), ("omitManagedFields", Bool)]);
+const POLICY: Shape = Object(&[
+    ("rules", List(&RULE)),
+    ("omitStages", List(&Text)),
+    ("omitManagedFields", Bool),
+    ("metadata", Any),
+]);
 
 const RULE: Shape = Object(&[
     ("level", Text),
@@ -87,6 +92,11 @@ pub fn check_audit_policy(text: &str) -> Result<(), PolicyError> {
         return Err(PolicyError::NoRules);
     }
     rules.iter().enumerate().try_for_each(|(index, it)| rule(it, &format!("rules[{index}]")))
+}
+
+/// Returns the fields of a policy that an API server ignores.
+pub fn unknown_in_audit_policy(text: &str) -> Vec<UnknownField> {
+    find(text, &POLICY, Content::Public, Case::Exact)
 }
 
 fn rule(rule: &Value, at: &str) -> Result<(), PolicyError> {

@@ -2,8 +2,9 @@
 //! and the validation of Kubernetes, and refuse only what an API server would refuse at start.
 
 use super::desired::Admission;
-use super::shape::Shape::{self, Base64, Bool, Integer, List, Object, OneOf, Required, Text};
+use super::shape::Shape::{self, Any, Base64, Bool, Integer, List, Object, OneOf, Required, Text};
 use super::shape::{Content, DocumentError, read};
+use super::unknown_fields::{Case, UnknownField, find};
 
 const MAX_INT32: i64 = (1 << 31) - 1;
 
@@ -29,8 +30,11 @@ const IMAGE_POLICY_WEBHOOK: Shape = Object(&[(
         ("denyTTL", Integer(-1, 1800)),
         ("retryBackoff", Integer(-1, 300_000)),
         ("defaultAllow", Bool),
+        ("kubeConfigFile", Any),
     ]),
 )]);
+
+const POD_NODE_SELECTOR: Shape = Object(&[("podNodeSelectorPluginConfig", Any)]);
 
 const POD_TOLERATION_RESTRICTION: Shape = Object(&[
     ("apiVersion", Required(&OneOf(&["podtolerationrestriction.admission.k8s.io/v1alpha1"]))),
@@ -76,6 +80,8 @@ const KUBECONFIG: Shape = Object(&[
     ("current-context", Text),
     ("apiVersion", Text),
     ("kind", OneOf(&["Config"])),
+    ("preferences", Any),
+    ("extensions", Any),
 ]);
 
 const CLUSTER: Shape = Object(&[
@@ -86,6 +92,7 @@ const CLUSTER: Shape = Object(&[
     ("proxy-url", Text),
     ("insecure-skip-tls-verify", Bool),
     ("disable-compression", Bool),
+    ("extensions", Any),
 ]);
 
 const USER: Shape = Object(&[
@@ -97,27 +104,60 @@ const USER: Shape = Object(&[
     ("tokenFile", Text),
     ("username", Text),
     ("password", Text),
-    ("exec", Object(&[("command", Text), ("args", List(&Text))])),
+    ("exec", EXEC),
+    ("as", Any),
+    ("as-uid", Any),
+    ("as-groups", Any),
+    ("as-user-extra", Any),
+    ("auth-provider", Any),
+    ("extensions", Any),
 ]);
 
-const CONTEXT: Shape = Object(&[("cluster", Text), ("user", Text), ("namespace", Text)]);
+const EXEC: Shape = Object(&[
+    ("command", Text),
+    ("args", List(&Text)),
+    ("env", Any),
+    ("apiVersion", Any),
+    ("installHint", Any),
+    ("provideClusterInfo", Any),
+    ("interactiveMode", Any),
+]);
+
+const CONTEXT: Shape =
+    Object(&[("cluster", Text), ("user", Text), ("namespace", Text), ("extensions", Any)]);
 
 /// Checks the configuration of an admission plugin. For plugins without a known shape, checks only syntax and limits.
 ///
 /// # Errors
 /// The first problem for which an API server would not start.
 pub fn check_plugin_configuration(plugin: &str, text: &str) -> Result<(), DocumentError> {
-    let shape = match plugin {
+    read(&with_path(text), shape_of(plugin), Content::Public).map(drop)
+}
+
+/// Returns the fields that an admission plugin ignores in its configuration.
+pub fn unknown_in_plugin(plugin: &str, text: &str) -> Vec<UnknownField> {
+    // These two use Go's own JSON decoder.
+    let ignores_case = ["ImagePolicyWebhook", "PodNodeSelector"].contains(&plugin);
+    let case = if ignores_case { Case::Ignored } else { Case::Exact };
+    find(&with_path(text), shape_of(plugin), Content::Public, case)
+}
+
+fn shape_of(plugin: &str) -> &'static Shape {
+    match plugin {
         "EventRateLimit" => &EVENT_RATE_LIMIT,
         "ImagePolicyWebhook" => &IMAGE_POLICY_WEBHOOK,
         "PodTolerationRestriction" => &POD_TOLERATION_RESTRICTION,
+        "PodNodeSelector" => &POD_NODE_SELECTOR,
         "ResourceQuota" => &RESOURCE_QUOTA,
         "MutatingAdmissionWebhook" | "ValidatingAdmissionWebhook" => &ADMISSION_WEBHOOK,
-        _ => &Shape::Any,
-    };
-    // Without quotes the placeholder would be a mapping. The path has the same length, so columns in errors stay correct.
-    let text = text.replace(Admission::KUBECONFIG, "/kube/config");
-    read(&text, shape, Content::Public).map(drop)
+        _ => &Any,
+    }
+}
+
+/// Replaces the placeholder for the kubeconfig, which would be a mapping without quotes. The path has the same length, so columns in
+/// errors stay correct.
+fn with_path(text: &str) -> String {
+    text.replace(Admission::KUBECONFIG, "/kube/config")
 }
 
 /// Checks the kubeconfig of a webhook. Errors quote no values, because the file holds credentials.
@@ -126,6 +166,11 @@ pub fn check_plugin_configuration(plugin: &str, text: &str) -> Result<(), Docume
 /// The first problem for which an API server would not start.
 pub fn check_kubeconfig(text: &str) -> Result<(), DocumentError> {
     read(text, &KUBECONFIG, Content::Secret).map(drop)
+}
+
+/// Returns the fields of a kubeconfig that an API server ignores, without their names.
+pub fn unknown_in_kubeconfig(text: &str) -> Vec<UnknownField> {
+    find(text, &KUBECONFIG, Content::Secret, Case::Exact)
 }
 
 #[cfg(test)]

@@ -101,6 +101,7 @@ mod steps;
 mod tests;
 mod text;
 mod unit;
+mod unknown_fields;
 mod version;
 mod view;
 mod warnings;
@@ -108,7 +109,7 @@ mod warnings;
 pub use self::account_issuers::AccountIssuers;
 pub use self::admission::{ALWAYS_ADMIT, POD_SECURITY, PodSecurity};
 pub use self::arguments::{ArgumentError, Arguments, Component, Environment};
-pub use self::audit_policy::{PolicyError, check_audit_policy};
+pub use self::audit_policy::{PolicyError, check_audit_policy, unknown_in_audit_policy};
 pub use self::authentication::{
     ClaimRule, Jwt, Mapping, Rule, is_read_in_part, issuer_section, read_at_start,
     without_component_rule,
@@ -119,7 +120,9 @@ pub use self::cidr::{Cidr, CidrError};
 pub use self::deployed_files::settings;
 pub use self::desired::{Admission, Audit, Desired, Encryption, Etcd, Extras, Spec, TlsVersion};
 pub use self::destroy::leave;
-pub use self::documents::{check_kubeconfig, check_plugin_configuration};
+pub use self::documents::{
+    check_kubeconfig, check_plugin_configuration, unknown_in_kubeconfig, unknown_in_plugin,
+};
 pub use self::dry_run::{LOADED, Scratch, Verdict, dry_run_flags, verdict};
 pub use self::encryption_file::EncryptionFile;
 pub use self::files::{ConfigFile, EncryptionKey, files};
@@ -148,5 +151,6 @@ pub use self::text::{
     AuditPolicy, Domain, Endpoint, EtcdEndpoint, Issuer, Prefix, Suite, UrlPath, Word, WordError,
 };
 pub use self::unit::{GENERATION, service};
+pub use self::unknown_fields::UnknownField;
 pub use self::version::{MINORS, Minor, Version, VersionError};
 pub use self::warnings::{Warning, warnings};

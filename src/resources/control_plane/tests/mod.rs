@@ -4,6 +4,7 @@
 mod access;
 mod account_issuers;
 mod predicted;
+mod ranges;
 mod refusals;
 mod rotations;
 pub(crate) mod shared_ca;

@@ -3,7 +3,7 @@
 //! | subject | test |
 //! |---|---|
 //! | a single attribute | `names_attribute_of_each_refusal` |
-//! | address ranges | `refuses_overlapping_ranges` |
+//! | address ranges | the module `ranges` |
 //! | arguments and variables of components | `refuses_provider_arguments` |
 //! | options with which a component would not start | `refuses_unknown_options`, `refuses_invalid_audit_policy` |
 //! | immutable attributes | `refuses_change_of_fixed_attributes` |
@@ -113,31 +113,6 @@ async fn names_attribute_of_each_refusal() {
 }
 
 #[tokio::test]
-async fn refuses_overlapping_ranges() {
-    let ranges = async |services: &[&str], pods: &[&str], path: &str, words: &str| {
-        check(json!({"service_cidrs": services, "pod_cidrs": pods}), path, words).await;
-    };
-    let (services, pods) = (&["10.96.0.0/12"][..], &["10.244.0.0/16"][..]);
-    passes(None, json!({"service_cidrs": ["10.96.0.0/12", "fd00::/108"]})).await;
-    ranges(services, &["10.96.0.0/16"], "pod_cidrs", "overlaps 10.96.0.0/12").await;
-    ranges(services, &["192.0.0.0/16"], "pod_cidrs", "overlaps 192.0.2.1, the address of a").await;
-    let etcd = "overlaps 198.51.100.1, the address of etcd";
-    ranges(&["198.51.100.0/24"], pods, "service_cidrs", etcd).await;
-    let edit = json!({"endpoint": "203.0.113.1:443", "service_cidrs": ["203.0.113.0/24"]});
-    check(edit, "service_cidrs", "overlaps 203.0.113.1, the address of the endpoint").await;
-    let inside = "write 10.96.0.0/12";
-    ranges(&["10.96.0.1/12"], pods, "service_cidrs[0]", inside).await;
-    ranges(services, &["x"], "pod_cidrs[0]", "is not an address range").await;
-    let families = "exactly one range, or one IPv4 range and one IPv6 range";
-    ranges(&[], pods, "service_cidrs", families).await;
-    ranges(services, &["10.244.0.0/16", "10.245.0.0/16"], "pod_cidrs", families).await;
-    ranges(&["10.96.0.0/29"], pods, "service_cidrs", "must be between /1 and /28").await;
-    ranges(services, &["10.244.0.0/25"], "pod_cidrs", "must be between /8 and /24").await;
-    let other = "must be of the same IP family as fd00::/112, the first range in `service_cidrs`";
-    ranges(&["fd00::/112"], &["fd01::/56"], "nodes[\"a\"].address", other).await;
-}
-
-#[tokio::test]
 async fn refuses_unknown_options() {
     let flag = |component: &str, flag: &str| json!({component: {"extra_args": ["--v=2", flag]}});
     let at = "scheduler.extra_args[1]";
@@ -175,6 +150,16 @@ async fn refuses_invalid_audit_policy() {
     check(json!({"audit": old()}), "audit.policy", wanted).await;
     check(json!({"audit": old(), "nodes": "?"}), "audit.policy", wanted).await;
     passes(None, json!({"audit": old(), "audit_log": false})).await;
+}
+
+#[tokio::test]
+async fn warns_of_unknown_field_in_audit_policy() {
+    let policy =
+        "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n- level: None\n  \u{a0}users: [a]\n";
+    let found = plan_of(None, &json!({"audit": {"policy": policy}})).await;
+    let titles: Vec<_> = found.iter().map(Diagnostic::summary).collect();
+    assert!(!found.has_errors() && titles == ["`audit.policy` has unknown fields"], "{found:?}");
+    passes(None, json!({"audit": {"policy": policy}, "audit_log": false})).await;
 }
 
 #[tokio::test]
