@@ -144,5 +144,5 @@ fn fails_with_log_if_bind_exits() {
     let at = taken.local_addr().unwrap();
     let start = || Bind::at(at.ip(), at.port(), Special::default()).is_some();
     let failure = std::panic::catch_unwind(start).unwrap_err().downcast::<String>().unwrap();
-    assert!(failure.contains("address in use"), "{failure}");
+    assert!(failure.contains("unable to listen"), "{failure}");
 }

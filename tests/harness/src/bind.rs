@@ -91,7 +91,7 @@ impl Bind {
         // Another process may take the port before BIND binds it.
         let mut started = Self::launch(program, address, free_port(address), special);
         for _ in 0..10 {
-            if started.as_ref().is_err_and(|log| log.contains("address in use")) {
+            if started.as_ref().is_err_and(|log| log.contains("unable to listen")) {
                 started = Self::launch(program, address, free_port(address), special);
             }
         }
