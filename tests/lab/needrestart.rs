@@ -1,6 +1,7 @@
 //! A host on which needrestart restarts services after each update, as on Ubuntu 24.04.
 
 use std::process::Command;
+use std::thread;
 
 use harness::engine::Engine;
 use harness::lab::Lab;
@@ -57,6 +58,20 @@ fn leaves_restarts_to_provider() {
     at.apply();
     assert_eq!(lab.ssh(0, "cat /ran"), "noninteractive\nend\n");
     at.plan().run.never_prints(PENDING);
+
+    // The unit refuses a stop, but neither the kill that the guide advises nor a reboot.
+    let round = |more: &str| {
+        format!("maintenance = {{ triggers = {{ round = 3 }}, {more} }}\n{ONE_SERVER}")
+    };
+    on.configure(&[0, 1], &[], &round("command = [\"sleep\", \"1234\"]"));
+    thread::scope(|scope| {
+        scope.spawn(|| at.apply_fails().prints("the command failed"));
+        lab.ssh(0, "timeout 120 sh -c 'until pgrep -xf \"sleep 1234\"; do sleep 1; done' && systemctl kill ha-maintenance");
+    });
+    let boot = lab.boot_id(1);
+    on.configure(&[0, 1], &[], &round("reboot = true"));
+    at.apply();
+    assert_ne!(lab.boot_id(1), boot);
     at.destroy();
     assert_eq!(lab.ssh(0, "grep -rl terraform-provider-ha /etc/needrestart || true"), "");
 }
