@@ -75,7 +75,8 @@ impl Fleet {
         Self { hosts, members, failures }
     }
 
-    /// Makes the fleet report its unusable hosts to `failures`, so that they appear in the diagnostics of another fleet's run.
+    /// Records this fleet's host failures in `failures` instead of its own list. An etcd restore uses this to name the control plane
+    /// hosts that it could not reach.
     #[must_use]
     pub fn reporting_to(mut self, failures: Failures) -> Self {
         for member in self.members.values_mut() {

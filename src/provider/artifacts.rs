@@ -19,7 +19,7 @@ model! {
         etcd_url: Value<String> = optional().check(checks::url()),
         /// URL template of the Kubernetes binaries. The placeholders are `{version}`, `{os}`, `{arch}` and `{name}`.
         kubernetes_url: Value<String> = optional().check(checks::url()),
-        /// URL template of containerd's static archives, for pools that set `container_runtime.version`. It has the same placeholders as
+        /// URL template of containerd's release archives, for pools that set `container_runtime.version`. It has the same placeholders as
         /// `etcd_url`.
         containerd_url: Value<String> = optional().check(checks::url()),
         /// URL template of the runc binaries that are installed with a containerd release. It has the same placeholders as `etcd_url`.

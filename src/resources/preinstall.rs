@@ -134,7 +134,7 @@ fn software(client: &Client, model: &PreinstallModel) -> Vec<Software> {
 }
 
 /// Installs the software on all new hosts concurrently. Invalid settings are ignored, because the resource that needs the software has
-/// the same settings and reports them. Returns the warning about an old containerd.
+/// the same settings and reports them. Returns a warning if the installed containerd is too old for `kubernetes_version`.
 async fn install(
     client: &Client,
     prior: Option<&PreinstallModel>,

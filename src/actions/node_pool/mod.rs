@@ -163,7 +163,7 @@ impl<'a> Pool<'a> {
         }
     }
 
-    /// Extends the reason for a wait by the reasons why the starting nodes do not serve yet.
+    /// Appends to the log message of a wait why each starting node is not Ready.
     fn with_troubles(&self, reason: String) -> String {
         let starting = self.observations.iter().filter(|it| it.1.facts.health == Health::Starting);
         let troubles: BTreeMap<_, Unusable> =

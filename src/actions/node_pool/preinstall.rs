@@ -7,7 +7,7 @@ use planner::node_pool::software::{KNOWN_PACKAGES, ToolVersions, Wanted};
 use super::KUBELET;
 use super::software::present;
 
-/// An empty file that tells a new pool that the user has been told about the host's containerd version. A reboot removes it.
+/// A marker file that keeps a new pool from repeating `ha_preinstall`'s warning about an old containerd. A reboot removes it.
 pub(super) const ANNOUNCED: &str = "/run/ha-containerd-announced";
 
 /// Installs the packages that a pool with default settings needs, unless the host has a kubelet. Returns the version of containerd, for

@@ -114,7 +114,7 @@ impl Fleet {
     }
 
     /// Opens the ports on the hosts in `new`, and resolves the names on all hosts. The ports stay open until the guards are dropped. Waits
-    /// for hosts that do not have their address yet.
+    /// up to [`ADDRESS_WAIT_SECONDS`] until the configured IP address of each new host is on one of its interfaces.
     async fn open_ports(
         &mut self,
         needs: &NetworkNeeds,

@@ -352,7 +352,7 @@ async fn update_records<R: HostResource>(
     }
 }
 
-/// Returns true if no host has a part of the resource, as far as the run has seen.
+/// Returns true if the run has performed no step, and has found no files or services of the resource on any host.
 fn is_untouched<R: HostResource>(run_result: &ResultOf<R>) -> bool {
     !run_result.has_acted && !run_result.observations.values().any(R::is_set_up)
 }

@@ -22,7 +22,7 @@ pub struct Health {
     pub hosts: BTreeMap<String, Result<(), Unusable>>,
     /// Problems of services on the hosts that were checked.
     pub problems: Vec<Problem>,
-    /// Problems of services that work. They are reported, but do not make the resource unhealthy.
+    /// Findings about services that still work, such as a pending restart. They are reported, but do not make the resource unhealthy.
     pub advice: Vec<Problem>,
     /// Certificates that only the user can replace.
     pub expiries: Vec<Expiry>,

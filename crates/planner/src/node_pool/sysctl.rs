@@ -34,7 +34,8 @@ impl fmt::Display for Setting {
     }
 }
 
-/// Parses a sysctl file. Each key gets the spelling that the pool's file uses.
+/// Parses a sysctl file. Normalises the keys so that they can be compared: `net/ipv4/ip_forward` and its alias
+/// `net.ipv4.conf.all.forwarding` both become `net.ipv4.ip_forward`.
 pub fn parse(text: &str) -> Vec<Setting> {
     let setting = |line: &str| {
         let (key, value) = line.split_once('=').filter(|_| !line.starts_with(['#', ';']))?;
